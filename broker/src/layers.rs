@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &str)] = &[
     (
         "cli",
-        "server node admin client config datadir logging log wal protocol record io ids",
+        "server node admin client config datadir logging log wal security protocol record io ids",
     ),
     (
         "server",
-        "http node kafka client config datadir logging raft wal io",
+        "http node kafka client config datadir logging raft wal metadata security io",
     ),
     (
         "http",
-        "node kafka share coordinator client logging stream raft log wal metadata io",
+        "node kafka share coordinator client logging stream raft log wal metadata security io",
     ),
     (
         "node",
@@ -25,7 +25,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "kafka",
-        "share coordinator config stream log wal metadata protocol record io ids",
+        "share coordinator config stream log wal metadata security protocol record io ids",
     ),
     (
         "share",
@@ -35,16 +35,17 @@ const LAYERS: &[(&str, &str)] = &[
         "coordinator",
         "config stream log metadata protocol record io ids",
     ),
-    ("admin", "config stream metadata io ids"),
-    ("client", "protocol record ids"),
-    ("config", "stream log wal metadata record io ids"),
+    ("admin", "config stream metadata security io ids"),
+    ("client", "security protocol record io ids"),
+    ("config", "stream log wal metadata security record io ids"),
     ("datadir", "wal io ids"),
     ("logging", "wal"),
     ("stream", "log wal metadata record io ids"),
     ("raft", "metadata io ids"),
     ("log", "wal record io ids"),
     ("wal", "io"),
-    ("metadata", "ids"),
+    ("metadata", "security ids"),
+    ("security", ""),
     ("protocol", "record ids"),
     ("record", "ids"),
     ("io", ""),
@@ -52,7 +53,7 @@ const LAYERS: &[(&str, &str)] = &[
 ];
 
 /// The modules of the metadata plane. They must not use modules that handle messages.
-const METADATA_PLANE: [&str; 4] = ["raft", "metadata", "io", "ids"];
+const METADATA_PLANE: [&str; 5] = ["raft", "metadata", "security", "io", "ids"];
 
 /// External crates with Kafka's message format.
 const MESSAGE_CRATES: [&str; 2] = ["kafka_wire", "rdkafka"];

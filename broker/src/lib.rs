@@ -26,6 +26,7 @@ mod planted_bugs;
 pub mod protocol;
 pub mod raft;
 pub mod record;
+pub mod security;
 pub mod server;
 pub mod share;
 #[cfg(test)]

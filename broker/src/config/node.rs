@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use super::cluster::ClusterConfig;
 use crate::ids::NodeId;
+use crate::security::authorizer::AuthorizerConfig;
 use crate::wal::Durability;
 
 /// An address to listen on or to connect to.
@@ -79,6 +80,8 @@ pub struct NodeConfig {
     /// By default the node generates a cluster id at its first start.
     pub cluster_id: Option<String>,
     pub cluster: ClusterConfig,
+    /// `None` if there is no authorizer, so that every client may do everything.
+    pub authorizer: Option<AuthorizerConfig>,
     pub durability: Durability,
     /// Size limit of a produced batch's records after decompression.
     pub max_decompressed_batch_bytes: u32,
@@ -235,6 +238,18 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         name: "insecure_links",
         default: "false",
         documentation: "Whether links between nodes on different machines can be in plaintext.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "super.users",
+        default: "",
+        documentation: "Principals that the authorizer allows everything, `User:NAME;…`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "allow.everyone.if.no.acl.found",
+        default: "false",
+        documentation: "Whether the authorizer allows everything on a resource for which there is no ACL.",
         synonyms: &[],
     },
     NodeSetting {

@@ -17,6 +17,7 @@ use super::metrics::{ListenerMetrics, ReasonLabel};
 use super::network_threads::NetworkThreads;
 use super::request_handler::ApiRequestHandler;
 use super::request_memory::RequestMemory;
+use super::session::Session;
 use crate::config::BrokerConfig;
 use crate::io::flood::RateLimitedLog;
 use crate::io::net::listen::{ListenOptions, listen};
@@ -170,7 +171,11 @@ fn serve_connection<H: ApiRequestHandler>(
         async move {
             let metrics = Arc::clone(&context.metrics);
             let (reason, unfinished) = match move_to_this_runtime(stream) {
-                Ok(stream) => Connection::new(context, stream, peer).serve().await,
+                Ok(stream) => {
+                    Connection::new(context, stream, Session::anonymous(peer))
+                        .serve()
+                        .await
+                }
                 Err(error) => (CloseReason::Network(error), None),
             };
             drop((slot, assignment));

@@ -6,6 +6,7 @@
 //! The other modules belong to the connections, or hold what several APIs need.
 
 pub mod api;
+mod authorization;
 mod authorized_operations;
 pub mod configs;
 mod connection;
@@ -25,6 +26,7 @@ mod partition_reads;
 mod replica_lookup;
 pub mod request_handler;
 mod request_memory;
+pub mod session;
 mod share_requests;
 #[cfg(test)]
 pub(crate) mod test_controller;
@@ -32,11 +34,11 @@ pub(crate) mod test_controller;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+mod throttling;
 pub mod topics;
 mod transaction_requests;
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
@@ -45,6 +47,7 @@ use self::connection_quotas::ConnectionQuotas;
 use self::limits::ConnectionLimits;
 use self::listener::Listener;
 use self::metrics::ListenerMetrics;
+use self::session::Session;
 use crate::config::Settings;
 use crate::coordinator::producer_ids::ProducerIds;
 use crate::coordinator::{GroupCoordinator, ShareGroups, TransactionCoordinator};
@@ -131,6 +134,6 @@ pub struct RequestContext {
     /// `client.id`, or empty. Unlike the strings in the request, it can be stored without keeping
     /// the connection's receive buffer in memory.
     pub client_id: StrBytes,
-    /// The address of the client.
-    pub peer: SocketAddr,
+    /// The client.
+    pub session: Arc<Session>,
 }

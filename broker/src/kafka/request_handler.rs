@@ -2,11 +2,13 @@
 //! responses. An [`ApiRequestHandler`] decides what a request does.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::api::Api;
+use super::session::Session;
 use crate::protocol::{DecodeError, ResponseBody, StrBytes};
 
 /// A request whose header has been decoded.
@@ -18,8 +20,8 @@ pub struct ApiRequest {
     pub version: i16,
     /// `client.id`, or empty. Does not reference the connection's receive buffer.
     pub client_id: StrBytes,
-    /// The address of the client.
-    pub peer: SocketAddr,
+    /// The client.
+    pub session: Arc<Session>,
     /// The encoded body, a slice of the connection's receive buffer.
     pub body: Bytes,
 }

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::fetch_session::FetchSessionCache;
 use super::offload::OffloadPools;
+use super::session::Session;
 use super::{Broker, RequestContext, api};
 use crate::config::{Settings, load};
 use crate::coordinator::peers::Peers;
@@ -142,7 +143,7 @@ impl TestBroker {
             api: api::find(R::API_KEY.value()).expect("the API is served"),
             version,
             client_id: StrBytes::default(),
-            peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 9)),
+            session: Session::anonymous(SocketAddr::from((Ipv4Addr::LOCALHOST, 9))),
         }
     }
 }

@@ -4,11 +4,15 @@
 
 use uuid::Uuid;
 
+use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
 use super::topology::{ClusterVersion, ConfigResource, Node};
 use crate::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
 };
+use crate::security::acl::{AclBinding, AclBindingFilter};
+use crate::security::quota::QuotaAlteration;
+use crate::security::scram::{MockSaltKey, ScramAlteration};
 
 /// A topic to create. The proposer places the replicas; `apply` checks the placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -170,6 +174,29 @@ pub enum Command {
     SetClusterVersion(ClusterVersion),
     /// Changes feature levels. Either all updates apply or none.
     UpdateFeatures(Vec<FeatureUpdate>),
+    /// Replaces the addresses of a node's named listeners.
+    SetEndpoints {
+        node: NodeId,
+        /// The node's registration. An older registration is refused.
+        epoch: BrokerEpoch,
+        endpoints: ListenerEndpoints,
+    },
+    /// Deletes the ACLs that fit a filter, then creates ACLs. No image shows the state in between.
+    /// Returns the deleted ACLs.
+    AlterAcls {
+        delete: Vec<AclBindingFilter>,
+        /// Already validated. One that exists changes nothing.
+        create: Vec<AclBinding>,
+    },
+    /// Sets and deletes SCRAM credentials. Returns a result for each alteration.
+    AlterScramCredentials {
+        /// Already validated.
+        alterations: Vec<ScramAlteration>,
+        /// A random key, chosen by the proposer. It is stored with the first credential.
+        mock_salt_key: MockSaltKey,
+    },
+    /// Sets and removes client quotas, which are already validated.
+    AlterClientQuotas(Vec<QuotaAlteration>),
     /// Limits how many bytes per second each node sends to replicas that reassignments add. `None`
     /// removes the limit.
     SetThrottle(Option<u64>),
@@ -214,6 +241,10 @@ impl Command {
         match self {
             Self::UnderLease { command, .. } => command.since(),
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
+            Self::SetEndpoints { .. }
+            | Self::AlterAcls { .. }
+            | Self::AlterScramCredentials { .. }
+            | Self::AlterClientQuotas(_) => ClusterVersion::SECURITY,
             _ => ClusterVersion::FIRST,
         }
     }

@@ -12,6 +12,7 @@ use imbl::{OrdMap, Vector};
 
 use super::command::Command;
 use super::election::Candidate;
+use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
 use super::membership::{Member, TargetRole, VotingRole};
 use super::topology::{
@@ -19,6 +20,9 @@ use super::topology::{
     Topic,
 };
 use crate::ids::{BrokerEpoch, NodeId, ProducerId, TopicId, TopicPartition};
+use crate::security::acl::Acls;
+use crate::security::quota::ClientQuotas;
+use crate::security::scram::ScramUsers;
 
 /// The dynamic settings of one resource, by name.
 pub(super) type Settings = Arc<BTreeMap<String, String>>;
@@ -36,6 +40,9 @@ pub struct Image {
     pub(super) index: u64,
     pub(super) cluster_id: Arc<str>,
     pub(super) nodes: OrdMap<NodeId, Arc<Node>>,
+    /// Only of nodes with named listeners. They outlast a registration, so that a node that
+    /// restarts has addresses at once.
+    pub(super) endpoints: OrdMap<NodeId, Arc<ListenerEndpoints>>,
     pub(super) topics_by_id: OrdMap<TopicId, Arc<Topic>>,
     pub(super) topics_by_name: OrdMap<Arc<str>, Arc<Topic>>,
     /// The last `MAX_DELETED_TOPICS` deleted topics, oldest first.
@@ -45,6 +52,9 @@ pub struct Image {
     pub(super) cluster_version: ClusterVersion,
     /// The levels that were set. The other features have their default.
     pub(super) feature_levels: OrdMap<Feature, i16>,
+    pub(super) acls: Arc<Acls>,
+    pub(super) scram_users: ScramUsers,
+    pub(super) client_quotas: Arc<ClientQuotas>,
     pub(super) drains: OrdMap<NodeId, Drain>,
     pub(super) stop: Option<StopGrant>,
     pub(super) operator: Option<OperatorLease>,
@@ -82,6 +92,7 @@ impl Image {
             index: 0,
             cluster_id: cluster_id.into(),
             nodes: OrdMap::new(),
+            endpoints: OrdMap::new(),
             topics_by_id: OrdMap::new(),
             topics_by_name: OrdMap::new(),
             deleted_topics: Vector::new(),
@@ -89,6 +100,9 @@ impl Image {
             next_producer_id: ProducerId::FIRST,
             cluster_version,
             feature_levels: OrdMap::new(),
+            acls: Arc::default(),
+            scram_users: ScramUsers::default(),
+            client_quotas: Arc::default(),
             drains: OrdMap::new(),
             stop: None,
             operator: None,
@@ -141,6 +155,21 @@ impl Image {
             let registered = self.node(member.node).map(|node| node.directory);
             member.target != TargetRole::Removed && registered != Some(member.directory)
         })
+    }
+
+    /// The ACLs. Later images have the same `Arc` until the ACLs change, so decisions can be cached
+    /// by it.
+    pub fn acls(&self) -> &Arc<Acls> {
+        &self.acls
+    }
+
+    pub fn scram_users(&self) -> &ScramUsers {
+        &self.scram_users
+    }
+
+    /// The client quotas. Later images have the same `Arc` until the quotas change.
+    pub fn client_quotas(&self) -> &Arc<ClientQuotas> {
+        &self.client_quotas
     }
 
     /// The nodes that are being drained, or that are drained and kept empty.

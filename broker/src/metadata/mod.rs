@@ -7,6 +7,7 @@
 //! - `propose`: proposes a command and waits for its outcome
 //! - [`state`]: the state machine that applies commands
 //! - [`image`]: the immutable snapshot of the state that the rest of the broker reads
+//! - [`endpoints`]: the addresses of the nodes for the clients of each listener
 //! - [`features`]: the feature levels, by which clients choose their protocol
 //! - [`membership`] and [`quorum`]: the members of the Raft group
 //! - [`codec`] and [`snapshot`]: the encoding of commands and of the whole state
@@ -25,6 +26,7 @@ pub mod codec;
 pub mod command;
 pub mod controller;
 mod election;
+pub mod endpoints;
 pub mod features;
 pub mod fill;
 pub mod heartbeat;
@@ -46,6 +48,7 @@ mod tests;
 pub mod topology;
 
 pub use command::{AlterPartition, Command, ConfigChange, ElectionKind, Move, NewTopic};
+pub use endpoints::{ListenerEndpoints, ListenerId};
 pub use features::{Feature, FeatureUpdate};
 pub use heartbeat::{FullDisks, Heartbeat, HeartbeatLink, HeartbeatReply, HeartbeatSink};
 pub use image::{Image, TopicChange};

@@ -1,6 +1,7 @@
 //! The results of commands.
 
 use crate::ids::{BrokerEpoch, ProducerId};
+use crate::security::acl::AclBinding;
 
 /// The result of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,10 @@ pub enum Outcome {
     },
     /// A command on several partitions: a result for each, in the command's order.
     Partitions(Vec<Result<(), Refused>>),
+    /// `AlterAcls`: the deleted ACLs of each filter, in the command's order.
+    DeletedAcls(Vec<Vec<AclBinding>>),
+    /// `AlterScramCredentials`: a result for each alteration, in the command's order.
+    Alterations(Vec<Result<(), Refused>>),
     /// `AcquireOperatorLease`: the epoch of the lease.
     Leased(u64),
     /// The command was refused and changed nothing.
@@ -79,6 +84,8 @@ pub enum Refused {
     /// up. The partition epoch is incremented all the same.
     #[error("a replica is not eligible for the in-sync replicas")]
     IneligibleReplica,
+    #[error("the user has no such credential")]
+    UnknownCredential,
     #[error("no producer ids are left")]
     ProducerIdsExhausted,
     /// The command needs a newer cluster version.

@@ -6,10 +6,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use uuid::Uuid;
 
+use super::codec::security::{
+    acl_from, acl_to, mock_salt_key_from, quota_from, quota_to, scram_from, scram_to,
+};
 use super::codec::{
-    DecodeError, directory_from, directory_to, feature_level_from, feature_level_to, node_from,
-    node_to, replicas_from, replicas_to, resource_from, resource_to, setting_to, settings_from,
-    topic_id_from, topic_id_to, version_from,
+    DecodeError, directory_from, directory_to, endpoints_from, endpoints_to, feature_level_from,
+    feature_level_to, node_from, node_to, replicas_from, replicas_to, resource_from, resource_to,
+    setting_to, settings_from, topic_id_from, topic_id_to, version_from,
 };
 use super::image::Image;
 use super::membership::{Member, TargetRole};
@@ -31,6 +34,22 @@ pub fn encode(image: &Image) -> Vec<u8> {
                 .map(|(name, value)| setting_to(name, Some(value)))
                 .collect(),
         });
+    let endpoints = image
+        .endpoints
+        .iter()
+        .map(|(node, endpoints)| proto::NodeEndpoints {
+            node: node.get(),
+            endpoints: endpoints_to(endpoints),
+        });
+    let users = &image.scram_users;
+    let credentials = users
+        .iter()
+        .map(|(user, mechanism, it)| scram_to(user, mechanism, Some(it)));
+    let quotas = image.client_quotas.iter().flat_map(|(entity, quotas)| {
+        quotas
+            .iter()
+            .map(|(&key, &value)| quota_to(entity, key, Some(value)))
+    });
     let snapshot = proto::Snapshot {
         index: image.index,
         cluster_id: image.cluster_id.to_string(),
@@ -49,6 +68,13 @@ pub fn encode(image: &Image) -> Vec<u8> {
             .iter()
             .map(|(&feature, &level)| feature_level_to(feature, level))
             .collect(),
+        endpoints: endpoints.collect(),
+        acls: image.acls.iter().map(acl_to).collect(),
+        scram_credentials: credentials.collect(),
+        mock_salt_key: users
+            .mock_salt_key
+            .map(|key| Bytes::copy_from_slice(&key.0)),
+        client_quotas: quotas.collect(),
         drains: image
             .drains()
             .map(|(node, drain)| drain_to(node, drain))
@@ -78,6 +104,21 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
         holder: lease.holder,
     });
     image.throttle = snapshot.throttle;
+    for node in snapshot.endpoints {
+        let endpoints = Arc::new(endpoints_from(node.endpoints)?);
+        image.endpoints.insert(node.node.try_into()?, endpoints);
+    }
+    for acl in snapshot.acls {
+        Arc::make_mut(&mut image.acls).insert(acl_from(acl)?);
+    }
+    for credential in snapshot.scram_credentials {
+        image.scram_users.alter(scram_from(credential)?);
+    }
+    let mock_salt_key = snapshot.mock_salt_key.as_deref().map(mock_salt_key_from);
+    image.scram_users.mock_salt_key = mock_salt_key.transpose()?;
+    for quota in snapshot.client_quotas {
+        Arc::make_mut(&mut image.client_quotas).alter(quota_from(quota)?);
+    }
     for drain in snapshot.drains {
         image.drains.insert(
             drain.node.try_into()?,

@@ -18,8 +18,10 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// Adds feature levels, transactions, and consumer, share and streams groups.
     pub const COORDINATORS: Self = Self(2);
+    /// Adds ACLs, SCRAM credentials, client quotas, and the addresses of named listeners.
+    pub const SECURITY: Self = Self(3);
     /// The newest version that this software understands.
-    pub const NEWEST: Self = Self::COORDINATORS;
+    pub const NEWEST: Self = Self::SECURITY;
 
     /// The version with this number. `None` for 0, which is not a version.
     pub fn new(number: u32) -> Option<Self> {

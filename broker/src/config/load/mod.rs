@@ -20,6 +20,7 @@ use super::{
 };
 use crate::ids::NodeId;
 use crate::io::text::read_text_file;
+use crate::security::authorizer::AuthorizerConfig;
 pub use sources::canonical_name;
 use sources::{RawSetting, read_environment, read_yaml, similar_name};
 
@@ -156,6 +157,7 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
         rack_file: rack_file(&settings)?,
         cluster_id: optional_setting(&settings, "cluster_id", parse::cluster_id)?,
         cluster: cluster_config(&settings)?,
+        authorizer: authorizer(&settings)?,
         durability: setting(&settings, "chronik.durability", parse::durability)?,
         max_decompressed_batch_bytes: setting(
             &settings,
@@ -213,6 +215,20 @@ fn cluster_config(settings: &EffectiveSettings) -> Result<ClusterConfig, ConfigE
         replication_followers: peer_addresses("replication_followers")?,
         link_security,
     })
+}
+
+/// Returns the settings of the authorizer, if `authorizer.class.name` turns it on.
+fn authorizer(settings: &EffectiveSettings) -> Result<Option<AuthorizerConfig>, ConfigError> {
+    let config = AuthorizerConfig {
+        super_users: setting(settings, "super.users", parse::principals)?,
+        allow_everyone_if_no_acl_found: setting(
+            settings,
+            "allow.everyone.if.no.acl.found",
+            parse::boolean,
+        )?,
+    };
+    let enabled = optional_setting(settings, "authorizer.class.name", parse::authorizer_class)?;
+    Ok((enabled == Some(true)).then_some(config))
 }
 
 /// The settings that together replace `node_id` on Kubernetes.

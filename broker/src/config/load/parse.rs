@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crate::config::{HostPort, InitialVoter};
 use crate::ids::NodeId;
+use crate::security::Principal;
 use crate::wal::Durability;
 
 /// Parses `HOST:PORT`, or Kafka's `PLAINTEXT://HOST:PORT`.
@@ -131,6 +132,28 @@ pub(super) fn durability(text: &str) -> Result<Durability, String> {
         "os" => Ok(Durability::Os),
         _ => Err("must be fsync or os".to_owned()),
     }
+}
+
+/// Returns whether `authorizer.class.name` turns the authorizer on.
+pub(super) fn authorizer_class(text: &str) -> Result<bool, String> {
+    const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    match text {
+        "" => Ok(false),
+        STANDARD => Ok(true),
+        _ => Err(format!(
+            "must be {STANDARD}, because Chronik cannot load Java classes"
+        )),
+    }
+}
+
+/// Parses `User:NAME;…`. The separator is not a comma, because the names of certificates have
+/// commas.
+pub(super) fn principals(text: &str) -> Result<Vec<Principal>, String> {
+    text.split(';')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
+        .map(|item| item.parse().map_err(|error| format!("{error}")))
+        .collect()
 }
 
 pub(super) fn boolean(text: &str) -> Result<bool, String> {

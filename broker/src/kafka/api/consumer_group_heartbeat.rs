@@ -56,7 +56,7 @@ async fn heartbeat(
         instance_id: owned_option(request.instance_id.as_ref()),
         rack_id: owned_option(request.rack_id.as_ref()),
         client_id: client_id(&context.client_id),
-        client_host: client_host(context.peer.ip()),
+        client_host: client_host(context.session.peer.ip()),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != SAME_TIMEOUT),
         topics: topics.map(|names| names.iter().map(owned).collect()),
         regex: owned_option(request.subscribed_topic_regex.as_ref()),

@@ -71,7 +71,7 @@ fn accept(context: &RequestContext, request: &JoinGroupRequest) -> Result<JoinRe
         member_id: owned(&request.member_id),
         instance_id: owned_option(request.group_instance_id.as_ref()),
         client_id: client_id(&context.client_id),
-        client_host: client_host(context.peer.ip()),
+        client_host: client_host(context.session.peer.ip()),
         session_timeout,
         rebalance_timeout: millis(rebalance_timeout_ms),
         protocol_type: owned(&request.protocol_type),

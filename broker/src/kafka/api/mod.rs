@@ -514,7 +514,7 @@ impl ApiRequestHandler for Arc<Broker> {
             api,
             version,
             client_id,
-            peer,
+            session,
             body,
         } = request;
         let context = RequestContext {
@@ -522,7 +522,7 @@ impl ApiRequestHandler for Arc<Broker> {
             api,
             version,
             client_id,
-            peer,
+            session,
         };
         (api.start)(context, body)
     }

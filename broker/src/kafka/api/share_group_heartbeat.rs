@@ -38,7 +38,7 @@ async fn heartbeat(
         rack_id: owned_option(request.rack_id.as_ref()),
         topics: topics.map(|names| names.iter().map(owned).collect()),
         client_id: client_id(&context.client_id),
-        client_host: client_host(context.peer.ip()),
+        client_host: client_host(context.session.peer.ip()),
     };
     drop(request);
     let response = context

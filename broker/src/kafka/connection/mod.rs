@@ -15,7 +15,6 @@ mod timeouts;
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -35,6 +34,7 @@ use super::api::Api;
 use super::listener_context::{CloseSignal, ListenerContext};
 use super::request_handler::{ApiRequestHandler, ApiResponse, ResponseFuture};
 use super::request_memory::RequestReservation;
+use super::session::Session;
 use crate::protocol::StrBytes;
 
 /// The most bytes to read ahead while no request may start. That is enough to notice that the
@@ -79,7 +79,7 @@ struct SerialRequest {
 pub(super) struct Connection<H: ApiRequestHandler, T> {
     listener: Arc<ListenerContext<H>>,
     stream: T,
-    peer: SocketAddr,
+    session: Arc<Session>,
     /// The `client.id` of the last request. Does not reference the receive buffer.
     client_id: StrBytes,
     received: ReceiveBuffer,
@@ -110,7 +110,7 @@ pub(super) struct Connection<H: ApiRequestHandler, T> {
 }
 
 impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
-    pub(super) fn new(listener: Arc<ListenerContext<H>>, stream: T, peer: SocketAddr) -> Self {
+    pub(super) fn new(listener: Arc<ListenerContext<H>>, stream: T, session: Arc<Session>) -> Self {
         let now = Instant::now();
         let close_signal = listener.close_signal.load_full();
         Self {
@@ -120,7 +120,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
             waker: None,
             listener,
             stream,
-            peer,
+            session,
             client_id: StrBytes::default(),
             received: ReceiveBuffer::new(),
             memory: MemoryRequest::None,
@@ -141,7 +141,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
     /// completed without its client, it is returned too.
     pub(super) async fn serve(mut self) -> (CloseReason, Option<ResponseFuture>) {
         let reason = std::future::poll_fn(|cx| self.poll(cx)).await;
-        self.listener.handler.connection_closed(self.peer);
+        self.listener.handler.connection_closed(self.session.peer);
         let serial = self
             .serial
             .take()

@@ -1,5 +1,6 @@
 //! Starts the requests of a connection, as order, limits and memory allow.
 
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -160,7 +161,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
             api,
             version,
             client_id: self.client_id.clone(),
-            peer: self.peer,
+            session: Arc::clone(&self.session),
             body,
         });
         let started = started.map_err(|error| CloseReason::InvalidBody {

@@ -170,7 +170,7 @@ async fn records_come_again_when_the_connection_ends_and_when_the_lock_expires()
     let queue = Queue::starting_at(Some(0)).await;
     let broker = &queue.test.broker;
     assert_eq!(queue.fetch("a").await, [(0, 5, 1)]);
-    broker.connection_closed(queue.test.context::<ShareFetchRequest>(2).peer);
+    broker.connection_closed(queue.test.context::<ShareFetchRequest>(2).session.peer);
     queue.configure("share.record.lock.duration.ms", "1000");
     assert_eq!(queue.fetch("b").await, [(0, 5, 2)]);
     queue.configure("share.record.lock.duration.ms", "60000");

@@ -17,6 +17,7 @@ use crate::kafka::limits::ConnectionLimits;
 use crate::kafka::listener_context::ListenerContext;
 use crate::kafka::metrics::ListenerMetrics;
 use crate::kafka::request_memory::RequestMemory;
+use crate::kafka::session::Session;
 
 /// The most bytes between a client and the server.
 const PIPE_BYTES: usize = 1 << 20;
@@ -39,7 +40,7 @@ fn connect(
 ) -> (DuplexStream, JoinHandle<CloseReason>) {
     let (client, server) = tokio::io::duplex(PIPE_BYTES);
     let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 9));
-    let connection = Connection::new(Arc::clone(listener), server, peer);
+    let connection = Connection::new(Arc::clone(listener), server, Session::anonymous(peer));
     let task = tokio::spawn(async move { connection.serve().await.0 });
     (client, task)
 }

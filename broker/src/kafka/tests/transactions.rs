@@ -109,7 +109,7 @@ impl Fixture {
             api: context.api,
             version,
             client_id: context.client_id,
-            peer: context.peer,
+            session: context.session,
             body: encoded(&request, version),
         });
         let response = async {

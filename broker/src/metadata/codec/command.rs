@@ -3,10 +3,15 @@
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::security::{
+    acl_filter_from, acl_filter_to, acl_from, acl_to, mock_salt_key_from, quota_from, quota_to,
+    scram_from, scram_to,
+};
 use super::{
-    DecodeError, directory_from, directory_to, feature_level_from, feature_level_to, node_from,
-    node_to, replicas_from, replicas_to, resource_from, resource_to, setting_to, settings_from,
-    topic_id_from, topic_id_to, topic_partition_from, topic_partition_to, version_from,
+    DecodeError, directory_from, directory_to, endpoints_from, endpoints_to, feature_level_from,
+    feature_level_to, node_from, node_to, replicas_from, replicas_to, resource_from, resource_to,
+    setting_to, settings_from, topic_id_from, topic_id_to, topic_partition_from,
+    topic_partition_to, version_from,
 };
 use crate::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicPartition,
@@ -21,6 +26,13 @@ pub fn encode(command: &Command) -> Vec<u8> {
 
 pub fn decode(bytes: Bytes) -> Result<Command, DecodeError> {
     command_from(proto::Command::decode(bytes)?)
+}
+
+fn each_from<M, T>(
+    messages: Vec<M>,
+    decode: fn(M) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    messages.into_iter().map(decode).collect()
 }
 
 fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
@@ -55,6 +67,22 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
                 .map(|change| (change.name, change.value))
                 .collect(),
         },
+        Kind::SetEndpoints(message) => Command::SetEndpoints {
+            node: message.node.try_into()?,
+            epoch: message.epoch.try_into()?,
+            endpoints: endpoints_from(message.endpoints)?,
+        },
+        Kind::AlterAcls(message) => Command::AlterAcls {
+            delete: each_from(message.delete, acl_filter_from)?,
+            create: each_from(message.create, acl_from)?,
+        },
+        Kind::AlterScramCredentials(message) => Command::AlterScramCredentials {
+            alterations: each_from(message.alterations, scram_from)?,
+            mock_salt_key: mock_salt_key_from(&message.mock_salt_key)?,
+        },
+        Kind::AlterClientQuotas(message) => {
+            Command::AlterClientQuotas(each_from(message.alterations, quota_from)?)
+        }
         Kind::AllocateProducerIds(message) => Command::AllocateProducerIds {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
@@ -221,6 +249,37 @@ fn kind_of(command: &Command) -> proto::command::Kind {
                 .map(|(name, value)| setting_to(name, value.as_ref()))
                 .collect(),
         }),
+        Command::SetEndpoints {
+            node,
+            epoch,
+            endpoints,
+        } => Kind::SetEndpoints(proto::SetEndpoints {
+            node: node.get(),
+            epoch: epoch.get(),
+            endpoints: endpoints_to(endpoints),
+        }),
+        Command::AlterAcls { delete, create } => Kind::AlterAcls(proto::AlterAcls {
+            delete: delete.iter().map(acl_filter_to).collect(),
+            create: create.iter().map(acl_to).collect(),
+        }),
+        Command::AlterScramCredentials {
+            alterations,
+            mock_salt_key,
+        } => Kind::AlterScramCredentials(proto::AlterScramCredentials {
+            alterations: alterations
+                .iter()
+                .map(|it| scram_to(&it.user, it.mechanism, it.credential.as_ref()))
+                .collect(),
+            mock_salt_key: Bytes::copy_from_slice(&mock_salt_key.0),
+        }),
+        Command::AlterClientQuotas(alterations) => {
+            Kind::AlterClientQuotas(proto::AlterClientQuotas {
+                alterations: alterations
+                    .iter()
+                    .map(|it| quota_to(&it.entity, it.key, it.value))
+                    .collect(),
+            })
+        }
         Command::AllocateProducerIds { node, epoch } => {
             Kind::AllocateProducerIds(proto::AllocateProducerIds {
                 node: node.get(),

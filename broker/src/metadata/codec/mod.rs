@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
 use super::proto;
 use super::topology::{ClusterVersion, ConfigResource, Endpoint, Node};
@@ -13,6 +14,7 @@ use crate::ids::{InvalidId, NodeId, PartitionIndex, TopicId, TopicPartition};
 
 mod command;
 mod heartbeat;
+pub(super) mod security;
 #[cfg(test)]
 mod tests;
 
@@ -100,6 +102,24 @@ pub(super) fn node_from(message: proto::Node) -> Result<Node, DecodeError> {
         grpc: message.grpc.map(endpoint_from).transpose()?,
         newest_version: version_from(message.newest_version)?,
     })
+}
+
+pub(super) fn endpoints_to(endpoints: &ListenerEndpoints) -> Vec<proto::ListenerEndpoint> {
+    let messages = endpoints.iter().map(|(name, it)| proto::ListenerEndpoint {
+        listener: name.to_string(),
+        endpoint: Some(endpoint_to(it)),
+    });
+    messages.collect()
+}
+
+pub(super) fn endpoints_from(
+    messages: Vec<proto::ListenerEndpoint>,
+) -> Result<ListenerEndpoints, DecodeError> {
+    let pair = |message: proto::ListenerEndpoint| {
+        let endpoint = message.endpoint.ok_or(DecodeError::Missing("endpoint"))?;
+        Ok((message.listener.into(), endpoint_from(endpoint)?))
+    };
+    messages.into_iter().map(pair).collect()
 }
 
 fn endpoint_to(endpoint: &Endpoint) -> proto::Endpoint {

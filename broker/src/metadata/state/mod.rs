@@ -23,6 +23,7 @@ mod drain;
 mod nodes;
 mod partitions;
 mod reassignment;
+mod security;
 mod stop;
 mod topics;
 
@@ -115,6 +116,17 @@ impl State {
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),
             Command::UpdateFeatures(updates) => self.update_features(&updates),
+            Command::SetEndpoints {
+                node,
+                epoch,
+                endpoints,
+            } => self.set_endpoints(node, epoch, endpoints),
+            Command::AlterAcls { delete, create } => Ok(self.alter_acls(&delete, create)),
+            Command::AlterScramCredentials {
+                alterations,
+                mock_salt_key,
+            } => Ok(self.alter_scram_credentials(alterations, mock_salt_key)),
+            Command::AlterClientQuotas(alterations) => Ok(self.alter_client_quotas(alterations)),
             Command::SetThrottle(bytes_per_second) => {
                 self.image.throttle = bytes_per_second;
                 Ok(Outcome::Done)

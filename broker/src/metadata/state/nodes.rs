@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::State;
 use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::election;
+use crate::metadata::endpoints::ListenerEndpoints;
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::{Node, PartitionRegistration};
 
@@ -66,6 +67,21 @@ impl State {
             },
         );
         Ok(Outcome::Registered(epoch))
+    }
+
+    pub(super) fn set_endpoints(
+        &mut self,
+        id: NodeId,
+        epoch: BrokerEpoch,
+        endpoints: ListenerEndpoints,
+    ) -> Result<Outcome, Refused> {
+        self.registered(id, epoch)?;
+        if endpoints.is_empty() {
+            self.image.endpoints.remove(&id);
+        } else {
+            self.image.endpoints.insert(id, Arc::new(endpoints));
+        }
+        Ok(Outcome::Done)
     }
 
     pub(super) fn fence_node(
@@ -139,6 +155,7 @@ impl State {
             return Err(Refused::NodeNotEmpty);
         }
         self.image.nodes.remove(&id);
+        self.image.endpoints.remove(&id);
         self.image.drains.remove(&id);
         self.image.stop = self.image.stop.filter(|grant| grant.node != id);
         self.update_partitions(

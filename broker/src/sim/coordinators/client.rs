@@ -18,6 +18,7 @@ use crate::ids::TopicPartition;
 use crate::kafka::request_handler::{
     ApiRequest, ApiRequestHandler as _, ApiResponse, StartedRequest,
 };
+use crate::kafka::session::Session;
 use crate::kafka::testing::{decoded, encoded};
 use crate::message;
 use crate::metadata::MetadataPlane as _;
@@ -304,7 +305,7 @@ async fn handle(node: &ServingNode, key: i16, version: i16, body: Bytes) -> Opti
         api: node.broker.api(key)?,
         version,
         client_id: "client".into(),
-        peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 9)),
+        session: Session::anonymous(SocketAddr::from((Ipv4Addr::LOCALHOST, 9))),
         body,
     });
     let response = match started.expect("the clients send valid requests") {

@@ -154,7 +154,7 @@ fn update_session(
     let forgotten: Vec<_> = forgotten.collect();
     let mut sessions = context.broker.shares.sessions();
     match request.share_session_epoch {
-        INITIAL_EPOCH => sessions.open(&member.key, context.peer)?,
+        INITIAL_EPOCH => sessions.open(&member.key, context.session.peer)?,
         epoch => sessions.advance(&member.key, epoch)?,
     }
     sessions.update(&member.key, added, &forgotten)

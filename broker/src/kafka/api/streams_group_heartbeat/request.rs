@@ -38,7 +38,7 @@ pub(super) fn convert(
         epoch: request.member_epoch,
         endpoint_epoch: request.endpoint_information_epoch,
         client_id: client_id(&context.client_id),
-        client_host: client_host(context.peer.ip()),
+        client_host: client_host(context.session.peer.ip()),
         instance_id: owned_option(request.instance_id.as_ref()),
         rack_id: owned_option(request.rack_id.as_ref()),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|timeout| *timeout != -1),

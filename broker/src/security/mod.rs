@@ -1,0 +1,17 @@
+//! Decides who a client is and what it may do. There is no I/O here: time and randomness are passed
+//! in. `kafka` applies the decisions to connections, and `metadata` replicates what they depend on.
+
+// Who a client is.
+pub mod principal;
+
+// Passwords and tokens.
+pub mod scram;
+
+// What a client may do.
+pub mod acl;
+pub mod authorizer;
+
+// How much it may do.
+pub mod quota;
+
+pub use principal::Principal;
