@@ -7,6 +7,7 @@ pub mod disk;
 pub mod flood;
 pub mod grpc;
 pub mod net;
+pub mod pem;
 pub mod rng;
 pub mod signals;
 mod tasks;

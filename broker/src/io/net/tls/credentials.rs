@@ -9,8 +9,7 @@ use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{
@@ -20,6 +19,7 @@ use rustls::{
 
 use super::identity::{IdentityError, identity};
 use crate::io::net::PeerIdentity;
+use crate::io::pem::{certificates, private_key};
 
 /// The certificate authorities that sign the certificates of nodes and operators. There are two
 /// while one replaces the other.
@@ -110,7 +110,7 @@ impl Credentials {
             path: path(CERTIFICATE),
             source,
         })?;
-        let key = PrivateKeyDer::from_pem_slice(&files.key).map_err(|why| bad(KEY)(&why))?;
+        let key = private_key(&files.key).map_err(|why| bad(KEY)(&why))?;
         let mut roots = RootCertStore::empty();
         for authority in certificates(&files.ca).map_err(|why| bad(CA)(&why))? {
             roots.add(authority).map_err(|why| bad(CA)(&why))?;
@@ -161,16 +161,6 @@ impl Credentials {
             own: self.identity.clone(),
         })
     }
-}
-
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all = CertificateDer::pem_slice_iter(pem)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|why| why.to_string())?;
-    if all.is_empty() {
-        return Err("no certificate in it".to_owned());
-    }
-    Ok(all)
 }
 
 /// Verifies that a server's certificate was signed by a trusted authority. Does not check host
