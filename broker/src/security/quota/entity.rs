@@ -1,6 +1,8 @@
 //! The quotas that are set in a cluster, and the entities that they are set for.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -13,6 +15,53 @@ pub enum EntityName {
     Name(Arc<str>),
 }
 
+impl EntityName {
+    /// The name, or `None` for the default.
+    pub fn get(&self) -> Option<&str> {
+        match self {
+            Self::Default => None,
+            Self::Name(name) => Some(name),
+        }
+    }
+}
+
+impl From<Option<&str>> for EntityName {
+    fn from(name: Option<&str>) -> Self {
+        name.map_or(Self::Default, |name| Self::Name(name.into()))
+    }
+}
+
+/// What a name in an entity stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EntityType {
+    User,
+    ClientId,
+    Ip,
+}
+
+impl EntityType {
+    /// The name in Kafka's protocol.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::User => "user",
+            Self::ClientId => "client-id",
+            Self::Ip => "ip",
+        }
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::User, Self::ClientId, Self::Ip]
+            .into_iter()
+            .find(|entity_type| entity_type.name() == name)
+    }
+}
+
+impl fmt::Display for EntityType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
 /// The clients that a quota applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaEntity {
@@ -20,6 +69,27 @@ pub enum QuotaEntity {
     ClientId(EntityName),
     UserAndClientId(EntityName, EntityName),
     Ip(EntityName),
+}
+
+impl QuotaEntity {
+    /// The entity of one address. Each address has one spelling.
+    pub fn of_ip(ip: IpAddr) -> Self {
+        Self::Ip(EntityName::Name(ip.to_canonical().to_string().into()))
+    }
+
+    /// Its one or two names with their types.
+    pub fn parts(&self) -> impl Iterator<Item = (EntityType, &EntityName)> {
+        let (first, second) = match self {
+            Self::User(user) => ((EntityType::User, user), None),
+            Self::ClientId(client_id) => ((EntityType::ClientId, client_id), None),
+            Self::UserAndClientId(user, client_id) => (
+                (EntityType::User, user),
+                Some((EntityType::ClientId, client_id)),
+            ),
+            Self::Ip(ip) => ((EntityType::Ip, ip), None),
+        };
+        std::iter::once(first).chain(second)
+    }
 }
 
 /// What a quota limits.
