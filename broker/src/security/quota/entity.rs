@@ -16,6 +16,11 @@ pub enum EntityName {
 }
 
 impl EntityName {
+    /// The name of an address. Each address has one spelling.
+    pub fn of_ip(ip: IpAddr) -> Self {
+        Self::Name(ip.to_canonical().to_string().into())
+    }
+
     /// The name, or `None` for the default.
     pub fn get(&self) -> Option<&str> {
         match self {
@@ -72,9 +77,8 @@ pub enum QuotaEntity {
 }
 
 impl QuotaEntity {
-    /// The entity of one address. Each address has one spelling.
     pub fn of_ip(ip: IpAddr) -> Self {
-        Self::Ip(EntityName::Name(ip.to_canonical().to_string().into()))
+        Self::Ip(EntityName::of_ip(ip))
     }
 
     /// Its one or two names with their types.
