@@ -122,6 +122,26 @@ pub fn authority_secret(cluster: &str) -> String {
     format!("{cluster}-authority")
 }
 
+/// The Secret with the authority that issues the certificates of listeners.
+pub fn listeners_authority_secret(cluster: &str) -> String {
+    format!("{cluster}-listeners-authority")
+}
+
+/// The Secret with the operator's own authority for the certificates of users.
+pub fn clients_authority_secret(cluster: &str) -> String {
+    format!("{cluster}-clients-authority")
+}
+
+/// The Secret with which applications verify the certificates of listeners. Strimzi uses this name.
+pub fn cluster_ca_secret(cluster: &str) -> String {
+    format!("{cluster}-cluster-ca-cert")
+}
+
+/// The Secret with the files that the brokers' listeners read.
+pub fn listeners_secret(cluster: &str) -> String {
+    format!("{cluster}-listeners")
+}
+
 /// The Secret with the operator's certificate.
 pub fn operator_secret(cluster: &str) -> String {
     format!("{cluster}-operator-tls")

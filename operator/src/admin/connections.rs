@@ -351,15 +351,15 @@ mod tests {
 
     use super::*;
     use crate::certificates::{
-        CA, CERTIFICATE, ClusterCa, KEY, node_certificates, operator_certificate,
+        CA, CERTIFICATE, CaPurpose, ClusterCa, KEY, node_certificates, operator_certificate,
     };
 
     /// Node 1 now answers at the former address of node 0. It must not get node 0's requests.
     #[tokio::test]
     async fn a_node_is_asked_that_shows_the_certificate_of_the_node_that_is_meant() {
         let now = Timestamp::now();
-        let authorities =
-            ClusterCa::load_or_create(None, "c1", now, false).expect("an authority can be made");
+        let authorities = ClusterCa::load_or_create(CaPurpose::Nodes, None, "c1", now, false)
+            .expect("an authority can be made");
         let nodes = node_certificates(&authorities, "c1", &[("a-1".to_owned(), 1)], None, now)
             .expect("a certificate");
         let mut own = operator_certificate(&authorities, "c1", None, now).expect("a certificate");

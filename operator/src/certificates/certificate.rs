@@ -1,17 +1,25 @@
 //! Issues and parses single certificates.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
 };
 use time::OffsetDateTime;
-use x509_parser::extensions::GeneralName;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::pem::parse_x509_pem;
+
+use super::SecretData;
 
 /// New certificates are valid from this time ago, so that machines whose clocks are slow accept
 /// them.
 const CLOCK_SKEW_SECONDS: i64 = 300;
+
+/// Certificates are valid for one year, except those of authorities.
+const LIFETIME_SECONDS: i64 = 365 * 24 * 3600;
 
 /// A certificate could not be issued.
 #[derive(Debug, thiserror::Error)]
@@ -22,13 +30,30 @@ pub struct CertificateError {
 }
 
 /// A certificate and its private key, both as PEM.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct CertifiedKey {
     pub(super) certificate: Vec<u8>,
     pub(super) key: Vec<u8>,
 }
 
 impl CertifiedKey {
+    /// Reads the two entries of a Secret. `None` if one of them is missing.
+    pub(super) fn read(data: &SecretData, certificate: &str, key: &str) -> Option<Self> {
+        Some(Self {
+            certificate: data.get(certificate)?.clone(),
+            key: data.get(key)?.clone(),
+        })
+    }
+
+    /// The parsed certificate, if `ca` has issued it, its key belongs to it, and it is not due for
+    /// renewal.
+    pub(super) fn if_current(&self, ca: &Self, now: Timestamp) -> Option<CertificateInfo> {
+        let (own, ca) = (parse(&self.certificate)?, parse(&ca.certificate)?);
+        let is_current =
+            own.is_issued_by(&ca) && !own.is_due_for_renewal(now) && self.has_matching_key();
+        is_current.then_some(own)
+    }
+
     /// Whether the private key belongs to the certificate.
     pub(super) fn has_matching_key(&self) -> bool {
         let key = std::str::from_utf8(&self.key).ok();
@@ -50,6 +75,11 @@ pub(super) struct CertificateInfo {
     pub(super) not_before: i64,
     pub(super) not_after: i64,
     pub(super) uris: Vec<String>,
+    /// The host names and IP addresses among the subject alternative names.
+    pub(super) hosts: BTreeSet<String>,
+    pub(super) is_ca: bool,
+    key_id: Option<Vec<u8>>,
+    issuer_key_id: Option<Vec<u8>>,
 }
 
 /// The host name in a node's certificate. It can't be resolved with DNS. A client passes it to TLS to
@@ -93,41 +123,69 @@ pub(super) fn issue_ca(
     })
 }
 
-/// The subject alternative names of a certificate.
-pub(super) struct SubjectAltNames {
-    pub(super) uri: String,
-    pub(super) host_name: Option<String>,
+/// What a certificate is issued for.
+pub(super) enum Subject<'a> {
+    /// A node or the operator, on both ends of the links between them.
+    Peer {
+        uri: &'a str,
+        host_name: Option<&'a str>,
+    },
+    /// A listener, with the host names and IP addresses that clients connect to.
+    Listener(&'a BTreeSet<String>),
+    /// A Kafka client with this user name.
+    User(&'a str),
 }
 
-/// Issues a certificate that is signed by `ca`, for TLS clients and servers.
+impl Subject<'_> {
+    fn params(&self, now: Timestamp) -> Result<CertificateParams, rcgen::Error> {
+        use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+        let host = |host: &str| match host.parse() {
+            Ok(address) => Ok(SanType::IpAddress(address)),
+            Err(_) => host.try_into().map(SanType::DnsName),
+        };
+        let (common_name, names, usages) = match *self {
+            Self::Peer { uri, host_name } => {
+                let mut names = vec![SanType::URI(uri.try_into()?)];
+                names.extend(host_name.map(host).transpose()?);
+                ("chronik", names, vec![ServerAuth, ClientAuth])
+            }
+            Self::Listener(hosts) => {
+                let names: Result<_, _> = hosts.iter().map(|it| host(it)).collect();
+                ("chronik", names?, vec![ServerAuth])
+            }
+            Self::User(name) => (name, Vec::new(), vec![ClientAuth]),
+        };
+        let mut params = params(common_name, now, LIFETIME_SECONDS);
+        params.subject_alt_names = names;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = usages;
+        params.use_authority_key_identifier_extension = true;
+        Ok(params)
+    }
+
+    fn description(&self) -> String {
+        match *self {
+            Self::Peer { uri, .. } => uri.to_owned(),
+            Self::Listener(_) => "a listener".to_owned(),
+            Self::User(name) => format!("user {name}"),
+        }
+    }
+}
+
+/// Issues a certificate that is signed by `ca`.
 pub(super) fn issue(
     ca: &CertifiedKey,
-    names: &SubjectAltNames,
+    subject: &Subject<'_>,
     now: Timestamp,
-    lifetime_seconds: i64,
 ) -> Result<CertifiedKey, CertificateError> {
     let failed = |source| CertificateError {
-        subject: names.uri.clone(),
+        subject: subject.description(),
         source,
     };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let signer = KeyPair::from_pem(&text(&ca.key)).map_err(failed)?;
     let issuer = Issuer::from_ca_cert_pem(&text(&ca.certificate), signer).map_err(failed)?;
-    let mut params = params("chronik", now, lifetime_seconds);
-    params
-        .subject_alt_names
-        .push(SanType::URI(names.uri.as_str().try_into().map_err(failed)?));
-    if let Some(host_name) = &names.host_name {
-        params.subject_alt_names.push(SanType::DnsName(
-            host_name.as_str().try_into().map_err(failed)?,
-        ));
-    }
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    ];
-    params.use_authority_key_identifier_extension = true;
+    let params = subject.params(now).map_err(failed)?;
     let key = KeyPair::generate().map_err(failed)?;
     let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
     Ok(CertifiedKey {
@@ -136,28 +194,64 @@ pub(super) fn issue(
     })
 }
 
-/// Parses a certificate. Returns `None` if `pem` is not one.
+/// Parses the first certificate in `pem`. Returns `None` if there is none.
 pub(super) fn parse(pem: &[u8]) -> Option<CertificateInfo> {
     let (_, pem) = parse_x509_pem(pem).ok()?;
     let certificate = pem.parse_x509().ok()?;
-    let names = certificate.subject_alternative_name().ok().flatten();
-    let uris = names
-        .iter()
-        .flat_map(|names| &names.value.general_names)
-        .filter_map(|name| match name {
-            GeneralName::URI(uri) => Some((*uri).to_owned()),
-            _ => None,
-        });
-    Some(CertificateInfo {
+    let mut info = CertificateInfo {
         subject: certificate.subject().to_string(),
         issuer: certificate.issuer().to_string(),
         not_before: certificate.validity().not_before.timestamp(),
         not_after: certificate.validity().not_after.timestamp(),
-        uris: uris.collect(),
-    })
+        uris: Vec::new(),
+        hosts: BTreeSet::new(),
+        is_ca: certificate.is_ca(),
+        key_id: None,
+        issuer_key_id: None,
+    };
+    for extension in certificate.extensions() {
+        match extension.parsed_extension() {
+            ParsedExtension::SubjectAlternativeName(names) => {
+                for name in &names.general_names {
+                    info.add_name(name);
+                }
+            }
+            ParsedExtension::SubjectKeyIdentifier(id) => info.key_id = Some(id.0.to_vec()),
+            ParsedExtension::AuthorityKeyIdentifier(id) => {
+                info.issuer_key_id = id.key_identifier.as_ref().map(|id| id.0.to_vec());
+            }
+            _ => {}
+        }
+    }
+    Some(info)
 }
 
 impl CertificateInfo {
+    fn add_name(&mut self, name: &GeneralName<'_>) {
+        match *name {
+            GeneralName::URI(uri) => self.uris.push(uri.to_owned()),
+            GeneralName::DNSName(host) => {
+                self.hosts.insert(host.to_owned());
+            }
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+                let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                self.hosts.extend(address.ok().map(|it| it.to_string()));
+            }
+            _ => {}
+        }
+    }
+
+    /// A CA that is renewed with a new key may keep its name, so the ids of the keys count, too.
+    fn is_issued_by(&self, ca: &Self) -> bool {
+        self.issuer == ca.subject && (ca.key_id.is_none() || ca.key_id == self.issuer_key_id)
+    }
+
+    /// The seconds since the operator has issued the certificate.
+    pub(super) fn age_seconds(&self, now: Timestamp) -> i64 {
+        now.as_second() - self.not_before - CLOCK_SKEW_SECONDS
+    }
+
     /// Whether less than a third of the certificate's lifetime is left.
     pub(super) fn is_due_for_renewal(&self, now: Timestamp) -> bool {
         let lifetime = self.not_after - self.not_before;

@@ -1,5 +1,5 @@
-//! Certificates for mutual TLS: a certificate authority (CA) for each cluster, a certificate for each
-//! node, and one for the operator.
+//! The certificate authorities (CAs) of a cluster, and the certificates of its nodes, of the operator,
+//! of its listeners and of its users.
 //!
 //! A node's certificate contains the cluster id and the node id, so that the other end of a
 //! connection can verify both. All certificates and keys are stored in Secrets. This module does no
@@ -7,15 +7,17 @@
 //! Secret should have.
 //!
 //! Reading order: [`certificate`] (issue and parse one certificate), [`authority`] (the CA and its
-//! rotation), [`nodes`] (the certificates of nodes and of the operator).
+//! rotation), [`nodes`] (the certificates of nodes and of the operator), [`listeners`], [`clients`].
 
 mod authority;
 mod certificate;
+pub mod clients;
+pub mod listeners;
 mod nodes;
 #[cfg(test)]
 mod tests;
 
-pub use authority::{ClusterCa, ROTATE_ANNOTATION};
+pub use authority::{CaPurpose, ClusterCa, ROTATE_ANNOTATION};
 pub use certificate::{CertificateError, tls_server_name};
 pub use nodes::{node_certificates, operator_certificate};
 

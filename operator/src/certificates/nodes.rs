@@ -4,41 +4,26 @@
 use jiff::Timestamp;
 
 use super::authority::ClusterCa;
-use super::certificate::{self, CertificateError, CertifiedKey, SubjectAltNames};
+use super::certificate::{self, CertificateError, CertifiedKey, Subject};
 use super::{CA, CERTIFICATE, KEY, SecretData, tls_server_name};
 
-/// Certificates are valid for one year.
-const LIFETIME_SECONDS: i64 = 365 * 24 * 3600;
-
-/// Returns `current` if its URI is that of `names`, its key belongs to it, the current CA has issued
-/// it, and it is not due for renewal. Otherwise issues a new certificate.
+/// Returns `current` if it has this URI and needs no renewal. Otherwise issues a new certificate.
 fn keep_or_issue(
     ca: &ClusterCa,
-    names: &SubjectAltNames,
+    uri: &str,
+    host_name: Option<&str>,
     current: Option<CertifiedKey>,
     now: Timestamp,
 ) -> Result<CertifiedKey, CertificateError> {
     let issuer = ca.issuer();
-    let issuer_name = certificate::parse(&issuer.certificate).map(|it| it.subject);
     let is_usable = |current: &CertifiedKey| {
-        certificate::parse(&current.certificate).is_some_and(|it| {
-            it.uris == [names.uri.clone()]
-                && Some(&it.issuer) == issuer_name.as_ref()
-                && !it.is_due_for_renewal(now)
-        }) && current.has_matching_key()
+        let parsed = current.if_current(&issuer, now);
+        parsed.is_some_and(|it| it.uris == [uri])
     };
     match current.filter(is_usable) {
         Some(current) => Ok(current),
-        None => certificate::issue(&issuer, names, now, LIFETIME_SECONDS),
+        None => certificate::issue(&issuer, &Subject::Peer { uri, host_name }, now),
     }
-}
-
-fn certified_key(data: Option<&SecretData>, certificate: &str, key: &str) -> Option<CertifiedKey> {
-    let data = data?;
-    Some(CertifiedKey {
-        certificate: data.get(certificate)?.clone(),
-        key: data.get(key)?.clone(),
-    })
 }
 
 /// The data that a pool's Secret should have: the trusted CAs, and `POD.crt` and `POD.key` for each
@@ -53,12 +38,10 @@ pub fn node_certificates(
     let mut data = SecretData::from([(CA.to_owned(), ca.trust_bundle())]);
     for (pod, node) in pods {
         let (certificate, key) = (format!("{pod}.crt"), format!("{pod}.key"));
-        let names = SubjectAltNames {
-            uri: format!("chronik://{cluster_id}/node/{node}"),
-            host_name: Some(tls_server_name(cluster_id, *node)),
-        };
-        let current = certified_key(secret, &certificate, &key);
-        let issued = keep_or_issue(ca, &names, current, now)?;
+        let uri = format!("chronik://{cluster_id}/node/{node}");
+        let host_name = tls_server_name(cluster_id, *node);
+        let current = secret.and_then(|data| CertifiedKey::read(data, &certificate, &key));
+        let issued = keep_or_issue(ca, &uri, Some(&host_name), current, now)?;
         data.insert(certificate, issued.certificate);
         data.insert(key, issued.key);
     }
@@ -73,11 +56,9 @@ pub fn operator_certificate(
     secret: Option<&SecretData>,
     now: Timestamp,
 ) -> Result<SecretData, CertificateError> {
-    let names = SubjectAltNames {
-        uri: format!("chronik://{cluster_id}/operator"),
-        host_name: None,
-    };
-    let issued = keep_or_issue(ca, &names, certified_key(secret, CERTIFICATE, KEY), now)?;
+    let uri = format!("chronik://{cluster_id}/operator");
+    let current = secret.and_then(|data| CertifiedKey::read(data, CERTIFICATE, KEY));
+    let issued = keep_or_issue(ca, &uri, None, current, now)?;
     Ok(SecretData::from([
         (CA.to_owned(), ca.trust_bundle()),
         (CERTIFICATE.to_owned(), issued.certificate),

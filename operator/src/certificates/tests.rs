@@ -31,7 +31,8 @@ fn nodes(
 }
 
 fn ca(secret: Option<&SecretData>, now: Timestamp) -> ClusterCa {
-    ClusterCa::load_or_create(secret, "c1", now, false).expect("a CA can be issued")
+    ClusterCa::load_or_create(CaPurpose::Nodes, secret, "c1", now, false)
+        .expect("a CA can be issued")
 }
 
 #[test]
@@ -122,8 +123,14 @@ fn an_authority_is_succeeded_in_steps_that_overlap() {
     let mut phases = vec![current.phase()];
     for round in 0..40 {
         let now = after(round * PROPAGATION_SECONDS / 4);
-        current =
-            ClusterCa::load_or_create(Some(current.data()), "c1", now, round == 1).expect("a CA");
+        current = ClusterCa::load_or_create(
+            CaPurpose::Nodes,
+            Some(current.data()),
+            "c1",
+            now,
+            round == 1,
+        )
+        .expect("a CA");
         let data = nodes(&current, &pods, Some(&before), now);
         assert!(
             trusts(&data, &before["a-0.crt"]) && trusts(&before, &data["a-0.crt"]),

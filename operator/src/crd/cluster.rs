@@ -9,6 +9,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::listener::{Authorization, Listener, SecretRef, default_kafka_port};
 use super::metadata::InheritedMetadata;
 use super::pool::Pool;
 use super::status::ChronikClusterStatus;
@@ -60,6 +61,8 @@ use super::status::ChronikClusterStatus;
         .message("The cluster's name must consist of lower-case letters, digits and '-', and start with a letter, because it is part of host names."),
     validation = Rule::new("self.spec.pools.all(p, size(self.metadata.name) + size(p.name) + 1 <= 52)")
         .message("The cluster's name and a pool's name together may have 51 characters, because they form the name of the pool's StatefulSet."),
+    validation = Rule::new("self.spec.listeners.all(l, l.type == 'Internal' || size(self.metadata.name) + size(l.name) <= 51)")
+        .message("The cluster's name and the name of a listener that is not Internal together may have 51 characters, because they form the names of Services."),
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
@@ -119,12 +122,30 @@ pub struct ChronikClusterSpec {
     ).message("Node ids, racks, listeners and folders are the operator's. Remove node.id, broker.id, broker.rack, listeners, advertised.listeners, log.dir and log.dirs from config."))]
     pub config: BTreeMap<String, String>,
 
-    /// Listener for Kafka clients. Exactly one is supported: without encryption, and reachable from
-    /// inside the Kubernetes cluster. Defaults to a listener `kafka` on port 9092.
+    /// Listeners for Kafka clients. At least one has the type `Internal`. Defaults to a listener
+    /// `kafka` on port 9092, without TLS and without authentication.
     #[serde(default = "default_listeners")]
-    #[schemars(length(min = 1, max = 1))]
-    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_owned()]))]
+    #[schemars(length(min = 1, max = 8))]
+    #[x_kube(
+        merge_strategy = ListMerge::Map(vec!["name".to_owned()]),
+        validation = Rule::new("self.exists(l, l.type == 'Internal')")
+            .message("At least one listener must have the type Internal, because a node needs an address when it starts. Use allowedPeers to restrict it."),
+        validation = Rule::new("self.all(a, self.exists_one(b, a.port == b.port))")
+            .message("Two listeners have the same port. The default is 9092: give each listener its own."),
+    )]
     pub listeners: Vec<Listener>,
+
+    /// Turns the authorizer on: clients may do only what an ACL allows. Without this field every
+    /// client may do everything. A change restarts the nodes one after the other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authorization: Option<Authorization>,
+
+    /// Secret with the authority of client certificates. Listeners trust the certificates in its
+    /// `ca.crt` and `tls.crt`. With the private key, as PKCS#8 in `ca.key` or `tls.key`, the
+    /// operator also issues the certificates of users. Defaults to an authority that the operator
+    /// creates and rotates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients_ca: Option<SecretRef>,
 
     /// Container image of the brokers. A change replaces the nodes one after the other. Defaults to
     /// the operator's default image at the time when the cluster is created. That image is kept in
@@ -171,41 +192,6 @@ pub enum Rebalance {
     OnScale,
 }
 
-/// Listener for Kafka clients.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Listener {
-    /// Name of the listener, and of its port in the pods and Services.
-    #[schemars(
-        length(min = 1, max = 15),
-        regex(pattern = "^[a-z]([-a-z0-9]*[a-z0-9])?$")
-    )]
-    #[x_kube(validation = Rule::new("!(self in ['wal', 'grpc', 'http'])").message("A listener can't be called wal, grpc or http, because the nodes have other ports of these names."))]
-    pub name: String,
-    /// From where the listener can be reached. `Internal`, the default and only type, is reachable
-    /// from inside the Kubernetes cluster.
-    #[serde(rename = "type", default)]
-    pub kind: ListenerType,
-    /// Port that clients connect to. Defaults to 9092.
-    #[serde(default = "default_kafka_port")]
-    #[schemars(range(min = 1024, max = 65535))]
-    #[x_kube(validation = Rule::new("!(self in [9291, 9391, 9491])").message("The ports 9291, 9391 and 9491 are taken: nodes use them for replication, metadata and health checks."))]
-    pub port: i32,
-    /// Peers that may connect to the listener, as in a NetworkPolicy. Defaults to all. Nodes of the
-    /// cluster may always connect. It has no effect on a network that ignores NetworkPolicies.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 100))]
-    pub allowed_peers: Vec<NetworkPolicyPeer>,
-}
-
-/// From where a listener can be reached.
-#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ListenerType {
-    /// From inside the Kubernetes cluster.
-    #[default]
-    Internal,
-}
-
 impl ChronikClusterSpec {
     /// The port for Kafka clients. The API server fills in a missing listener; a spec that did not
     /// pass through it gets the same default here.
@@ -250,15 +236,6 @@ fn default_metadata_voters() -> i32 {
     3
 }
 
-fn default_kafka_port() -> i32 {
-    9092
-}
-
 fn default_listeners() -> Vec<Listener> {
-    vec![Listener {
-        name: "kafka".to_owned(),
-        kind: ListenerType::Internal,
-        port: default_kafka_port(),
-        allowed_peers: Vec::new(),
-    }]
+    vec![Listener::default()]
 }

@@ -5,6 +5,7 @@
 
 mod bounds;
 mod cluster;
+mod listener;
 mod metadata;
 mod object;
 mod pool;
@@ -15,8 +16,9 @@ mod template;
 mod tests;
 pub mod yaml;
 
-pub use cluster::{
-    ChronikCluster, ChronikClusterSpec, DeletionPolicy, Listener, ListenerType, Rebalance,
+pub use cluster::{ChronikCluster, ChronikClusterSpec, DeletionPolicy, Rebalance};
+pub use listener::{
+    Authentication, AuthenticationType, Authorization, Listener, ListenerType, SecretRef,
 };
 pub use metadata::InheritedMetadata;
 pub use object::{ClusterObject, UnreadableCluster};

@@ -15,7 +15,7 @@ use super::dereference::{ObservedObjects, belongs_to};
 use super::error::Attempt;
 use crate::admin::Credentials;
 use crate::build::{self, DesiredCluster, DesiredPool, Kind, Object};
-use crate::certificates::{self, ClusterCa, ROTATE_ANNOTATION, SecretData};
+use crate::certificates::{self, CaPurpose, ClusterCa, ROTATE_ANNOTATION, SecretData};
 use crate::lifecycle::Problem;
 use crate::names;
 
@@ -87,6 +87,7 @@ pub(super) async fn cluster_certificates(
         .zip(current.as_ref())
         .and_then(|(secret, current)| rotation_request(secret, current));
     let mut authorities = ClusterCa::load_or_create(
+        CaPurpose::Nodes,
         current.as_ref(),
         &desired.cluster_id,
         now,

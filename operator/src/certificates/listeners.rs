@@ -1,0 +1,158 @@
+//! The Secret with the files that listeners read: a certificate and a key for each listener with TLS,
+//! and the clients' authority.
+//!
+//! What comes from a person's Secret is checked and copied. So brokers never see the key of the
+//! clients' authority, and they still start if that Secret is deleted or damaged. All nodes share a
+//! listener's certificate, because clients trust them equally.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use super::authority::ClusterCa;
+use super::certificate::{self, CertificateError, CertifiedKey, Subject};
+use super::clients::{ClientsCa, ClientsCaError};
+use super::{CERTIFICATE, KEY, SecretData};
+
+/// Takes the place of a listener's name in the entries for the clients' authority. Names of listeners
+/// have no `_`.
+pub const CLIENTS_CA: &str = "clients_ca";
+
+/// The time after which brokers use a new certificate, if their pods are changed, too.
+const RELOAD_SECONDS: i64 = 10;
+
+/// Where a certificate comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Source {
+    /// The operator issues it for these host names and IP addresses.
+    Issued(BTreeSet<String>),
+    /// It is copied from the Secret with this name.
+    Copied(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    #[error("it does not exist")]
+    NoSecret,
+    #[error("it has no certificate in tls.crt")]
+    NoCertificate,
+    #[error("it has no unencrypted private key in tls.key")]
+    NoKey,
+    #[error(transparent)]
+    ClientsCa(#[from] ClientsCaError),
+}
+
+/// The entry with a listener's certificate.
+pub fn certificate_entry(listener: &str) -> String {
+    format!("{listener}.crt")
+}
+
+/// The entry with a listener's private key.
+pub fn key_entry(listener: &str) -> String {
+    format!("{listener}.key")
+}
+
+/// The entry with the name of the Secret that a certificate was copied from.
+fn source_entry(listener: &str) -> String {
+    format!("{listener}.source")
+}
+
+/// The data of the Secret, by listener.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct ListenerFiles {
+    data: SecretData,
+}
+
+impl ListenerFiles {
+    pub fn new(data: SecretData) -> Self {
+        Self { data }
+    }
+
+    pub fn data(&self) -> &SecretData {
+        &self.data
+    }
+
+    pub fn has(&self, listener: &str) -> bool {
+        self.data.contains_key(&certificate_entry(listener))
+    }
+
+    /// The listeners that have a certificate, each with its source. With these the certificates are
+    /// renewed without the spec.
+    pub fn sources(&self) -> impl Iterator<Item = (String, Source)> {
+        self.data.iter().filter_map(|(entry, pem)| {
+            let listener = entry.strip_suffix(".crt")?;
+            let source = match self.data.get(&source_entry(listener)) {
+                Some(secret) => Source::Copied(String::from_utf8_lossy(secret).into_owned()),
+                None => Source::Issued(certificate::parse(pem)?.hosts),
+            };
+            Some((listener.to_owned(), source))
+        })
+    }
+
+    /// Removes the entries of all other listeners.
+    pub fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.data
+            .retain(|entry, _| entry.split_once('.').is_some_and(|(it, _)| is_kept(it)));
+    }
+
+    /// Issues a certificate, unless the current one has all `hosts` and needs no renewal.
+    pub fn issue(
+        &mut self,
+        listener: &str,
+        ca: &ClusterCa,
+        hosts: &BTreeSet<String>,
+        now: Timestamp,
+    ) -> Result<(), CertificateError> {
+        let issuer = ca.issuer();
+        let (certificate, key) = (certificate_entry(listener), key_entry(listener));
+        let current = CertifiedKey::read(&self.data, &certificate, &key);
+        let current = current.and_then(|it| it.if_current(&issuer, now));
+        if !current.is_some_and(|it| it.hosts.is_superset(hosts)) {
+            let issued = certificate::issue(&issuer, &Subject::Listener(hosts), now)?;
+            self.data.insert(certificate, issued.certificate);
+            self.data.insert(key, issued.key);
+        }
+        self.data.remove(&source_entry(listener));
+        Ok(())
+    }
+
+    /// Copies a certificate from the Secret `name`, whose data is `secret`. After an error the current
+    /// one stays.
+    pub fn copy(
+        &mut self,
+        listener: &str,
+        name: &str,
+        secret: Option<&SecretData>,
+    ) -> Result<(), CopyError> {
+        let secret = secret.ok_or(CopyError::NoSecret)?;
+        let certificate = if listener == CLIENTS_CA {
+            ClientsCa::read(secret)?.trust_bundle().to_vec()
+        } else {
+            let certificate = secret.get(CERTIFICATE);
+            let certificate = certificate.filter(|pem| certificate::parse(pem).is_some());
+            let certificate = certificate.ok_or(CopyError::NoCertificate)?;
+            let key = secret.get(KEY).filter(|pem| is_plain_key(pem));
+            let key = key.ok_or(CopyError::NoKey)?;
+            self.data.insert(key_entry(listener), key.clone());
+            certificate.clone()
+        };
+        self.data.insert(certificate_entry(listener), certificate);
+        self.data.insert(source_entry(listener), name.into());
+        Ok(())
+    }
+
+    /// Whether clients can be sent to `host`: the brokers have had the time to load a certificate with
+    /// that name. The names in a copied certificate are its owner's choice.
+    pub fn is_valid_for(&self, listener: &str, host: &str, now: Timestamp) -> bool {
+        let pem = self.data.get(&certificate_entry(listener));
+        let parsed = pem.and_then(|pem| certificate::parse(pem));
+        self.data.contains_key(&source_entry(listener))
+            || parsed
+                .is_some_and(|it| it.hosts.contains(host) && it.age_seconds(now) >= RELOAD_SECONDS)
+    }
+}
+
+fn is_plain_key(pem: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(pem);
+    text.contains("PRIVATE KEY-----") && !text.contains("ENCRYPTED")
+}
