@@ -15,6 +15,8 @@ settings! {
             "Time that the first batch of a transaction waits until the producer's previous transaction has ended, in ms.";
         advertised_listeners: Option<Vec<String>> = List "advertised.listeners", None, Any, ReadOnly,
             "Address that clients use to connect to this broker. The same as `advertised_addr`.";
+        authorizer_class_name: String = String "authorizer.class.name", Some(""), Any, ReadOnly,
+            "`org.apache.kafka.metadata.authorizer.StandardAuthorizer` checks each request against the ACLs. Without it, every client may do everything.";
         auto_create_topics_enable: bool = Boolean "auto.create.topics.enable", Some("true"), Any, ReadOnly,
             "Whether a topic is created when a client requests metadata for a topic that does not exist.";
         auto_leader_rebalance_enable: bool = Boolean "auto.leader.rebalance.enable", Some("true"), Any, ReadOnly,
@@ -368,6 +370,10 @@ impl ReplicaSelector {
 }
 
 impl BrokerConfig {
+    pub fn has_authorizer(&self) -> bool {
+        !self.authorizer_class_name.is_empty()
+    }
+
     /// The setting `replica.selector.class`.
     pub fn replica_selector(&self) -> ReplicaSelector {
         ReplicaSelector::from_class_name(self.replica_selector_class.as_deref())

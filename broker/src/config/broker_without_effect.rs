@@ -9,7 +9,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Class "alter.config.policy.class.name", None, Any, ReadOnly;
     Int "alter.log.dirs.replication.quota.window.num", Some("11"), AtLeast(1), ReadOnly;
     Int "alter.log.dirs.replication.quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly;
-    String "authorizer.class.name", Some(""), Any, ReadOnly;
     Int "background.threads", Some("10"), AtLeast(1), ClusterWide;
     Int "broker.heartbeat.interval.ms", Some("2000"), Any, ReadOnly;
     Int "broker.session.timeout.ms", Some("9000"), Any, ReadOnly;

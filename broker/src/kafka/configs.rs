@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 
+use super::authorization::{Access, denial};
 use super::controller_client::{ControllerClient, RequestDeadline};
 use super::errors::ApiError;
 use super::topics::check_name;
@@ -19,6 +20,8 @@ use crate::config::{
 };
 use crate::metadata::{Command, ConfigChange, ConfigResource, Image};
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// The resource types on the wire, as in Kafka's `ConfigResource.Type`.
 pub(super) mod resource_type {
@@ -52,6 +55,22 @@ pub(super) enum ConfigAlteration {
     Replace(Vec<(String, Option<String>)>),
     /// Changes single settings.
     Change(Vec<(String, ConfigOperation)>),
+}
+
+/// Checks an operation on the settings of a resource. Those that belong to no topic and no group
+/// are the cluster's.
+pub(super) fn authorize(
+    access: Access<'_>,
+    operation: AclOperation,
+    kind: i8,
+    name: &str,
+) -> Result<(), ApiError> {
+    let resource = match kind {
+        resource_type::TOPIC => Resource::Topic(name),
+        resource_type::GROUP => Resource::Group(name),
+        _ => Resource::Cluster,
+    };
+    access.authorize(operation, resource).map_err(denial)
 }
 
 /// Checks that a resource exists and that its settings can be changed here.
@@ -339,6 +358,7 @@ const CONCURRENT_ALTERATIONS: usize = 64;
 /// Alters each resource independently. Duplicate resources are rejected.
 pub(super) async fn alter_each(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     resources: Vec<ResourceAlteration<'_>>,
     validate_only: bool,
     deadline: RequestDeadline,
@@ -347,7 +367,14 @@ pub(super) async fn alter_each(
     for ResourceAlteration { kind, name, .. } in &resources {
         *counts.entry((*kind, *name)).or_default() += 1;
     }
-    let alterations = resources.into_iter().map(|resource| {
+    let alterations = resources.into_iter().map(|mut resource| {
+        let allowed = authorize(
+            access,
+            AclOperation::AlterConfigs,
+            resource.kind,
+            resource.name,
+        );
+        resource.alteration = allowed.and(resource.alteration);
         let is_duplicate = counts[&(resource.kind, resource.name)] > 1;
         alter_one(controller, resource, is_duplicate, validate_only, deadline).boxed()
     });

@@ -8,7 +8,7 @@ use super::Broker;
 use super::errors::ApiError;
 use crate::config::Settings;
 use crate::metadata::propose;
-use crate::metadata::{Command, MetadataPlane};
+use crate::metadata::{Command, MetadataPlane, Outcome};
 use crate::protocol::ErrorCode;
 
 /// The timeout for changes whose request has no timeout.
@@ -35,10 +35,18 @@ impl<'a> ControllerClient<'a> {
         command: Command,
         deadline: RequestDeadline,
     ) -> Result<(), ApiError> {
+        self.propose_for_outcome(command, deadline).await.map(drop)
+    }
+
+    /// Like [`Self::propose`], for a command that has a result.
+    pub(super) async fn propose_for_outcome(
+        &self,
+        command: Command,
+        deadline: RequestDeadline,
+    ) -> Result<Outcome, ApiError> {
         deadline
             .limit(propose::propose(self.metadata, command))
-            .await?;
-        Ok(())
+            .await
     }
 
     /// Proposes a command on many partitions. Returns one outcome for each partition, in the order

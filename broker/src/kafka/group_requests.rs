@@ -4,11 +4,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::Broker;
+use super::authorization::Access;
 use super::errors::shortened;
 use crate::coordinator::group::{GroupError, GroupType};
 use crate::ids::TopicId;
 use crate::metadata::{Feature, Image, Topic};
 use crate::protocol::{ErrorCode, StrBytes, Uuid};
+use crate::security::acl::AclOperation;
 
 /// The longest string that is accepted, in bytes. The records of the coordinator must be able to
 /// hold it, with the random suffix that turns an instance id into a member id.
@@ -58,6 +60,16 @@ pub(super) fn check_enabled(
     } else {
         Err(ErrorCode::UnsupportedVersion)
     }
+}
+
+/// The description of a group names topics. The client must be allowed to describe all of them.
+pub(super) fn authorize_described_topics<'a>(
+    access: Access<'_>,
+    topics: impl IntoIterator<Item = &'a str>,
+) -> Result<(), GroupError> {
+    let message = "The group has topics that the client is not authorized to describe.";
+    let allowed = access.authorize_topics(AclOperation::Describe, topics);
+    allowed.map_err(|code| GroupError::new(code, message))
 }
 
 /// Whether the records of the coordinator can hold these strings.

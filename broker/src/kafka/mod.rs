@@ -5,9 +5,9 @@
 //! API; its module doc explains how to add one. [`request_handler`] is the interface between the two.
 //! The other modules belong to the connections, or hold what several APIs need.
 
+mod acls;
 pub mod api;
-mod authorization;
-mod authorized_operations;
+pub mod authorization;
 pub mod configs;
 mod connection;
 pub mod connection_quotas;
@@ -19,6 +19,7 @@ mod group_requests;
 pub mod limits;
 pub mod listener;
 mod listener_context;
+mod listener_view;
 pub mod metrics;
 mod network_threads;
 pub mod offload;
@@ -88,6 +89,8 @@ pub struct Broker {
     pub producer_ids: ProducerIds,
     /// Static and dynamic settings.
     pub settings: Arc<Settings>,
+    /// What the authorizer has denied.
+    pub audit: authorization::AuditLog,
     /// Fetch sessions (KIP-227).
     pub fetch_sessions: Arc<fetch_session::FetchSessionCache>,
     /// Threads for work that would block a network thread.

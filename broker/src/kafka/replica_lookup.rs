@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::ids::{NodeId, PartitionIndex, TopicId, TopicPartition};
 use crate::kafka::Broker;
-use crate::metadata::{Image, PartitionRegistration, Topic};
+use crate::metadata::{Image, ListenerId, PartitionRegistration, Topic};
 use crate::protocol::fields::{CurrentLeader, NodeEndpoint, TopicRef};
 use crate::protocol::{ErrorCode, Uuid};
 use crate::stream::Partition;
@@ -78,9 +78,10 @@ fn registration(topic: &Topic, index: i32) -> Option<&Arc<PartitionRegistration>
 }
 
 /// The leader of a partition according to the metadata image (KIP-951). Adds the address of that
-/// node to `endpoints`, unless it is there already.
+/// node to `endpoints`, unless it is there already or the node lacks the listener.
 pub(super) fn current_leader(
     image: &Image,
+    listener: &ListenerId,
     topic: &TopicRef,
     index: i32,
     endpoints: &mut Vec<NodeEndpoint>,
@@ -95,11 +96,12 @@ pub(super) fn current_leader(
     let leader = registration.leader.and_then(|leader| image.node(leader));
     if let Some(node) =
         leader.filter(|node| endpoints.iter().all(|known| known.node_id != node.id.get()))
+        && let Some((host, port)) = image.client_address(node, listener)
     {
         endpoints.push(NodeEndpoint {
             node_id: node.id.get(),
-            host: node.host.clone(),
-            port: node.port,
+            host: host.to_owned(),
+            port,
             rack: node.rack.clone(),
         });
     }

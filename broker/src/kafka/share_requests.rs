@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 
+use super::authorization::denial;
 use super::errors::ApiError;
 use super::replica_lookup::{current_leader, find_replica};
 use super::{Broker, RequestContext};
@@ -14,6 +15,7 @@ use crate::metadata::{Feature, Image};
 use crate::protocol::fields::{CurrentLeader, NodeEndpoint, TopicRef};
 use crate::protocol::share_fetch::TopicIdPartition;
 use crate::protocol::{ErrorCode, Uuid};
+use crate::security::acl::AclOperation;
 use crate::share::{
     AcknowledgeType, Acknowledgement, ShareError, ShareOptions, SharePartition, ShareSessionKey,
 };
@@ -59,6 +61,7 @@ impl From<ShareError> for ApiError {
 
 /// The member that sent a ShareFetch or ShareAcknowledge request.
 pub(super) struct ShareMember<'a> {
+    context: &'a RequestContext,
     pub broker: &'a Broker,
     pub key: ShareSessionKey,
     pub options: ShareOptions,
@@ -71,10 +74,15 @@ impl<'a> ShareMember<'a> {
         member: Option<&str>,
     ) -> Result<Self, ErrorCode> {
         check_enabled(context)?;
+        let group = group.ok_or(ErrorCode::InvalidRequest)?;
+        context
+            .access()
+            .authorize_group(AclOperation::Read, group)?;
         let member = member.filter(|id| (1..=MAX_MEMBER_ID_CHARS).contains(&id.chars().count()));
-        let (group, member) = group.zip(member).ok_or(ErrorCode::InvalidRequest)?;
+        let member = member.ok_or(ErrorCode::InvalidRequest)?;
         let broker = &*context.broker;
         Ok(Self {
+            context,
             broker,
             key: ShareSessionKey {
                 group: group.into(),
@@ -88,7 +96,25 @@ impl<'a> ShareMember<'a> {
         self.options.limits.lock_duration.as_millis() as i32
     }
 
+    /// Checks that the member may read the topic of a partition.
+    fn authorize(&self, id: TopicIdPartition) -> Result<(), ApiError> {
+        let access = self.context.access();
+        access
+            .authorize_topic_ref(AclOperation::Read, &topic_ref(id))
+            .map_err(denial)
+    }
+
+    /// Checks the group and the topic of a partition, for a request that has waited.
+    pub(super) fn authorize_again(&self, id: TopicIdPartition) -> Result<(), ApiError> {
+        let access = self.context.access();
+        // Clients expect the error of a group only for the whole request.
+        let group = access.authorize_group(AclOperation::Read, &self.key.group);
+        group.map_err(|_| denial(ErrorCode::TopicAuthorizationFailed))?;
+        self.authorize(id)
+    }
+
     pub(super) fn partition(&self, id: TopicIdPartition) -> Result<Arc<SharePartition>, ApiError> {
+        self.authorize(id)?;
         let replica = find_replica(self.broker, &topic_ref(id), id.index)
             .map_err(ApiError::without_message)?;
         Ok(self
@@ -131,6 +157,7 @@ impl<'a> ShareMember<'a> {
         (error.code == ErrorCode::NotLeaderOrFollower).then(|| {
             current_leader(
                 &self.broker.metadata.image(),
+                &self.context.session.listener,
                 &topic_ref(id),
                 id.index,
                 endpoints,

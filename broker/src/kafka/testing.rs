@@ -9,6 +9,7 @@ use kafka_wire::{KafkaRequest, KafkaResponse};
 use kafka_wire_core::{ApiVersion, DecodeLimits, KafkaEncode};
 use tokio::sync::watch;
 
+use super::authorization::AuditLog;
 use super::fetch_session::FetchSessionCache;
 use super::offload::OffloadPools;
 use super::session::Session;
@@ -110,6 +111,7 @@ impl TestBroker {
             logs: Arc::clone(&node.logs),
             wal: Arc::clone(&node.wal),
             settings,
+            audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(10)),
             offload: OffloadPools::default(),
             response_memory,

@@ -43,6 +43,7 @@ use crate::io::disk::Disk;
 use crate::io::net::{Listener, Network};
 use crate::io::rng::Rng;
 use crate::kafka::Broker;
+use crate::kafka::authorization::AuditLog;
 use crate::kafka::fetch_session::FetchSessionCache;
 use crate::kafka::offload::OffloadPools;
 use crate::log::LogManager;
@@ -289,6 +290,7 @@ impl Planes {
             partitions: self.partitions.clone(),
             logs: self.logs.clone(),
             wal: self.wal.clone(),
+            audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
             offload: OffloadPools::default(),
             response_memory: ResponseMemory::default(),

@@ -9,6 +9,7 @@ pub mod scram;
 
 // What a client may do.
 pub mod acl;
+pub mod audit;
 pub mod authorizer;
 
 // How much it may do.

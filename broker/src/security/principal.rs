@@ -25,6 +25,11 @@ impl Principal {
         Self::user("ANONYMOUS")
     }
 
+    /// A value that sorts before all principals.
+    pub(super) fn lowest() -> Self {
+        Self(Arc::default())
+    }
+
     /// The name without the type.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, name)| name)

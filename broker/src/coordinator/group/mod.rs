@@ -37,7 +37,7 @@ pub(crate) use self::classic::{
 };
 pub(crate) use self::consumer::{
     ConsumerGroupDescription, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse,
-    ConsumerMemberDescription,
+    ConsumerMemberDescription, TopicFilter,
 };
 use self::metrics::GroupMetrics;
 pub use self::modern::GroupType;

@@ -42,6 +42,9 @@ impl NodeMetrics {
         let latest_groups = LatestGroups::default();
         let mut registry = Registry::default();
         listener.register(registry.sub_registry_with_prefix("chronik"));
+        broker
+            .audit
+            .register(registry.sub_registry_with_prefix("chronik"));
         planes
             .link_metrics
             .register(registry.sub_registry_with_prefix("chronik"));

@@ -8,6 +8,7 @@ use crate::kafka::transaction_requests::client_error;
 use crate::message;
 use crate::protocol::ErrorCode;
 use crate::record::TransactionVersion;
+use crate::security::acl::AclOperation;
 
 /// First version whose clients know `ProducerFenced`.
 const PRODUCER_FENCED_VERSION: i16 = 2;
@@ -26,6 +27,9 @@ pub async fn handle(
 }
 
 async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    let access = context.access();
+    access.authorize_transactional_id(AclOperation::Write, &request.transactional_id)?;
+    access.authorize_group(AclOperation::Read, &request.group_id)?;
     let groups = &context.broker.groups.runtime;
     // This creates the topic if no client has used a group yet.
     groups.find_coordinator(&request.group_id).await;

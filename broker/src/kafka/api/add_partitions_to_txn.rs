@@ -16,6 +16,7 @@ use crate::kafka::transaction_requests::{client_error, transaction_version};
 use crate::message;
 use crate::metadata::Image;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// First version whose clients know `ProducerFenced`.
 const PRODUCER_FENCED_VERSION: i16 = 2;
@@ -37,6 +38,14 @@ pub async fn handle(
             results_by_topic_v3_and_below: add(context, &transaction).await
         });
     }
+    if let Err(error) = context
+        .access()
+        .authorize_cluster(AclOperation::ClusterAction)
+    {
+        return message!(AddPartitionsToTxnResponse {
+            error_code: error.code()
+        });
+    }
     let mut results_by_transaction = Vec::new();
     for transaction in request.transactions {
         results_by_transaction.push(message!(AddPartitionsToTxnResult {
@@ -55,17 +64,8 @@ async fn add(
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let image = context.broker.metadata.image();
-    let find = |topic: &str, index| find_partition(&image, context.version, topic, index);
-    let mut found = Vec::new();
-    for topic in &transaction.topics {
-        found.extend(
-            topic
-                .partitions
-                .iter()
-                .map(|index| find(&topic.name, *index)),
-        );
-    }
-    let response = match found.into_iter().collect() {
+    let found = find_partitions(context, &image, transaction);
+    let response = match found.iter().copied().collect() {
         Ok(partitions) => {
             let operation = operation(transaction, partitions, context.version);
             context
@@ -76,19 +76,24 @@ async fn add(
         }
         Err(_) => Err(ErrorCode::OperationNotAttempted),
     };
-    let error = |topic: &str, index| match (find(topic, index), &response) {
+    let mut errors = found.into_iter().map(|found| match (found, &response) {
         (Err(error), _) => error,
         (_, Err(error)) => client_error(*error, context.version >= PRODUCER_FENCED_VERSION),
         (Ok(id), Ok(response)) if response.missing.contains(&id) => ErrorCode::TransactionAbortable,
         (Ok(_), Ok(_)) => ErrorCode::None,
-    };
+    });
     let topics = transaction.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|&partition_index| {
-            message!(AddPartitionsToTxnPartitionResult {
-                partition_index,
-                partition_error_code: error(&topic.name, partition_index).code()
-            })
-        });
+        let partitions =
+            topic
+                .partitions
+                .iter()
+                .zip(&mut errors)
+                .map(|(&partition_index, error)| {
+                    message!(AddPartitionsToTxnPartitionResult {
+                        partition_index,
+                        partition_error_code: error.code()
+                    })
+                });
         message!(AddPartitionsToTxnTopicResult {
             name: topic.name.clone(),
             results_by_partition: partitions.collect()
@@ -118,6 +123,32 @@ fn operation(
         partitions,
         version,
     }
+}
+
+/// Looks up each partition of the transaction, in the order of the request.
+fn find_partitions(
+    context: &RequestContext,
+    image: &Image,
+    transaction: &AddPartitionsToTxnTransaction,
+) -> Vec<Result<TopicPartition, ErrorCode>> {
+    // From `BROKER_VERSION` on, the right on the cluster stands for all others.
+    let access = Some(context.access()).filter(|_| context.version < BROKER_VERSION);
+    let id = &transaction.transactional_id;
+    let allowed = access.map_or(Ok(()), |it| {
+        it.authorize_transactional_id(AclOperation::Write, id)
+    });
+    let mut found = Vec::new();
+    for topic in &transaction.topics {
+        let allowed = allowed.and_then(|()| {
+            access.map_or(Ok(()), |it| {
+                it.authorize_topic(AclOperation::Write, &topic.name)
+            })
+        });
+        found.extend(topic.partitions.iter().map(|index| {
+            allowed.and_then(|()| find_partition(image, context.version, &topic.name, *index))
+        }));
+    }
+    found
 }
 
 fn find_partition(

@@ -6,6 +6,7 @@ use kafka_wire::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_wire::{AlterConfigsRequest, AlterConfigsResponse};
 
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::Access;
 use crate::kafka::configs::{ConfigAlteration, ResourceAlteration, alter_each};
 use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
 use crate::kafka::errors::error_fields;
@@ -18,13 +19,20 @@ pub async fn handle(
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let deadline = RequestDeadline::default();
-    let response = respond(ControllerClient::new(&context.broker), &request, deadline).await;
+    let response = respond(
+        ControllerClient::new(&context.broker),
+        context.access(),
+        &request,
+        deadline,
+    )
+    .await;
     deadline.wait_until_applied(&context.broker).await;
     response
 }
 
 async fn respond(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     request: &AlterConfigsRequest,
     deadline: RequestDeadline,
 ) -> AlterConfigsResponse {
@@ -36,6 +44,7 @@ async fn respond(
     });
     let outcomes = alter_each(
         controller,
+        access,
         alterations.collect(),
         request.validate_only,
         deadline,
@@ -93,7 +102,13 @@ mod tests {
 
     async fn send(controller: &TestController, resources: Vec<AlterConfigsResource>) -> Vec<i16> {
         let request = message!(AlterConfigsRequest { resources });
-        let response = respond(controller.client(), &request, RequestDeadline::default()).await;
+        let response = respond(
+            controller.client(),
+            Access::UNRESTRICTED,
+            &request,
+            RequestDeadline::default(),
+        )
+        .await;
         for version in 0..=2 {
             response
                 .clone()

@@ -24,6 +24,14 @@ pub async fn handle(
     respond(ControllerClient::new(&context.broker), &request).await
 }
 
+pub(super) fn error_response(
+    request: &AlterPartitionReassignmentsRequest,
+    error: &ApiError,
+    _: i16,
+) -> AlterPartitionReassignmentsResponse {
+    response(request, Err(error.clone()))
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Change {
     Begin(Move),
@@ -54,7 +62,18 @@ async fn respond(
             )
         })
         .collect();
-    let (outcomes, failure) = match apply(controller, changes, request.timeout_ms).await {
+    response(
+        request,
+        apply(controller, changes, request.timeout_ms).await,
+    )
+}
+
+/// `applied` has the outcome of each partition, or the error of the whole request.
+fn response(
+    request: &AlterPartitionReassignmentsRequest,
+    applied: Result<Vec<Result<(), ApiError>>, ApiError>,
+) -> AlterPartitionReassignmentsResponse {
+    let (outcomes, failure) = match applied {
         Ok(outcomes) => (outcomes, Ok(())),
         Err(error) => (vec![], Err(error)),
     };

@@ -11,6 +11,7 @@ use kafka_wire::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
 use super::describe_log_dirs::log_dir;
 use crate::kafka::RequestContext;
+use crate::kafka::errors::ApiError;
 use crate::kafka::replica_lookup::find_replica_by_name;
 use crate::message;
 use crate::protocol::{ErrorCode, StrBytes};
@@ -18,6 +19,24 @@ use crate::protocol::{ErrorCode, StrBytes};
 pub async fn handle(
     context: &RequestContext,
     request: AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
+    respond(&request, |topic, partition, dir| {
+        move_replica(context, topic, partition, dir)
+    })
+}
+
+pub(super) fn error_response(
+    request: &AlterReplicaLogDirsRequest,
+    error: &ApiError,
+    _: i16,
+) -> AlterReplicaLogDirsResponse {
+    respond(request, |_, _, _| error.code)
+}
+
+/// `outcome` gets the topic, the partition and the folder.
+fn respond(
+    request: &AlterReplicaLogDirsRequest,
+    outcome: impl Fn(&str, i32, &str) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {
     // As in Kafka, the last folder counts if a partition is listed more than once.
     let mut requested: BTreeMap<&str, BTreeMap<i32, &str>> = BTreeMap::new();
@@ -34,7 +53,7 @@ pub async fn handle(
         let partitions = partitions.into_iter().map(|(partition, dir)| {
             message!(AlterReplicaLogDirPartitionResult {
                 partition_index: partition,
-                error_code: move_replica(context, topic, partition, dir).code(),
+                error_code: outcome(topic, partition, dir).code(),
             })
         });
         message!(AlterReplicaLogDirTopicResult {

@@ -11,10 +11,12 @@ use kafka_wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::share::StateRequest;
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::denial;
 use crate::kafka::group_requests::{joinable_group, wire, wire_error};
 use crate::kafka::share_requests::{check_enabled, existing_partition, topic_id_or_zero};
 use crate::message;
-use crate::protocol::ErrorCode;
+use crate::protocol::{ErrorCode, Uuid};
+use crate::security::acl::AclOperation;
 
 /// Creates the group if it does not exist. Its in-flight records and their delivery counts are
 /// forgotten.
@@ -39,15 +41,24 @@ async fn alter(
     request: &AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<ResponseTopic>, GroupError> {
     check_enabled(context)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Read, &request.group_id)?;
     let group = joinable_group(&request.group_id)?;
     let image = context.broker.metadata.image();
     let unknown = wire("The topic or the partition does not exist.");
     let (mut offsets, mut responses) = (BTreeMap::new(), Vec::new());
     for topic in &request.topics {
+        let denied = access
+            .authorize_topic(AclOperation::Read, &topic.topic_name)
+            .err();
         let partitions = topic.partitions.iter().map(|partition| {
             let partition_index = partition.partition_index;
             let mut response = message!(ResponsePartition { partition_index });
-            if let Some(id) = existing_partition(&image, &topic.topic_name, partition_index) {
+            if let Some(error) = denied {
+                response.error_code = error.code();
+                response.error_message = denial(error).message_field();
+            } else if let Some(id) = existing_partition(&image, &topic.topic_name, partition_index)
+            {
                 offsets.insert(
                     id,
                     (partition.start_offset >= 0).then_some(partition.start_offset),
@@ -60,7 +71,10 @@ async fn alter(
         });
         responses.push(message!(ResponseTopic {
             topic_name: topic.topic_name.clone(),
-            topic_id: topic_id_or_zero(&image, &topic.topic_name),
+            topic_id: match denied {
+                Some(_) => Uuid::ZERO,
+                None => topic_id_or_zero(&image, &topic.topic_name),
+            },
             partitions: partitions.collect(),
         }));
     }

@@ -11,11 +11,14 @@ use crate::coordinator::group::{
     self, ConsumerGroupDescription, ConsumerMemberDescription, GroupError, GroupRequest, GroupType,
 };
 use crate::kafka::RequestContext;
-use crate::kafka::authorized_operations::GROUP_OPERATIONS;
-use crate::kafka::group_requests::{check_enabled, joinable_group, wire, wire_error, wire_option};
+use crate::kafka::group_requests::{
+    authorize_described_topics, check_enabled, joinable_group, wire, wire_error, wire_option,
+};
 use crate::message;
 use crate::metadata::{Feature, Image};
 use crate::protocol::{StrBytes, Uuid};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
@@ -29,7 +32,7 @@ pub async fn handle(
     let mut seen = HashSet::new();
     for id in request.group_ids.iter().filter(|id| seen.insert(*id)) {
         let mut group = match describe(context, id).await {
-            Ok(group) => wire_group(group, &context.broker.metadata.image()),
+            Ok(group) => group,
             Err(error) => {
                 let (error_code, error_message) = wire_error(error);
                 message!(DescribedGroup {
@@ -40,7 +43,7 @@ pub async fn handle(
         };
         group.group_id = id.clone();
         if request.include_authorized_operations && group.error_code == 0 {
-            group.authorized_operations = GROUP_OPERATIONS;
+            group.authorized_operations = context.access().operations(Resource::Group(id));
         }
         groups.push(group);
     }
@@ -49,18 +52,22 @@ pub async fn handle(
     message!(ConsumerGroupDescribeResponse { groups })
 }
 
-async fn describe(
-    context: &RequestContext,
-    id: &StrBytes,
-) -> Result<ConsumerGroupDescription, GroupError> {
+async fn describe(context: &RequestContext, id: &StrBytes) -> Result<DescribedGroup, GroupError> {
     check_enabled(&context.broker, GroupType::Consumer, Feature::Group)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Describe, id)?;
     let group = joinable_group(id)?;
     let request = |reply| GroupRequest::ConsumerDescribe(group, reply);
-    context
-        .broker
-        .groups
-        .request_with_timeout(id, request)
-        .await?
+    let groups = &context.broker.groups;
+    let group = groups.request_with_timeout(id, request).await??;
+    let group = wire_group(group, &context.broker.metadata.image());
+    let topics = group
+        .members
+        .iter()
+        .flat_map(|member| [&member.assignment, &member.target_assignment])
+        .flat_map(|assignment| &assignment.topic_partitions);
+    authorize_described_topics(access, topics.map(|topic| topic.topic_name.as_str()))?;
+    Ok(group)
 }
 
 fn wire_group(group: ConsumerGroupDescription, image: &Image) -> DescribedGroup {

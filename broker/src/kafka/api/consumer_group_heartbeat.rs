@@ -15,7 +15,8 @@ use crate::kafka::group_requests::{
 };
 use crate::message;
 use crate::metadata::Feature;
-use crate::protocol::Uuid;
+use crate::protocol::{StrBytes, Uuid};
+use crate::security::acl::AclOperation;
 
 /// Stands for a rebalance timeout that has not changed.
 const SAME_TIMEOUT: i32 = -1;
@@ -48,6 +49,10 @@ async fn heartbeat(
 ) -> Result<ConsumerHeartbeatResponse, GroupError> {
     let broker = &context.broker;
     check_enabled(broker, GroupType::Consumer, Feature::Group)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Read, &request.group_id)?;
+    let names = request.subscribed_topic_names.iter().flatten();
+    access.authorize_topics(AclOperation::Describe, names.map(StrBytes::as_str))?;
     let topics = request.subscribed_topic_names.as_ref();
     let heartbeat = ConsumerHeartbeatRequest {
         group: owned(&request.group_id),
@@ -60,6 +65,7 @@ async fn heartbeat(
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != SAME_TIMEOUT),
         topics: topics.map(|names| names.iter().map(owned).collect()),
         regex: owned_option(request.subscribed_topic_regex.as_ref()),
+        topic_filter: access.topic_filter(),
         assignor: owned_option(request.server_assignor.as_ref()),
         owned: request.topic_partitions.as_deref().map(owned_partitions),
     };

@@ -1,6 +1,6 @@
 //! CreatePartitions (KIP-195): adds partitions to topics.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use kafka_wire::create_partitions_request::CreatePartitionsTopic;
 use kafka_wire::create_partitions_response::CreatePartitionsTopicResult;
@@ -8,6 +8,7 @@ use kafka_wire::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::ids::{NodeId, PartitionIndex};
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::Access;
 use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
 use crate::kafka::errors::{ApiError, error_fields};
 use crate::kafka::topics::{MAX_NEW_PARTITIONS, check_assignment, check_partitions_may_change};
@@ -15,6 +16,7 @@ use crate::message;
 use crate::metadata::placement::place;
 use crate::metadata::{Command, FullDisks, Image, Topic};
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// Responds once the replicas on this node have been created.
 pub async fn handle(
@@ -24,6 +26,7 @@ pub async fn handle(
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
     let response = respond(
         ControllerClient::new(&context.broker),
+        context.access(),
         &request,
         deadline.clone(),
     )
@@ -36,6 +39,7 @@ pub async fn handle(
 
 async fn respond(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     request: &CreatePartitionsRequest,
     deadline: Result<RequestDeadline, ApiError>,
 ) -> CreatePartitionsResponse {
@@ -48,10 +52,14 @@ async fn respond(
         let existing = image.topic(&topic.name)?.partitions.len() as i64;
         Some((i64::from(topic.count) - existing).max(0))
     };
+    let names = request.topics.iter().map(|topic| topic.name.as_str());
+    let denied: HashSet<&str> = names
+        .filter(|name| access.authorize_topic(AclOperation::Alter, name).is_err())
+        .collect();
     let unique = request
         .topics
         .iter()
-        .filter(|topic| counts[topic.name.as_str()] == 1);
+        .filter(|topic| counts[topic.name.as_str()] == 1 && !denied.contains(topic.name.as_str()));
     let is_excessive = unique.filter_map(additional).sum::<i64>() > MAX_NEW_PARTITIONS;
     let mut results = Vec::new();
     for topic in &request.topics {
@@ -60,6 +68,9 @@ async fn respond(
             Some(2..) => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 "Duplicate topic name.",
+            )),
+            Some(_) if denied.contains(topic.name.as_str()) => Err(ApiError::without_message(
+                ErrorCode::TopicAuthorizationFailed,
             )),
             Some(_) if is_excessive => {
                 let message = "Excessively large number of additional partitions per request.";
@@ -196,6 +207,7 @@ mod tests {
         });
         respond(
             controller.client(),
+            Access::UNRESTRICTED,
             &request,
             RequestDeadline::from_timeout_ms(5000),
         )

@@ -8,12 +8,15 @@ use kafka_wire::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::config::describe::new_topic_entries;
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::Access;
 use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
 use crate::kafka::errors::ApiError;
 use crate::kafka::topics::{MAX_NEW_PARTITIONS, RequestedTopic};
 use crate::message;
 use crate::metadata::{Command, Image, NewTopic};
 use crate::protocol::{ErrorCode, Uuid};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// Responds once the replicas on this node have been created.
 pub async fn handle(
@@ -23,6 +26,7 @@ pub async fn handle(
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
     let response = respond(
         ControllerClient::new(&context.broker),
+        context.access(),
         &request,
         context.version,
         deadline.clone(),
@@ -36,6 +40,7 @@ pub async fn handle(
 
 async fn respond(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     request: &CreateTopicsRequest,
     version: i16,
     deadline: Result<RequestDeadline, ApiError>,
@@ -45,18 +50,26 @@ async fn respond(
         *counts.entry(topic.name.as_str()).or_default() += 1;
     }
     let requested: Vec<RequestedTopic> = request.topics.iter().map(requested_topic).collect();
+    let authorize = |topic: &RequestedTopic| access.authorize_topic_creation(&topic.name);
+    let allowed: Vec<_> = requested.iter().map(authorize).collect();
     let partitions: i64 = requested
         .iter()
-        .map(|topic| topic.partition_count(controller))
+        .zip(&allowed)
+        .filter(|(_, allowed)| allowed.is_ok())
+        .map(|(topic, _)| topic.partition_count(controller))
         .sum();
     let image = controller.metadata.image();
     let mut results = Vec::with_capacity(requested.len());
-    for topic in &requested {
+    for (topic, allowed) in requested.iter().zip(allowed) {
         let outcome = match counts.remove(topic.name.as_str()) {
             None => continue, // A duplicate: answered once.
             Some(2..) => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 "Duplicate topic name.",
+            )),
+            Some(_) if allowed.is_err() => Err(ApiError::new(
+                ErrorCode::TopicAuthorizationFailed,
+                "Authorization failed.",
             )),
             Some(_) if partitions > MAX_NEW_PARTITIONS => {
                 let message = "Excessively large number of partitions per request.";
@@ -65,7 +78,7 @@ async fn respond(
             Some(_) => create(controller, &image, topic, request.validate_only, &deadline).await,
         };
         results.push(match outcome {
-            Ok(created) => created_result(controller, &created, version),
+            Ok(created) => created_result(controller, access, &created, version),
             Err(error) => error_result(&topic.name, &error, version),
         });
     }
@@ -110,6 +123,7 @@ fn requested_topic(topic: &CreatableTopic) -> RequestedTopic {
 
 fn created_result(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     topic: &NewTopic,
     version: i16,
 ) -> CreatableTopicResult {
@@ -117,7 +131,10 @@ fn created_result(
         name: topic.name.as_str().into(),
         error_message: None
     });
-    if version >= 5 {
+    if version >= 5 && !access.allows(AclOperation::DescribeConfigs, Resource::Topic(&topic.name)) {
+        result.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+        result.configs = Some(Vec::new());
+    } else if version >= 5 {
         let own: HashMap<&str, &str> = topic
             .configs
             .iter()
@@ -210,6 +227,7 @@ mod tests {
         });
         respond(
             controller.client(),
+            Access::UNRESTRICTED,
             &request,
             7,
             Ok(RequestDeadline::after(Duration::from_secs(5))),
@@ -356,6 +374,7 @@ mod tests {
         });
         let response = respond(
             controller.client(),
+            Access::UNRESTRICTED,
             &request,
             7,
             RequestDeadline::from_timeout_ms(0),
@@ -379,6 +398,7 @@ mod tests {
             });
             let response = respond(
                 controller.client(),
+                Access::UNRESTRICTED,
                 &request,
                 version,
                 Ok(RequestDeadline::after(Duration::from_secs(5))),

@@ -11,6 +11,7 @@ use crate::kafka::group_requests::owned;
 use crate::kafka::{Broker, RequestContext};
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// Responds once the deletions are durable. Duplicate groups are deleted, and answered, once.
 pub async fn handle(
@@ -21,7 +22,10 @@ pub async fn handle(
     ids.sort_by(|a, b| a.as_str().cmp(b.as_str()));
     ids.dedup();
     let delete = ids.into_iter().map(|id| async move {
-        let error = delete(&context.broker, &owned(&id)).await;
+        let error = match context.access().authorize_group(AclOperation::Delete, &id) {
+            Ok(()) => delete(&context.broker, &owned(&id)).await,
+            Err(error) => error,
+        };
         message!(DeletableGroupResult {
             group_id: id,
             error_code: error.code()

@@ -15,6 +15,7 @@ use crate::kafka::replica_lookup::find_replica_by_name;
 use crate::kafka::topics::is_internal;
 use crate::message;
 use crate::protocol::{ErrorCode, StrBytes};
+use crate::security::acl::AclOperation;
 use crate::stream::Partition;
 
 /// Requests the deletion of all records below the high watermark.
@@ -64,6 +65,9 @@ fn delete(
     index: i32,
     end_offset: i64,
 ) -> Result<Deletion, ErrorCode> {
+    context
+        .access()
+        .authorize_topic(AclOperation::Delete, topic)?;
     let partition = find_replica_by_name(&context.broker, topic, index)?;
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);

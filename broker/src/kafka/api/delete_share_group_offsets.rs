@@ -6,10 +6,12 @@ use kafka_wire::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::share::StateRequest;
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::denial;
 use crate::kafka::group_requests::{joinable_group, wire, wire_error};
 use crate::kafka::share_requests::check_enabled;
 use crate::message;
 use crate::protocol::{ErrorCode, Uuid};
+use crate::security::acl::AclOperation;
 
 pub async fn handle(
     context: &RequestContext,
@@ -32,11 +34,17 @@ async fn delete(
     request: &DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<ResponseTopic>, GroupError> {
     check_enabled(context)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Delete, &request.group_id)?;
     let group = joinable_group(&request.group_id)?;
     let image = context.broker.metadata.image();
     let id_of = |name: &str| image.topic(name).map(|topic| topic.id);
-    let topics = request
-        .topics
+    let (allowed, denied): (Vec<_>, Vec<_>) = request.topics.iter().partition(|topic| {
+        access
+            .authorize_topic(AclOperation::Read, &topic.topic_name)
+            .is_ok()
+    });
+    let topics = allowed
         .iter()
         .filter_map(|it| id_of(&it.topic_name))
         .collect();
@@ -45,7 +53,7 @@ async fn delete(
         .change_state(&group, StateRequest::DeleteTopics(topics))
         .await?;
     let unknown = wire("The group has no offsets of this topic.");
-    let responses = request.topics.iter().map(|topic| {
+    let responses = allowed.iter().map(|topic| {
         let topic_name = topic.topic_name.clone();
         match id_of(&topic_name).filter(|id| deleted.contains(id)) {
             Some(id) => message!(ResponseTopic {
@@ -59,5 +67,13 @@ async fn delete(
             }),
         }
     });
-    Ok(responses.collect())
+    let error = denial(ErrorCode::TopicAuthorizationFailed);
+    let denied = denied.iter().map(|topic| {
+        message!(ResponseTopic {
+            topic_name: topic.topic_name.clone(),
+            error_code: error.code.code(),
+            error_message: error.message_field(),
+        })
+    });
+    Ok(denied.chain(responses).collect())
 }

@@ -8,12 +8,15 @@ use kafka_wire::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::ids::TopicId;
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::{Access, denial};
 use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
 use crate::kafka::errors::ApiError;
 use crate::kafka::topics::check_partitions_may_change;
 use crate::message;
 use crate::metadata::{Command, Image};
 use crate::protocol::{ErrorCode, StrBytes, Uuid};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// First version whose clients know `TopicDeletionDisabled`.
 const DELETION_DISABLED_VERSION: i16 = 3;
@@ -26,6 +29,7 @@ pub async fn handle(
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
     let response = respond(
         ControllerClient::new(&context.broker),
+        context.access(),
         &request,
         context.version,
         deadline.clone(),
@@ -73,6 +77,7 @@ impl TopicSelector {
 
 async fn respond(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     request: &DeleteTopicsRequest,
     version: i16,
     deadline: Result<RequestDeadline, ApiError>,
@@ -86,7 +91,7 @@ async fn respond(
         return message!(DeleteTopicsResponse { responses });
     }
     let mut responses = Vec::new();
-    for (selector, found) in selected_topics(&image, request) {
+    for (selector, found) in selected_topics(&image, access, request) {
         let (name, id) = match &found {
             Ok((name, id)) => (
                 Some(StrBytes::from(&**name)),
@@ -138,6 +143,7 @@ type TopicLookup = Result<(std::sync::Arc<str>, TopicId), ApiError>;
 /// Looks up the requested topics. Duplicates are only returned once, as an error.
 fn selected_topics(
     image: &Image,
+    access: Access<'_>,
     request: &DeleteTopicsRequest,
 ) -> Vec<(TopicSelector, TopicLookup)> {
     let all: Vec<TopicSelector> = selectors(request).collect();
@@ -180,7 +186,7 @@ fn selected_topics(
                 format!("Duplicate topic {what}."),
             ))
         } else {
-            look_up(image, selector)
+            authorize(image, access, selector).and_then(|()| look_up(image, selector))
         };
         match found {
             // The request has the topic by name and by id. It gets one response with both.
@@ -192,10 +198,39 @@ fn selected_topics(
                     TopicSelector::Both(StrBytes::from(&*name), Uuid::from_bytes(id.to_bytes()));
                 selected.push((both, Err(ApiError::new(ErrorCode::InvalidRequest, message))));
             }
+            Err(error) if error.code == ErrorCode::TopicAuthorizationFailed => {
+                selected.push((with_visible_name(image, access, selector), Err(error)));
+            }
             found => selected.push((selector.clone(), found)),
         }
     }
     selected
+}
+
+/// A client that may describe a name learns whether its topic exists, even if it may not delete it.
+fn authorize(image: &Image, access: Access<'_>, selector: &TopicSelector) -> Result<(), ApiError> {
+    if access.allows(AclOperation::Delete, Resource::Cluster) {
+        return Ok(());
+    }
+    if let TopicSelector::Name(name) = selector {
+        access
+            .authorize_topic(AclOperation::Describe, name)
+            .map_err(denial)?;
+    }
+    let (name, _) = look_up(image, selector)?;
+    access
+        .authorize_topic(AclOperation::Delete, &name)
+        .map_err(denial)
+}
+
+/// Adds the name to an id, if the client may describe the topic.
+fn with_visible_name(image: &Image, access: Access<'_>, selector: &TopicSelector) -> TopicSelector {
+    if let (TopicSelector::Id(id), Ok((name, _))) = (selector, look_up(image, selector))
+        && access.allows(AclOperation::Describe, Resource::Topic(&name))
+    {
+        return TopicSelector::Both(StrBytes::from(&*name), *id);
+    }
+    selector.clone()
 }
 
 fn look_up(image: &Image, selector: &TopicSelector) -> TopicLookup {
@@ -281,6 +316,7 @@ mod tests {
         });
         let response = respond(
             controller.client(),
+            Access::UNRESTRICTED,
             &request,
             6,
             RequestDeadline::from_timeout_ms(5000),
@@ -364,7 +400,14 @@ mod tests {
                 timeout_ms: 5000
             });
             let deadline = RequestDeadline::from_timeout_ms(5000);
-            let response = respond(controller.client(), &request, version, deadline).await;
+            let response = respond(
+                controller.client(),
+                Access::UNRESTRICTED,
+                &request,
+                version,
+                deadline,
+            )
+            .await;
             assert_eq!(
                 response.responses[0].error_code, expected,
                 "version {version}"
@@ -385,6 +428,7 @@ mod tests {
             }
             let response = respond(
                 controller.client(),
+                Access::UNRESTRICTED,
                 &request,
                 version,
                 Ok(RequestDeadline::after(Duration::from_secs(5))),

@@ -3,13 +3,12 @@
 use kafka_wire::describe_cluster_response::DescribeClusterBroker;
 use kafka_wire::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::metadata::controller_id;
 use crate::ids::NodeId;
 use crate::kafka::RequestContext;
-use crate::kafka::authorized_operations::CLUSTER_OPERATIONS;
+use crate::kafka::authorization::Access;
 use crate::kafka::errors::ApiError;
+use crate::kafka::listener_view::ListenerView;
 use crate::message;
-use crate::metadata::Image;
 use crate::protocol::ErrorCode;
 
 /// The endpoint type of this listener.
@@ -23,7 +22,8 @@ pub async fn handle(
 ) -> DescribeClusterResponse {
     let metadata = &context.broker.metadata;
     respond(
-        &metadata.image(),
+        context.access(),
+        ListenerView::new(context, &metadata.image()),
         metadata.leader(),
         &request,
         context.version,
@@ -31,7 +31,8 @@ pub async fn handle(
 }
 
 fn respond(
-    image: &Image,
+    access: Access<'_>,
+    view: ListenerView<'_>,
     leader: Option<NodeId>,
     request: &DescribeClusterRequest,
     version: i16,
@@ -42,14 +43,14 @@ fn respond(
             error_message: error.message_field()
         });
     }
-    let nodes = image
+    let nodes = view
         .nodes()
-        .filter(|node| !node.fenced || request.include_fenced_brokers);
-    let brokers = nodes.map(|node| {
+        .filter(|(node, _)| !node.fenced || request.include_fenced_brokers);
+    let brokers = nodes.map(|(node, (host, port))| {
         let mut broker = message!(DescribeClusterBroker {
             broker_id: node.id.get(),
-            host: node.host.as_str().into(),
-            port: i32::from(node.port),
+            host: host.into(),
+            port: i32::from(port),
             rack: node.rack.as_deref().map(Into::into),
         });
         if version >= 2 {
@@ -58,12 +59,12 @@ fn respond(
         broker
     });
     let mut response = message!(DescribeClusterResponse {
-        cluster_id: image.cluster_id().into(),
-        controller_id: controller_id(image, leader),
+        cluster_id: view.image.cluster_id().into(),
+        controller_id: view.controller_id(leader),
         brokers: brokers.collect(),
     });
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = access.cluster_operations();
     }
     response
 }
@@ -98,7 +99,13 @@ mod tests {
             (9, ErrorCode::UnsupportedEndpointType),
         ] {
             let request = message!(DescribeClusterRequest { endpoint_type });
-            let response = respond(&controller.image(), None, &request, 1);
+            let response = respond(
+                Access::UNRESTRICTED,
+                ListenerView::unnamed(&controller.image()),
+                None,
+                &request,
+                1,
+            );
             assert_eq!(response.error_code, expected.code());
             assert_eq!(response.brokers.len(), usize::from(endpoint_type == 1));
             response.encode(1).expect("can be encoded");
@@ -125,7 +132,13 @@ mod tests {
             let request = message!(DescribeClusterRequest {
                 include_fenced_brokers
             });
-            let response = respond(&controller.image(), Some(NodeId::FIRST), &request, 2);
+            let response = respond(
+                Access::UNRESTRICTED,
+                ListenerView::unnamed(&controller.image()),
+                Some(NodeId::FIRST),
+                &request,
+                2,
+            );
             assert_eq!(
                 response.brokers.iter().filter(|it| it.is_fenced).count(),
                 usize::from(include_fenced_brokers)
@@ -141,13 +154,19 @@ mod tests {
             let request = message!(DescribeClusterRequest {
                 include_cluster_authorized_operations: true
             });
-            let response = respond(&controller.image(), Some(NodeId::FIRST), &request, version);
+            let response = respond(
+                Access::UNRESTRICTED,
+                ListenerView::unnamed(&controller.image()),
+                Some(NodeId::FIRST),
+                &request,
+                version,
+            );
             assert_eq!(
                 (
                     response.controller_id,
                     response.cluster_authorized_operations
                 ),
-                (0, CLUSTER_OPERATIONS)
+                (0, 0b1_1111_1010_0000)
             );
             response
                 .encode(version)

@@ -14,13 +14,15 @@ use crate::config::describe::{
     topic_entries,
 };
 use crate::kafka::RequestContext;
-use crate::kafka::configs::resource_type;
+use crate::kafka::authorization::Access;
+use crate::kafka::configs::{authorize, resource_type};
 use crate::kafka::controller_client::ControllerClient;
 use crate::kafka::errors::ApiError;
 use crate::kafka::topics::check_name;
 use crate::message;
 use crate::metadata::{ConfigResource, Image};
 use crate::protocol::{ErrorCode, StrBytes};
+use crate::security::acl::AclOperation;
 
 /// The most groups and client metrics subscriptions in a request. Every name is valid for them, and
 /// each has settings, so a short request could cause a huge response.
@@ -36,6 +38,7 @@ pub async fn handle(
 ) -> DescribeConfigsResponse {
     respond(
         ControllerClient::new(&context.broker),
+        context.access(),
         &request,
         context.version,
     )
@@ -43,6 +46,7 @@ pub async fn handle(
 
 fn respond(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     request: &DescribeConfigsRequest,
     version: i16,
 ) -> DescribeConfigsResponse {
@@ -74,7 +78,9 @@ fn respond(
                  {unregistered}."
             ))
         } else {
-            configs(controller, &image, requested, &builder)
+            let (kind, name) = (requested.resource_type, &requested.resource_name);
+            authorize(access, AclOperation::DescribeConfigs, kind, name)
+                .and_then(|()| configs(controller, &image, requested, &builder))
         };
         let mut result = message!(DescribeConfigsResult {
             resource_type: requested.resource_type,
@@ -259,7 +265,7 @@ mod tests {
             include_synonyms: true,
             include_documentation: true
         });
-        respond(controller.client(), &request, version)
+        respond(controller.client(), Access::UNRESTRICTED, &request, version)
     }
 
     #[tokio::test]

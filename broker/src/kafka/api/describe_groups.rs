@@ -7,10 +7,11 @@ use kafka_wire::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 use crate::coordinator::group::{GroupDescription, GroupError, GroupRequest, MemberDescription};
 use crate::kafka::RequestContext;
-use crate::kafka::authorized_operations::GROUP_OPERATIONS;
 use crate::kafka::group_requests::{owned, wire, wire_error, wire_option};
 use crate::message;
 use crate::protocol::StrBytes;
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// The value of `authorized_operations` if they were not requested.
 const OPERATIONS_NOT_REQUESTED: i32 = i32::MIN;
@@ -23,16 +24,22 @@ pub async fn handle(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
+    let access = context.access();
     let mut seen = HashSet::new();
     for id in request.groups.iter().filter(|id| seen.insert(*id)) {
         let group = owned(id);
-        let found = context
-            .broker
-            .groups
-            .request(id, |reply| GroupRequest::Describe(group, reply))
-            .await;
-        groups.push(match found {
-            Ok(Ok(group)) => described(id, group, request.include_authorized_operations),
+        let found = async {
+            access.authorize_group(AclOperation::Describe, id)?;
+            let describe = |reply| GroupRequest::Describe(group, reply);
+            context.broker.groups.request(id, describe).await
+        };
+        groups.push(match found.await {
+            Ok(Ok(group)) => {
+                let operations = request
+                    .include_authorized_operations
+                    .then(|| access.operations(Resource::Group(id)));
+                described(id, group, operations)
+            }
             Ok(Err(error)) => not_found(id, error, context.version),
             Err(error) => message!(DescribedGroup {
                 group_id: id.clone(),
@@ -44,7 +51,7 @@ pub async fn handle(
     message!(DescribeGroupsResponse { groups: groups })
 }
 
-fn described(id: &StrBytes, group: GroupDescription, with_operations: bool) -> DescribedGroup {
+fn described(id: &StrBytes, group: GroupDescription, operations: Option<i32>) -> DescribedGroup {
     let member = |member: MemberDescription| {
         message!(DescribedGroupMember {
             member_id: wire(&member.member_id),
@@ -61,11 +68,7 @@ fn described(id: &StrBytes, group: GroupDescription, with_operations: bool) -> D
         protocol_type: wire(&group.protocol_type),
         protocol_data: wire(&group.protocol),
         members: group.members.into_iter().map(member).collect(),
-        authorized_operations: if with_operations {
-            GROUP_OPERATIONS
-        } else {
-            OPERATIONS_NOT_REQUESTED
-        },
+        authorized_operations: operations.unwrap_or(OPERATIONS_NOT_REQUESTED),
     })
 }
 

@@ -8,6 +8,7 @@ use kafka_wire::describe_log_dirs_response::{
 };
 use kafka_wire::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
+use crate::kafka::errors::ApiError;
 use crate::kafka::{Broker, RequestContext};
 use crate::message;
 use crate::protocol::ErrorCode;
@@ -35,6 +36,19 @@ pub async fn handle(
     let folder = log_dir(&context.broker);
     let disk_space = disk_space(&folder);
     respond(&request, replicas, &folder, disk_space, context.version)
+}
+
+pub(super) fn error_response(
+    _: &DescribeLogDirsRequest,
+    error: &ApiError,
+    version: i16,
+) -> DescribeLogDirsResponse {
+    // Before version 3, clients take a response without folders for a denial.
+    let mut response = DescribeLogDirsResponse::default();
+    if version >= 3 {
+        response.error_code = error.code.code();
+    }
+    response
 }
 
 /// The absolute path of the data folder. Clients know it as the node's only log folder.

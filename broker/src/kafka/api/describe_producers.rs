@@ -8,10 +8,12 @@ use kafka_wire::{DescribeProducersRequest, DescribeProducersResponse};
 
 use crate::ids::{Offset, TopicPartition};
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::denial;
 use crate::kafka::errors::{ApiError, error_fields};
 use crate::kafka::replica_lookup::find_replica_by_name;
 use crate::kafka::topics::check_name;
 use crate::message;
+use crate::security::acl::AclOperation;
 
 pub async fn handle(
     context: &RequestContext,
@@ -51,6 +53,10 @@ fn describe(
     described: &mut HashSet<TopicPartition>,
 ) -> Result<Option<Vec<ProducerState>>, ApiError> {
     check_name(topic)?;
+    context
+        .access()
+        .authorize_topic(AclOperation::Read, topic)
+        .map_err(denial)?;
     let partition = find_replica_by_name(&context.broker, topic, index)
         .map_err(|code| ApiError::new(code, "This node does not have the partition."))?;
     if !described.insert(partition.id()) {

@@ -13,6 +13,7 @@ use kafka_wire_core::Uuid;
 
 use crate::ids::NodeId;
 use crate::kafka::RequestContext;
+use crate::kafka::errors::ApiError;
 use crate::message;
 use crate::metadata::{Image, PeerStatus, RaftStatus, VotingRole};
 use crate::protocol::ErrorCode;
@@ -42,6 +43,17 @@ pub async fn handle(
         broker.clock.wall_ms(),
         context.version,
     )
+}
+
+pub(super) fn error_response(
+    _: &DescribeQuorumRequest,
+    error: &ApiError,
+    _: i16,
+) -> DescribeQuorumResponse {
+    message!(DescribeQuorumResponse {
+        error_code: error.code.code(),
+        error_message: error.message_field()
+    })
 }
 
 /// Whether the request is for the metadata log, the only supported partition.

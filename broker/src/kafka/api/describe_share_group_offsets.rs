@@ -12,10 +12,13 @@ use kafka_wire::describe_share_group_offsets_response::{
 use kafka_wire::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::denial;
 use crate::kafka::group_requests::{owned, wire};
 use crate::kafka::share_requests::{check_enabled, existing_partition, topic_id_or_zero};
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// A group that is named twice is described once, which bounds the response.
 pub async fn handle(
@@ -44,9 +47,15 @@ async fn describe(
     topics: Option<Vec<RequestTopic>>,
 ) -> Result<Vec<ResponseTopic>, ErrorCode> {
     check_enabled(context)?;
-    let topics = match topics {
-        Some(topics) => topics,
-        None => initialized_topics(context, group).await?,
+    let access = context.access();
+    access.authorize_group(AclOperation::Describe, group)?;
+    let (topics, denied) = match topics {
+        Some(topics) => topics.into_iter().partition(|topic| {
+            access
+                .authorize_topic(AclOperation::Describe, &topic.topic_name)
+                .is_ok()
+        }),
+        None => (initialized_topics(context, group).await?, Vec::new()),
     };
     let image = context.broker.metadata.image();
     let mut existing = BTreeSet::new();
@@ -79,9 +88,26 @@ async fn describe(
             partitions: partitions.collect(),
         })
     });
-    Ok(topics.collect())
+    Ok(topics.chain(denied.iter().map(denied_topic)).collect())
 }
 
+fn denied_topic(topic: &RequestTopic) -> ResponseTopic {
+    let error = denial(ErrorCode::TopicAuthorizationFailed);
+    let partitions = topic.partitions.iter().map(|&partition_index| {
+        message!(ResponsePartition {
+            partition_index,
+            start_offset: -1,
+            error_code: error.code.code(),
+            error_message: error.message_field(),
+        })
+    });
+    message!(ResponseTopic {
+        topic_name: topic.topic_name.clone(),
+        partitions: partitions.collect(),
+    })
+}
+
+/// The topics that the group has offsets of, and that the client may describe.
 async fn initialized_topics(
     context: &RequestContext,
     group: &Arc<str>,
@@ -94,7 +120,12 @@ async fn initialized_topics(
     let image = context.broker.metadata.image();
     let existing = initialized
         .into_iter()
-        .filter(|(id, _)| image.topic_by_id(*id).is_some());
+        .filter(|(id, _)| image.topic_by_id(*id).is_some())
+        .filter(|(_, (name, _))| {
+            context
+                .access()
+                .allows(AclOperation::Describe, Resource::Topic(name))
+        });
     let topics = existing.map(|(_, (name, partitions))| {
         message!(RequestTopic {
             topic_name: wire(&name),

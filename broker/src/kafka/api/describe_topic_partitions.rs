@@ -7,14 +7,16 @@ use kafka_wire::describe_topic_partitions_response::{
 };
 use kafka_wire::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-use super::metadata::offline_replicas;
 use crate::ids::NodeId;
 use crate::kafka::RequestContext;
-use crate::kafka::authorized_operations::TOPIC_OPERATIONS;
+use crate::kafka::authorization::Access;
+use crate::kafka::listener_view::ListenerView;
 use crate::kafka::topics::{check_name, is_internal};
 use crate::message;
-use crate::metadata::{Image, PartitionRegistration};
+use crate::metadata::PartitionRegistration;
 use crate::protocol::{ErrorCode, StrBytes, Uuid};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 pub async fn handle(
     context: &RequestContext,
@@ -23,21 +25,30 @@ pub async fn handle(
     let image = context.broker.metadata.image();
     let settings = context.broker.settings.broker(&image);
     let limit = settings.max_request_partition_size_limit;
-    respond(&image, &request, limit)
+    respond(
+        context.access(),
+        ListenerView::new(context, &image),
+        &request,
+        limit,
+    )
 }
 
 fn respond(
-    image: &Image,
+    access: Access<'_>,
+    view: ListenerView<'_>,
     request: &DescribeTopicPartitionsRequest,
     limit: i32,
 ) -> DescribeTopicPartitionsResponse {
     let Ok(start) = page_start(request) else {
         return rejected(request);
     };
+    let image = view.image;
+    let mut denied = Vec::new();
     let names: Vec<&str> = if request.topics.is_empty() {
         image
             .topics_from(start.topic)
             .map(|topic| &*topic.name)
+            .filter(|name| access.allows(AclOperation::Describe, Resource::Topic(name)))
             .collect()
     } else {
         let names: BTreeSet<&str> = request
@@ -48,6 +59,11 @@ fn respond(
         names
             .into_iter()
             .filter(|name| *name >= start.topic)
+            .filter(|name| {
+                let allowed = access.authorize_topic(AclOperation::Describe, name);
+                denied.extend(allowed.err().map(|error| failed_topic(name, error)));
+                allowed.is_ok()
+            })
             .collect()
     };
     let mut remaining = request.response_partition_limit.min(limit).max(1) as usize;
@@ -64,14 +80,22 @@ fn respond(
         }
         let count = image.topic(name).map_or(0, |topic| topic.partitions.len());
         let end = count.min(first.saturating_add(remaining));
-        response.topics.push(topic(image, name, first..end));
+        response.topics.push(topic(access, view, name, first..end));
         remaining -= end.saturating_sub(first);
         if end < count {
             response.next_cursor = Some(cursor(name, end));
             break;
         }
     }
+    response.topics.extend(denied);
     response
+}
+
+fn failed_topic(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    message!(DescribeTopicPartitionsResponseTopic {
+        error_code: error.code(),
+        name: Some(name.into()),
+    })
 }
 
 /// The first partition of a page.
@@ -103,14 +127,12 @@ fn page_start(request: &DescribeTopicPartitionsRequest) -> Result<PageStart<'_>,
 }
 
 fn rejected(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let topic = |topic: &kafka_wire::describe_topic_partitions_request::TopicRequest| {
-        message!(DescribeTopicPartitionsResponseTopic {
-            error_code: ErrorCode::InvalidRequest.code(),
-            name: Some(topic.name.clone()),
-        })
-    };
+    let topics = request
+        .topics
+        .iter()
+        .map(|topic| failed_topic(&topic.name, ErrorCode::InvalidRequest));
     message!(DescribeTopicPartitionsResponse {
-        topics: request.topics.iter().map(topic).collect()
+        topics: topics.collect()
     })
 }
 
@@ -122,16 +144,17 @@ fn cursor(topic: &str, partition: usize) -> Cursor {
 }
 
 fn topic(
-    image: &Image,
+    access: Access<'_>,
+    view: ListenerView<'_>,
     name: &str,
     page: std::ops::Range<usize>,
 ) -> DescribeTopicPartitionsResponseTopic {
     let mut shown = message!(DescribeTopicPartitionsResponseTopic {
         name: Some(StrBytes::from(name)),
         is_internal: is_internal(name),
-        topic_authorized_operations: TOPIC_OPERATIONS,
+        topic_authorized_operations: access.operations(Resource::Topic(name)),
     });
-    if let Some(topic) = image.topic(name) {
+    if let Some(topic) = view.image.topic(name) {
         shown.topic_id = Uuid::from_bytes(topic.id.to_bytes());
         let partitions = topic
             .partitions
@@ -140,7 +163,7 @@ fn topic(
             .take(page.end)
             .skip(page.start);
         shown.partitions = partitions
-            .map(|(index, it)| partition(image, index, it))
+            .map(|(index, it)| partition(view, index, it))
             .collect();
     } else {
         let unknown = ErrorCode::UnknownTopicOrPartition;
@@ -152,19 +175,13 @@ fn topic(
 }
 
 fn partition(
-    image: &Image,
+    view: ListenerView<'_>,
     index: usize,
     partition: &PartitionRegistration,
 ) -> DescribeTopicPartitionsResponsePartition {
     let ids = |nodes: &[NodeId]| -> Vec<i32> { nodes.iter().map(|id| id.get()).collect() };
-    let leader = partition
-        .leader
-        .filter(|id| image.node(*id).is_some_and(|node| !node.fenced));
-    let code = if leader.is_some() {
-        ErrorCode::None
-    } else {
-        ErrorCode::LeaderNotAvailable
-    };
+    let leader = view.leader(partition);
+    let code = leader.err().unwrap_or(ErrorCode::None);
     // Then only the last leader may lead again.
     let none_eligible = partition.isr.is_empty() && partition.elr.is_empty();
     message!(DescribeTopicPartitionsResponsePartition {
@@ -183,7 +200,7 @@ fn partition(
                 .into_iter()
                 .collect()
         ),
-        offline_replicas: offline_replicas(image, partition),
+        offline_replicas: view.offline_replicas(partition),
     })
 }
 
@@ -226,7 +243,12 @@ mod tests {
                 })
             }),
         });
-        let response = respond(&controller.image(), &request, 2000);
+        let response = respond(
+            Access::UNRESTRICTED,
+            ListenerView::unnamed(&controller.image()),
+            &request,
+            2000,
+        );
         response.clone().encode(0).expect("can be encoded");
         let topics = response.topics.into_iter().map(|topic| {
             let partitions = topic

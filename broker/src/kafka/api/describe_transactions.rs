@@ -10,22 +10,30 @@ use kafka_wire::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use crate::coordinator::transaction::TransactionMetadata;
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::Access;
 use crate::kafka::group_requests::wire;
 use crate::message;
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 pub async fn handle(
     context: &RequestContext,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::new();
+    let access = context.access();
     let mut seen = HashSet::new();
     for id in request
         .transactional_ids
         .iter()
         .filter(|id| seen.insert(*id))
     {
-        let mut state = match context.broker.transactions.describe(id).await {
-            Ok(metadata) => describe(&metadata),
+        let found = match access.authorize_transactional_id(AclOperation::Describe, id) {
+            Ok(()) => context.broker.transactions.describe(id).await,
+            Err(error) => Err(error),
+        };
+        let mut state = match found {
+            Ok(metadata) => describe(access, &metadata),
             Err(error) => message!(TransactionState {
                 error_code: error.code()
             }),
@@ -36,8 +44,13 @@ pub async fn handle(
     message!(DescribeTransactionsResponse { transaction_states })
 }
 
-fn describe(metadata: &TransactionMetadata) -> TransactionState {
-    let topics = metadata.topics.values().map(|topic| {
+/// Leaves out the topics that the client may not describe.
+fn describe(access: Access<'_>, metadata: &TransactionMetadata) -> TransactionState {
+    let topics = metadata
+        .topics
+        .values()
+        .filter(|topic| access.allows(AclOperation::Describe, Resource::Topic(&topic.name)));
+    let topics = topics.map(|topic| {
         message!(TopicData {
             topic: wire(&topic.name),
             partitions: topic.partitions.iter().map(|index| index.get()).collect()

@@ -24,6 +24,33 @@ pub async fn handle(
     .await
 }
 
+pub(super) fn error_response(
+    request: &ElectLeadersRequest,
+    error: &ApiError,
+    version: i16,
+) -> ElectLeadersResponse {
+    let topics = request.topic_partitions.iter().flatten().map(|topic| {
+        let partitions = topic.partitions.iter().map(|&partition_id| {
+            message!(PartitionResult {
+                partition_id,
+                error_code: error.code.code(),
+                error_message: error.message_field()
+            })
+        });
+        message!(ReplicaElectionResult {
+            topic: topic.topic.clone(),
+            partition_result: partitions.collect()
+        })
+    });
+    let mut response = message!(ElectLeadersResponse {
+        replica_election_results: topics.collect()
+    });
+    if version >= 1 {
+        response.error_code = error.code.code();
+    }
+    response
+}
+
 /// A partition to elect a leader for.
 struct ElectionTarget {
     index: i32,

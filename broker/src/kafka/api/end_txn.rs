@@ -7,6 +7,7 @@ use crate::kafka::RequestContext;
 use crate::kafka::transaction_requests::{client_error, transaction_version};
 use crate::message;
 use crate::record::TransactionResult;
+use crate::security::acl::AclOperation;
 
 /// First version whose clients know `ProducerFenced`.
 const PRODUCER_FENCED_VERSION: i16 = 2;
@@ -23,12 +24,16 @@ pub async fn handle(context: &RequestContext, request: EndTxnRequest) -> EndTxnR
         result: TransactionResult::from_is_commit(request.committed),
         version: transaction_version(context.version, TRANSACTION_V2_VERSION),
     };
-    match context
-        .broker
-        .transactions
-        .execute(&request.transactional_id, operation)
-        .await
-    {
+    let ended = async {
+        context
+            .access()
+            .authorize_transactional_id(AclOperation::Write, &request.transactional_id)?;
+        let transactions = &context.broker.transactions;
+        transactions
+            .execute(&request.transactional_id, operation)
+            .await
+    };
+    match ended.await {
         Ok(_) if context.version < TRANSACTION_V2_VERSION => EndTxnResponse::default(),
         Ok(response) => message!(EndTxnResponse {
             producer_id: response.producer.id.get(),

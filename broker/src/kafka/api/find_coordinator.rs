@@ -11,9 +11,12 @@ use kafka_wire::{FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::coordinator::share::{SHARE_STATE_TOPIC, SharePartitionKey};
 use crate::coordinator::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::denial;
+use crate::kafka::listener_view::ListenerView;
 use crate::kafka::share_requests::check_enabled;
 use crate::message;
 use crate::protocol::{ErrorCode, StrBytes};
+use crate::security::acl::AclOperation;
 
 /// The coordinator type for consumer groups.
 const GROUP: i8 = 0;
@@ -39,7 +42,7 @@ pub async fn handle(
     let mut creation_failed = false;
     for key in request.coordinator_keys {
         let found = if creation_failed {
-            Err(ErrorCode::CoordinatorNotAvailable)
+            authorize(context, coordinator_type, &key).and(Err(ErrorCode::CoordinatorNotAvailable))
         } else {
             find(context, coordinator_type, &key).await
         };
@@ -49,7 +52,7 @@ pub async fn handle(
             SHARE => SHARE_STATE_TOPIC,
             _ => OFFSETS_TOPIC,
         };
-        creation_failed = matches!(found, Err(ErrorCode::CoordinatorNotAvailable))
+        creation_failed |= matches!(found, Err(ErrorCode::CoordinatorNotAvailable))
             && context.broker.metadata.image().topic(topic).is_none();
         coordinators.push(key_response(key, coordinator_type, found));
     }
@@ -76,11 +79,23 @@ impl CoordinatorAddress {
     }
 }
 
+fn authorize(context: &RequestContext, coordinator_type: i8, key: &str) -> Result<(), ErrorCode> {
+    let access = context.access();
+    match coordinator_type {
+        GROUP => access.authorize_group(AclOperation::Describe, key),
+        TRANSACTION => access.authorize_transactional_id(AclOperation::Describe, key),
+        // In Kafka, only brokers ask for it.
+        SHARE => access.authorize_cluster(AclOperation::ClusterAction),
+        _ => Err(ErrorCode::InvalidRequest),
+    }
+}
+
 async fn find(
     context: &RequestContext,
     coordinator_type: i8,
     key: &StrBytes,
 ) -> Result<CoordinatorAddress, ErrorCode> {
+    authorize(context, coordinator_type, key)?;
     let broker = &context.broker;
     let leader = match coordinator_type {
         GROUP => broker.groups.runtime.find_coordinator(key).await,
@@ -95,14 +110,12 @@ async fn find(
     };
     let leader = leader.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let image = context.broker.metadata.image();
-    let node = image
-        .node(leader)
-        .filter(|node| !node.fenced)
-        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let address = ListenerView::new(context, &image).address(leader);
+    let (host, port) = address.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     Ok(CoordinatorAddress {
-        node: node.id.get(),
-        host: node.host.as_str().into(),
-        port: node.port.into(),
+        node: leader.get(),
+        host: host.into(),
+        port: port.into(),
     })
 }
 
@@ -115,7 +128,8 @@ fn error_message(error: ErrorCode) -> StrBytes {
              sent to an incompatible broker. See the broker logs for more details."
                 .into()
         }
-        _ => "The coordinator is not available.".into(),
+        ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.".into(),
+        _ => denial(error).message_field().unwrap_or_default(),
     }
 }
 

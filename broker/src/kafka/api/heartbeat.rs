@@ -7,6 +7,7 @@ use crate::kafka::RequestContext;
 use crate::kafka::group_requests::{joinable_group, owned, owned_option};
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 pub async fn handle(context: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let error = match heartbeat(context, &request).await {
@@ -23,6 +24,9 @@ async fn heartbeat(
     context: &RequestContext,
     request: &HeartbeatRequest,
 ) -> Result<ErrorCode, ErrorCode> {
+    context
+        .access()
+        .authorize_group(AclOperation::Read, &request.group_id)?;
     let heartbeat = group::HeartbeatRequest {
         group: joinable_group(&request.group_id)?,
         generation: request.generation_id,

@@ -5,6 +5,7 @@ use kafka_wire::incremental_alter_configs_response::AlterConfigsResourceResponse
 use kafka_wire::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::Access;
 use crate::kafka::configs::{
     ConfigAlteration, ConfigOperation, ResourceAlteration, alter_each, null_value_error,
 };
@@ -20,13 +21,20 @@ pub async fn handle(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let deadline = RequestDeadline::default();
-    let response = respond(ControllerClient::new(&context.broker), &request, deadline).await;
+    let response = respond(
+        ControllerClient::new(&context.broker),
+        context.access(),
+        &request,
+        deadline,
+    )
+    .await;
     deadline.wait_until_applied(&context.broker).await;
     response
 }
 
 async fn respond(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     request: &IncrementalAlterConfigsRequest,
     deadline: RequestDeadline,
 ) -> IncrementalAlterConfigsResponse {
@@ -47,6 +55,7 @@ async fn respond(
     });
     let outcomes = alter_each(
         controller,
+        access,
         alterations.collect(),
         request.validate_only,
         deadline,
@@ -126,7 +135,13 @@ mod tests {
             resources,
             validate_only
         });
-        let response = respond(controller.client(), &request, RequestDeadline::default()).await;
+        let response = respond(
+            controller.client(),
+            Access::UNRESTRICTED,
+            &request,
+            RequestDeadline::default(),
+        )
+        .await;
         for version in 0..=1 {
             response
                 .clone()
@@ -295,7 +310,13 @@ mod tests {
         let resources = vec![of(2, "t", &[("retention.ms", 0, Some("1"))])];
         let request = message!(IncrementalAlterConfigsRequest { resources });
         let controller = ControllerClient::new(&broker.broker);
-        let response = respond(controller, &request, RequestDeadline::default()).await;
+        let response = respond(
+            controller,
+            Access::UNRESTRICTED,
+            &request,
+            RequestDeadline::default(),
+        )
+        .await;
         assert_eq!(
             response.responses[0].error_code,
             ErrorCode::RequestTimedOut.code()

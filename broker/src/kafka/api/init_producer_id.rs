@@ -5,10 +5,11 @@ use kafka_wire::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::coordinator::runtime::Producer;
 use crate::coordinator::transaction::{ClaimedProducer, Operation};
 use crate::ids::ProducerEpoch;
+use crate::kafka::RequestContext;
 use crate::kafka::transaction_requests::client_error;
-use crate::kafka::{Broker, RequestContext};
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// Stands for a missing producer id and epoch.
 const NO_PRODUCER: ClaimedProducer = ClaimedProducer { id: -1, epoch: -1 };
@@ -21,7 +22,7 @@ pub async fn handle(
     context: &RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let (producer, error) = match init(&context.broker, &request).await {
+    let (producer, error) = match init(context, &request).await {
         Ok(producer) => (producer.into(), ErrorCode::None),
         Err(error) => (NO_PRODUCER, error),
     };
@@ -32,7 +33,15 @@ pub async fn handle(
     })
 }
 
-async fn init(broker: &Broker, request: &InitProducerIdRequest) -> Result<Producer, ErrorCode> {
+async fn init(
+    context: &RequestContext,
+    request: &InitProducerIdRequest,
+) -> Result<Producer, ErrorCode> {
+    let (broker, access) = (&context.broker, context.access());
+    match &request.transactional_id {
+        Some(id) => access.authorize_transactional_id(AclOperation::Write, id)?,
+        None => access.authorize_idempotent_producer()?,
+    }
     let claimed = ClaimedProducer {
         id: request.producer_id,
         epoch: request.producer_epoch,
@@ -64,13 +73,14 @@ mod tests {
     #[tokio::test]
     async fn invalid_requests_are_rejected_before_a_coordinator_is_needed() {
         let test = TestBroker::start();
+        let context = test.context::<InitProducerIdRequest>(5);
         let plain = message!(InitProducerIdRequest {
             transactional_id: None,
             transaction_timeout_ms: 60_000,
             producer_id: -1,
             producer_epoch: -1,
         });
-        assert!(init(&test.broker, &plain).await.is_ok());
+        assert!(init(&context, &plain).await.is_ok());
         for (id, timeout, producer, epoch, expected) in [
             (Some(""), 60_000, -1, -1, ErrorCode::InvalidRequest),
             (Some("x"), 0, -1, -1, ErrorCode::InvalidTransactionTimeout),
@@ -91,7 +101,7 @@ mod tests {
             request.producer_id = producer;
             request.producer_epoch = epoch;
             assert_eq!(
-                init(&test.broker, &request).await,
+                init(&context, &request).await,
                 Err(expected),
                 "{id:?} {timeout} {producer} {epoch}"
             );

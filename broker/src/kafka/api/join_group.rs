@@ -14,6 +14,7 @@ use crate::kafka::group_requests::{
 };
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// Responds once the next generation starts, or at once if the member is rejected or this node is
 /// about to stop.
@@ -43,6 +44,9 @@ pub async fn handle(context: &RequestContext, request: JoinGroupRequest) -> Join
 
 /// Makes the checks that do not depend on the state of the group.
 fn accept(context: &RequestContext, request: &JoinGroupRequest) -> Result<JoinRequest, ErrorCode> {
+    context
+        .access()
+        .authorize_group(AclOperation::Read, &request.group_id)?;
     let options = context.broker.groups.options();
     let group = joinable_group(&request.group_id)?;
     let session_timeout = millis(request.session_timeout_ms);

@@ -9,6 +9,7 @@ use crate::kafka::RequestContext;
 use crate::kafka::group_requests::{joinable_group, owned, owned_option, wire, wire_option};
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// Responds once the change is durable.
 pub async fn handle(context: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
@@ -22,6 +23,9 @@ async fn leave(
     context: &RequestContext,
     request: &LeaveGroupRequest,
 ) -> Result<LeaveResponse, ErrorCode> {
+    context
+        .access()
+        .authorize_group(AclOperation::Read, &request.group_id)?;
     let group = joinable_group(&request.group_id)?;
     let members = if context.version < 3 {
         vec![LeavingMember {

@@ -6,6 +6,7 @@ use kafka_wire::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use crate::kafka::RequestContext;
 use crate::kafka::configs::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use crate::kafka::errors::ApiError;
 use crate::message;
 use crate::metadata::{ConfigResource, Image};
 use crate::protocol::ErrorCode;
@@ -15,6 +16,16 @@ pub async fn handle(
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
     respond(&context.broker.metadata.image(), &request, context.version)
+}
+
+pub(super) fn error_response(
+    _: &ListConfigResourcesRequest,
+    error: &ApiError,
+    _: i16,
+) -> ListConfigResourcesResponse {
+    message!(ListConfigResourcesResponse {
+        error_code: error.code.code()
+    })
 }
 
 fn respond(

@@ -8,13 +8,19 @@ use crate::coordinator::group;
 use crate::kafka::RequestContext;
 use crate::kafka::group_requests::wire;
 use crate::message;
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 pub async fn handle(context: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     match context.broker.groups.list().await {
         Ok(groups) => {
+            let access = context.access();
+            let may_describe = |resource| access.allows(AclOperation::Describe, resource);
+            let lists_all = may_describe(Resource::Cluster);
             let groups = groups
                 .iter()
                 .filter(|group| matches_filters(&request, group))
+                .filter(|group| lists_all || may_describe(Resource::Group(&group.group)))
                 .map(list_entry);
             message!(ListGroupsResponse {
                 groups: groups.collect()

@@ -15,6 +15,7 @@ use crate::kafka::replica_lookup::find_replica_by_name;
 use crate::log::TimestampOffset;
 use crate::message;
 use crate::protocol::{ErrorCode, StrBytes};
+use crate::security::acl::AclOperation;
 use crate::stream::{Partition, PartitionError};
 
 /// First version with leader epochs (KIP-320).
@@ -101,10 +102,15 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
     let mut answered = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
+        let allowed = context
+            .access()
+            .authorize_topic(AclOperation::Describe, &topic.name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let key = (topic.name.clone(), partition.partition_index);
-            let found = if duplicates.contains(&key) {
+            let found = if let Err(error) = allowed {
+                Err(error)
+            } else if duplicates.contains(&key) {
                 if !answered.insert(key) {
                     continue;
                 }

@@ -7,6 +7,7 @@ use kafka_wire::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsRe
 
 use crate::ids::NodeId;
 use crate::kafka::RequestContext;
+use crate::kafka::errors::ApiError;
 use crate::message;
 use crate::metadata::{Image, PartitionRegistration, Topic};
 
@@ -15,6 +16,17 @@ pub async fn handle(
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     respond(&context.broker.metadata.image(), &request)
+}
+
+pub(super) fn error_response(
+    _: &ListPartitionReassignmentsRequest,
+    error: &ApiError,
+    _: i16,
+) -> ListPartitionReassignmentsResponse {
+    message!(ListPartitionReassignmentsResponse {
+        error_code: error.code.code(),
+        error_message: error.message_field()
+    })
 }
 
 fn respond(

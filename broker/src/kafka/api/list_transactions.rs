@@ -12,6 +12,8 @@ use crate::kafka::RequestContext;
 use crate::kafka::group_requests::wire;
 use crate::message;
 use crate::protocol::{ErrorCode, StrBytes};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// States that clients may ask for, and that no transaction here ever has.
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -28,11 +30,17 @@ pub async fn handle(
         .offload
         .cpu
         .run(move || filter(&transactions?, &request, now_ms));
-    response.await.unwrap_or_else(|error| {
+    let mut response = response.await.unwrap_or_else(|error| {
         message!(ListTransactionsResponse {
             error_code: error.code()
         })
-    })
+    });
+    let access = context.access();
+    response.transaction_states.retain(|listed| {
+        let id = Resource::TransactionalId(&listed.transactional_id);
+        access.allows(AclOperation::Describe, id)
+    });
+    response
 }
 
 fn filter(

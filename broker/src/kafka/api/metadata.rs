@@ -10,15 +10,19 @@ use kafka_wire::metadata_response::{
 use kafka_wire::{MetadataRequest, MetadataResponse};
 
 use crate::coordinator::OFFSETS_TOPIC;
-use crate::ids::{NodeId, TopicId};
+use crate::ids::NodeId;
 use crate::io::flood::RateLimitedLog;
 use crate::kafka::RequestContext;
-use crate::kafka::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
+use crate::kafka::authorization::Access;
 use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
+use crate::kafka::group_requests::topic;
+use crate::kafka::listener_view::ListenerView;
 use crate::kafka::topics::{check_name, create_if_missing, is_internal};
 use crate::message;
 use crate::metadata::{Image, PartitionRegistration, Topic};
 use crate::protocol::{ErrorCode, StrBytes, Uuid};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 static CREATE_FAILURES: RateLimitedLog = RateLimitedLog::new("topics that could not be created");
 
@@ -26,13 +30,17 @@ static CREATE_FAILURES: RateLimitedLog = RateLimitedLog::new("topics that could 
 /// missing then are created when the client asks again.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// First version whose clients know `ListenerNotFound`.
+const LISTENER_NOT_FOUND_VERSION: i16 = 6;
+
 /// Creates missing topics if that is enabled. As in Kafka, they only appear in the next response.
 pub async fn handle(context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let controller = ControllerClient::new(&context.broker);
     let image = controller.metadata.image();
-    let response = respond(controller, &image, &request, context.version);
+    let (access, view) = (context.access(), ListenerView::new(context, &image));
+    let response = respond(controller, access, view, &request, context.version);
     let deadline = RequestDeadline::after(CREATE_TIMEOUT);
-    let missing = topics_to_create(controller, &image, &request, context.version);
+    let missing = topics_to_create(controller, access, &image, &request, context.version);
     for name in &missing {
         if deadline.has_passed() {
             break;
@@ -54,17 +62,27 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
     response
 }
 
+/// Whether the request and the settings ask for missing topics to be created.
+fn creates_topics(
+    controller: ControllerClient<'_>,
+    image: &Image,
+    request: &MetadataRequest,
+    version: i16,
+) -> bool {
+    (version < 4 || request.allow_auto_topic_creation)
+        && controller.settings.broker(image).auto_create_topics_enable
+}
+
 /// Returns the missing topics that may be created for the request.
 fn topics_to_create<'a>(
     controller: ControllerClient<'_>,
+    access: Access<'_>,
     image: &Image,
     request: &'a MetadataRequest,
     version: i16,
 ) -> Vec<&'a str> {
-    let allowed = version < 4 || request.allow_auto_topic_creation;
-    if !allowed
+    if !creates_topics(controller, image, request, version)
         || request_error(request, version).is_some()
-        || !controller.settings.broker(image).auto_create_topics_enable
     {
         return Vec::new();
     }
@@ -80,30 +98,44 @@ fn topics_to_create<'a>(
         .filter(|name| image.topic(name).is_none() && check_name(name).is_ok())
         .filter(|name| *name == OFFSETS_TOPIC || !is_internal(name))
         .filter(|name| seen.insert(*name))
+        // The denials are in the response.
+        .filter(|name| access.allows(AclOperation::Describe, Resource::Topic(name)))
+        .filter(|name| {
+            [Resource::Cluster, Resource::Topic(name)]
+                .into_iter()
+                .any(|resource| access.allows(AclOperation::Create, resource))
+        })
         .collect()
 }
 
 fn respond(
     controller: ControllerClient<'_>,
-    image: &Image,
+    access: Access<'_>,
+    view: ListenerView<'_>,
     request: &MetadataRequest,
     version: i16,
 ) -> MetadataResponse {
     if let Some(code) = request_error(request, version) {
         return rejected(request, code, version);
     }
+    let image = view.image;
     let builder = ResponseBuilder {
+        access,
+        view,
+        creates_topics: creates_topics(controller, image, request, version),
         version,
         with_operations: request.include_topic_authorized_operations,
     };
-    let topics = match &request.topics {
+    // In version 0, an empty list stands for all topics.
+    let named = request
+        .topics
+        .as_ref()
+        .filter(|named| version > 0 || !named.is_empty());
+    let topics = match named {
         None => image
             .topics()
-            .map(|topic| builder.topic(image, topic))
-            .collect(),
-        Some(named) if named.is_empty() && version == 0 => image
-            .topics()
-            .map(|topic| builder.topic(image, topic))
+            .filter(|topic| access.allows(AclOperation::Describe, Resource::Topic(&topic.name)))
+            .map(|topic| builder.topic(topic))
             .collect(),
         Some(named) => {
             let mut seen = HashSet::new();
@@ -116,22 +148,22 @@ fn respond(
             named
                 .iter()
                 .filter(once)
-                .map(|topic| builder.requested_topic(image, topic))
+                .map(|topic| builder.requested_topic(topic))
                 .collect()
         }
     };
     let mut response = message!(MetadataResponse {
-        brokers: brokers(image, version),
+        brokers: brokers(view, version),
         topics
     });
     if version >= 1 {
-        response.controller_id = controller_id(image, controller.metadata.leader());
+        response.controller_id = view.controller_id(controller.metadata.leader());
     }
     if version >= 2 {
         response.cluster_id = Some(image.cluster_id().into());
     }
     if (8..=10).contains(&version) && request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = access.cluster_operations();
     }
     response
 }
@@ -170,15 +202,15 @@ fn rejected(request: &MetadataRequest, code: ErrorCode, version: i16) -> Metadat
     response
 }
 
-/// Returns the brokers that are alive.
-fn brokers(image: &Image, version: i16) -> Vec<MetadataResponseBroker> {
-    let alive = image.nodes().filter(|node| !node.fenced);
+/// Returns the brokers that are alive and have the listener.
+fn brokers(view: ListenerView<'_>, version: i16) -> Vec<MetadataResponseBroker> {
+    let alive = view.nodes().filter(|(node, _)| !node.fenced);
     alive
-        .map(|node| {
+        .map(|(node, (host, port))| {
             let mut broker = message!(MetadataResponseBroker {
                 node_id: node.id.get(),
-                host: node.host.as_str().into(),
-                port: i32::from(node.port),
+                host: host.into(),
+                port: i32::from(port),
             });
             if version >= 1 {
                 broker.rack = node.rack.as_deref().map(Into::into);
@@ -188,43 +220,48 @@ fn brokers(image: &Image, version: i16) -> Vec<MetadataResponseBroker> {
         .collect()
 }
 
-/// The node that clients send metadata changes to. This is the leader of the metadata plane, if
-/// known, or any broker that is alive, because all brokers forward such requests.
-pub(super) fn controller_id(image: &Image, leader: Option<NodeId>) -> i32 {
-    let alive = |id: &NodeId| image.node(*id).is_some_and(|node| !node.fenced);
-    leader
-        .filter(alive)
-        .or_else(|| image.nodes().find(|node| !node.fenced).map(|node| node.id))
-        .map_or(-1, NodeId::get)
-}
-
 /// Builds topics with the fields that the version has.
-struct ResponseBuilder {
+struct ResponseBuilder<'a> {
+    access: Access<'a>,
+    view: ListenerView<'a>,
+    creates_topics: bool,
     version: i16,
     with_operations: bool,
 }
 
-impl ResponseBuilder {
+impl ResponseBuilder<'_> {
     fn requested_topic(
         &self,
-        image: &Image,
         requested: &kafka_wire::metadata_request::MetadataRequestTopic,
     ) -> MetadataResponseTopic {
+        let (image, access) = (self.view.image, self.access);
         if !requested.topic_id.is_zero() {
-            return match TopicId::from_bytes(requested.topic_id.to_bytes())
-                .and_then(|id| image.topic_by_id(id))
-            {
-                Some(topic) => self.topic(image, topic),
-                None => message!(MetadataResponseTopic {
-                    error_code: ErrorCode::UnknownTopicId.code(),
+            let topic = topic(image, "", requested.topic_id, true).and_then(|topic| {
+                access.authorize_topic(AclOperation::Describe, &topic.name)?;
+                Ok(self.topic(topic))
+            });
+            return topic.unwrap_or_else(|error| {
+                message!(MetadataResponseTopic {
+                    error_code: error.code(),
                     topic_id: requested.topic_id,
                     name: None,
-                }),
-            };
+                })
+            });
         }
         let name = requested.name.clone().unwrap_or_default();
-        if let Some(topic) = image.topic(&name) {
-            return self.topic(image, topic);
+        let found = image.topic(&name);
+        let mut allowed = access.authorize_topic(AclOperation::Describe, &name);
+        if found.is_none() && self.creates_topics {
+            allowed = allowed.and_then(|()| access.authorize_topic_creation(&name));
+        }
+        if let Err(error) = allowed {
+            return message!(MetadataResponseTopic {
+                error_code: error.code(),
+                name: Some(name)
+            });
+        }
+        if let Some(topic) = found {
+            return self.topic(topic);
         }
         let code = match check_name(&name) {
             Ok(()) => ErrorCode::UnknownTopicOrPartition,
@@ -240,12 +277,12 @@ impl ResponseBuilder {
         topic
     }
 
-    fn topic(&self, image: &Image, topic: &Topic) -> MetadataResponseTopic {
+    fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
         let partitions = topic.partitions.iter().enumerate();
         let mut shown = message!(MetadataResponseTopic {
             name: Some(StrBytes::from(&*topic.name)),
             partitions: partitions
-                .map(|(index, partition)| self.partition(image, index, partition))
+                .map(|(index, partition)| self.partition(index, partition))
                 .collect(),
         });
         if self.version >= 1 {
@@ -255,33 +292,33 @@ impl ResponseBuilder {
             shown.topic_id = Uuid::from_bytes(topic.id.to_bytes());
         }
         if self.version >= 8 && self.with_operations {
-            shown.topic_authorized_operations = TOPIC_OPERATIONS;
+            shown.topic_authorized_operations =
+                self.access.operations(Resource::Topic(&topic.name));
         }
         shown
     }
 
     fn partition(
         &self,
-        image: &Image,
         index: usize,
         partition: &PartitionRegistration,
     ) -> MetadataResponsePartition {
-        let alive = |id: &NodeId| image.node(*id).is_some_and(|node| !node.fenced);
-        let leader = partition.leader.filter(alive);
+        let leader = self.view.leader(partition);
         let ids = |nodes: &[NodeId]| -> Vec<i32> {
             // Clients of version 0 assume that all listed replicas are alive.
             nodes
                 .iter()
-                .filter(|id| self.version > 0 || alive(id))
+                .filter(|id| self.version > 0 || self.view.is_online(**id))
                 .map(|id| id.get())
                 .collect()
         };
         let (replicas, isr) = (ids(&partition.replicas), ids(&partition.isr));
         let missing = replicas.len() < partition.replicas.len() || isr.len() < partition.isr.len();
         let code = match leader {
-            None => ErrorCode::LeaderNotAvailable,
-            Some(_) if missing => ErrorCode::ReplicaNotAvailable,
-            Some(_) => ErrorCode::None,
+            Err(_) if self.version < LISTENER_NOT_FOUND_VERSION => ErrorCode::LeaderNotAvailable,
+            Err(error) => error,
+            Ok(_) if missing => ErrorCode::ReplicaNotAvailable,
+            Ok(_) => ErrorCode::None,
         };
         let mut shown = message!(MetadataResponsePartition {
             error_code: code.code(),
@@ -291,24 +328,13 @@ impl ResponseBuilder {
             isr_nodes: isr,
         });
         if self.version >= 5 {
-            shown.offline_replicas = offline_replicas(image, partition);
+            shown.offline_replicas = self.view.offline_replicas(partition);
         }
         if self.version >= 7 {
             shown.leader_epoch = partition.leader_epoch.get();
         }
         shown
     }
-}
-
-/// Returns the replicas on nodes that are not alive.
-pub(super) fn offline_replicas(image: &Image, partition: &PartitionRegistration) -> Vec<i32> {
-    let dead = |id: &&NodeId| image.node(**id).is_none_or(|node| node.fenced);
-    partition
-        .replicas
-        .iter()
-        .filter(dead)
-        .map(|id| id.get())
-        .collect()
 }
 
 #[cfg(test)]
@@ -339,7 +365,13 @@ mod tests {
         version: i16,
     ) -> MetadataResponse {
         let request = message!(MetadataRequest { topics });
-        respond(controller.client(), &controller.image(), &request, version)
+        respond(
+            controller.client(),
+            Access::UNRESTRICTED,
+            ListenerView::unnamed(&controller.image()),
+            &request,
+            version,
+        )
     }
 
     fn topic_errors(response: &MetadataResponse) -> Vec<(Option<&str>, i16)> {
@@ -415,11 +447,24 @@ mod tests {
             topics: Some(vec![named("a/b"), named("new"), named("new")])
         });
         let names = |controller: &TestController, request: &MetadataRequest, version| {
-            topics_to_create(controller.client(), &controller.image(), request, version).len()
+            topics_to_create(
+                controller.client(),
+                Access::UNRESTRICTED,
+                &controller.image(),
+                request,
+                version,
+            )
+            .len()
         };
         request.allow_auto_topic_creation = true;
         assert_eq!(
-            topics_to_create(controller.client(), &controller.image(), &request, 4),
+            topics_to_create(
+                controller.client(),
+                Access::UNRESTRICTED,
+                &controller.image(),
+                &request,
+                4
+            ),
             ["new"]
         );
         request.allow_auto_topic_creation = false;
@@ -490,9 +535,15 @@ mod tests {
                 include_cluster_authorized_operations: true,
                 include_topic_authorized_operations: true,
             });
-            let response = respond(controller.client(), &controller.image(), &request, version);
+            let response = respond(
+                controller.client(),
+                Access::UNRESTRICTED,
+                ListenerView::unnamed(&controller.image()),
+                &request,
+                version,
+            );
             assert_eq!(
-                response.topics[0].topic_authorized_operations == TOPIC_OPERATIONS,
+                response.topics[0].topic_authorized_operations == 0b1101_1111_1000,
                 version >= 8
             );
             response

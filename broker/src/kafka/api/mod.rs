@@ -7,7 +7,8 @@
 //!    XResponse`. The messages are generated (crate `kafka-wire`).
 //! 3. Add the API to [`APIS`]. From then on `ApiVersions` advertises it, so every version of the
 //!    range must be complete. If older nodes can't take part in it, state its cluster version with
-//!    `Api::since`.
+//!    `Api::since`. The entry also states the operations that a client needs. Add them to
+//!    `docs/authorization.md`, and the response to a denial to `kafka/tests/authorization`.
 //! 4. Test the handler in its file. `kafka::testing` provides a broker, `kafka::test_controller`
 //!    only the metadata plane.
 //! 5. Remove the API from the missing ones in `docs/reference/compatibility.md`.
@@ -21,12 +22,15 @@ pub mod alter_share_group_offsets;
 pub mod api_versions;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
+pub mod create_acls;
 pub mod create_partitions;
 pub mod create_topics;
+pub mod delete_acls;
 pub mod delete_groups;
 pub mod delete_records;
 pub mod delete_share_group_offsets;
 pub mod delete_topics;
+pub mod describe_acls;
 pub mod describe_cluster;
 pub mod describe_configs;
 pub mod describe_groups;
@@ -78,28 +82,35 @@ use kafka_wire::{KafkaMessage, KafkaRequest};
 use kafka_wire_core::{ApiKey, ApiVersion};
 
 use self::produce::DelayedProduce;
+use super::authorization::denial;
 use super::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 use super::{Broker, RequestContext};
 use crate::io::flood::RateLimitedLog;
 use crate::metadata::{ClusterVersion, Image};
 use crate::protocol::produce::ProduceRequest;
 use crate::protocol::{DecodeError, DecodeRequest, EncodeResponse};
+use crate::security::acl::{AclOperation, ResourceType};
 
 /// Creates an entry of [`APIS`].
 macro_rules! api {
-    ($request:ident, $min:literal..=$max:literal, Pipelined($handler:path)) => {
-        Api::new::<kafka_wire::$request>($min, $max, $handler, |body, version| {
-            ProduceRequest::decode(body, version).map(drop)
-        })
-    };
-    ($request:ident, $min:literal..=$max:literal, $kind:ident($handler:path)) => {
+    ($request:ident, $min:literal..=$max:literal, Pipelined($handler:path); checks $checks:tt) => {
         Api::new::<kafka_wire::$request>(
             $min,
             $max,
+            operations!(checks $checks),
+            $handler,
+            |body, version| ProduceRequest::decode(body, version).map(drop),
+        )
+    };
+    ($request:ident, $min:literal..=$max:literal, $kind:ident($handler:path); $($access:tt)+) => {
+        Api::new::<kafka_wire::$request>(
+            $min,
+            $max,
+            operations!($($access)+),
             |context, body| {
                 let request = DecodeRequest::decode(body, context.version)?;
                 Ok(StartedRequest::$kind(Box::pin(async move {
-                    encode(&context, $handler(&context, request).await)
+                    encode(&context, respond!(context, request, $handler, $($access)+))
                 })))
             },
             |body, version| decode_for($handler, body, version),
@@ -107,229 +118,172 @@ macro_rules! api {
     };
 }
 
+/// The operations that an entry of [`APIS`] asks for.
+macro_rules! operations {
+    (open) => {
+        &[]
+    };
+    (cluster($operation:ident, $error_response:path)) => {
+        operations!(checks(Cluster: $operation))
+    };
+    (checks($($resource:ident: $operation:ident),+)) => {
+        &[$((ResourceType::$resource, AclOperation::$operation)),+]
+    };
+}
+
+/// Runs a handler, unless its entry asks for an operation on the cluster that is denied.
+macro_rules! respond {
+    ($context:ident, $request:ident, $handler:path, cluster($operation:ident, $denied:path)) => {
+        match $context
+            .access()
+            .authorize_cluster(AclOperation::$operation)
+        {
+            Ok(()) => $handler(&$context, $request).await,
+            Err(code) => $denied(&$request, &denial(code), $context.version),
+        }
+    };
+    ($context:ident, $request:ident, $handler:path, $($access:tt)+) => {
+        $handler(&$context, $request).await
+    };
+}
+
 /// The supported APIs, ordered by key, with the supported versions and the handler.
 ///
 /// Most handlers are `Serial`. The variants of [`StartedRequest`] explain the other kinds. The
 /// `Pipelined` handler of Produce decodes its request itself.
+///
+/// After the semicolon, each entry states what a client needs for the API:
+/// - `open`: nothing.
+/// - `cluster(OPERATION, FUNCTION)`: this operation on the cluster. If it is denied, the handler
+///   does not run, and `FUNCTION(&request, &error, version)` builds the response.
+/// - `checks(RESOURCE: OPERATION, …)`: the handler checks these with `RequestContext::access`.
 pub static APIS: &[Api] = &[
-    api!(ProduceRequest, 3..=13, Pipelined(produce::handle)),
-    api!(FetchRequest, 4..=18, Cancellable(fetch::handle)),
-    api!(ListOffsetsRequest, 1..=11, Serial(list_offsets::handle)),
-    api!(MetadataRequest, 0..=13, Serial(metadata::handle)),
-    api!(OffsetCommitRequest, 2..=10, Serial(offset_commit::handle)),
-    api!(OffsetFetchRequest, 1..=10, Serial(offset_fetch::handle)),
-    api!(
-        FindCoordinatorRequest,
-        0..=6,
-        Serial(find_coordinator::handle)
-    ),
-    api!(JoinGroupRequest, 0..=9, Serial(join_group::handle)),
-    api!(HeartbeatRequest, 0..=4, Serial(heartbeat::handle)),
-    api!(LeaveGroupRequest, 0..=5, Serial(leave_group::handle)),
-    api!(SyncGroupRequest, 0..=5, Serial(sync_group::handle)),
-    api!(
-        DescribeGroupsRequest,
-        0..=6,
-        Serial(describe_groups::handle)
-    ),
-    api!(ListGroupsRequest, 0..=5, Serial(list_groups::handle)),
-    api!(ApiVersionsRequest, 0..=5, Serial(api_versions::handle)),
-    api!(CreateTopicsRequest, 2..=7, Serial(create_topics::handle)),
-    api!(DeleteTopicsRequest, 1..=6, Serial(delete_topics::handle)),
-    api!(
-        DeleteRecordsRequest,
-        0..=2,
-        Cancellable(delete_records::handle)
-    ),
-    api!(
-        InitProducerIdRequest,
-        0..=5,
-        Serial(init_producer_id::handle)
-    ),
-    api!(
-        OffsetForLeaderEpochRequest,
-        2..=4,
-        Serial(offset_for_leader_epoch::handle)
-    ),
-    api!(
-        AddPartitionsToTxnRequest,
-        0..=5,
-        Serial(add_partitions_to_txn::handle)
-    )
+    api!(ProduceRequest, 3..=13, Pipelined(produce::handle);
+        checks(Topic: Write, TransactionalId: Write)),
+    api!(FetchRequest, 4..=18, Cancellable(fetch::handle);
+        checks(Topic: Read, Cluster: ClusterAction)),
+    api!(ListOffsetsRequest, 1..=11, Serial(list_offsets::handle); checks(Topic: Describe)),
+    api!(MetadataRequest, 0..=13, Serial(metadata::handle);
+        checks(Topic: Describe, Topic: Create, Cluster: Create, Cluster: Describe)),
+    api!(OffsetCommitRequest, 2..=10, Serial(offset_commit::handle);
+        checks(Group: Read, Topic: Read)),
+    api!(OffsetFetchRequest, 1..=10, Serial(offset_fetch::handle);
+        checks(Group: Describe, Topic: Describe)),
+    api!(FindCoordinatorRequest, 0..=6, Serial(find_coordinator::handle);
+        checks(Group: Describe, TransactionalId: Describe, Cluster: ClusterAction)),
+    api!(JoinGroupRequest, 0..=9, Serial(join_group::handle); checks(Group: Read)),
+    api!(HeartbeatRequest, 0..=4, Serial(heartbeat::handle); checks(Group: Read)),
+    api!(LeaveGroupRequest, 0..=5, Serial(leave_group::handle); checks(Group: Read)),
+    api!(SyncGroupRequest, 0..=5, Serial(sync_group::handle); checks(Group: Read)),
+    api!(DescribeGroupsRequest, 0..=6, Serial(describe_groups::handle); checks(Group: Describe)),
+    api!(ListGroupsRequest, 0..=5, Serial(list_groups::handle);
+        checks(Cluster: Describe, Group: Describe)),
+    api!(ApiVersionsRequest, 0..=5, Serial(api_versions::handle); open),
+    api!(CreateTopicsRequest, 2..=7, Serial(create_topics::handle);
+        checks(Cluster: Create, Topic: Create, Topic: DescribeConfigs)),
+    api!(DeleteTopicsRequest, 1..=6, Serial(delete_topics::handle);
+        checks(Cluster: Delete, Topic: Delete, Topic: Describe)),
+    api!(DeleteRecordsRequest, 0..=2, Cancellable(delete_records::handle); checks(Topic: Delete)),
+    api!(InitProducerIdRequest, 0..=5, Serial(init_producer_id::handle);
+        checks(TransactionalId: Write, Topic: Write, Cluster: IdempotentWrite)),
+    api!(OffsetForLeaderEpochRequest, 2..=4, Serial(offset_for_leader_epoch::handle);
+        checks(Cluster: ClusterAction, Topic: Describe)),
+    api!(AddPartitionsToTxnRequest, 0..=5, Serial(add_partitions_to_txn::handle);
+        checks(TransactionalId: Write, Topic: Write, Cluster: ClusterAction))
     .since(ClusterVersion::COORDINATORS),
-    api!(
-        AddOffsetsToTxnRequest,
-        0..=4,
-        Serial(add_offsets_to_txn::handle)
-    )
+    api!(AddOffsetsToTxnRequest, 0..=4, Serial(add_offsets_to_txn::handle);
+        checks(TransactionalId: Write, Group: Read))
     .since(ClusterVersion::COORDINATORS),
-    api!(EndTxnRequest, 0..=5, Serial(end_txn::handle)).since(ClusterVersion::COORDINATORS),
-    api!(
-        WriteTxnMarkersRequest,
-        1..=2,
-        Serial(write_txn_markers::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        TxnOffsetCommitRequest,
-        0..=6,
-        Serial(txn_offset_commit::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        DescribeConfigsRequest,
-        1..=4,
-        Serial(describe_configs::handle)
-    ),
-    api!(AlterConfigsRequest, 0..=2, Serial(alter_configs::handle)),
-    api!(
-        AlterReplicaLogDirsRequest,
-        1..=2,
-        Serial(alter_replica_log_dirs::handle)
-    ),
-    api!(
-        DescribeLogDirsRequest,
-        1..=5,
-        Serial(describe_log_dirs::handle)
-    ),
-    api!(
-        CreatePartitionsRequest,
-        0..=3,
-        Serial(create_partitions::handle)
-    ),
-    api!(DeleteGroupsRequest, 0..=3, Serial(delete_groups::handle)),
-    api!(ElectLeadersRequest, 0..=2, Serial(elect_leaders::handle)),
-    api!(
-        IncrementalAlterConfigsRequest,
-        0..=1,
-        Serial(incremental_alter_configs::handle)
-    ),
-    api!(
-        AlterPartitionReassignmentsRequest,
-        0..=1,
-        Serial(alter_partition_reassignments::handle)
-    ),
-    api!(
-        ListPartitionReassignmentsRequest,
-        0..=0,
-        Serial(list_partition_reassignments::handle)
-    ),
-    api!(OffsetDeleteRequest, 0..=0, Serial(offset_delete::handle)),
-    api!(
-        DescribeQuorumRequest,
-        0..=2,
-        Serial(describe_quorum::handle)
-    ),
-    api!(
-        UpdateFeaturesRequest,
-        0..=2,
-        Serial(update_features::handle)
-    ),
-    api!(
-        DescribeClusterRequest,
-        0..=2,
-        Serial(describe_cluster::handle)
-    ),
-    api!(
-        DescribeProducersRequest,
-        0..=0,
-        Serial(describe_producers::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        UnregisterBrokerRequest,
-        0..=0,
-        Serial(unregister_broker::handle)
-    ),
-    api!(
-        DescribeTransactionsRequest,
-        0..=0,
-        Serial(describe_transactions::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        ListTransactionsRequest,
-        0..=2,
-        Serial(list_transactions::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        ConsumerGroupHeartbeatRequest,
-        0..=1,
-        Serial(consumer_group_heartbeat::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        ConsumerGroupDescribeRequest,
-        0..=1,
-        Serial(consumer_group_describe::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        ListConfigResourcesRequest,
-        0..=1,
-        Serial(list_config_resources::handle)
-    ),
-    api!(
-        DescribeTopicPartitionsRequest,
-        0..=0,
-        Serial(describe_topic_partitions::handle)
-    ),
-    api!(
-        ShareGroupHeartbeatRequest,
-        1..=1,
-        Serial(share_group_heartbeat::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(
-        ShareGroupDescribeRequest,
-        1..=1,
-        Serial(share_group_describe::handle)
-    )
-    .since(ClusterVersion::COORDINATORS),
-    api!(ShareFetchRequest, 1..=2, Cancellable(share_fetch::handle))
+    api!(EndTxnRequest, 0..=5, Serial(end_txn::handle); checks(TransactionalId: Write))
         .since(ClusterVersion::COORDINATORS),
-    api!(
-        ShareAcknowledgeRequest,
-        1..=2,
-        Serial(share_acknowledge::handle)
-    )
+    api!(WriteTxnMarkersRequest, 1..=2, Serial(write_txn_markers::handle);
+        checks(Cluster: Alter, Cluster: ClusterAction))
     .since(ClusterVersion::COORDINATORS),
-    api!(
-        StreamsGroupHeartbeatRequest,
-        0..=1,
-        Serial(streams_group_heartbeat::handle)
-    )
+    api!(TxnOffsetCommitRequest, 0..=6, Serial(txn_offset_commit::handle);
+        checks(TransactionalId: Write, Group: Read, Topic: Read))
     .since(ClusterVersion::COORDINATORS),
-    api!(
-        StreamsGroupDescribeRequest,
-        0..=1,
-        Serial(streams_group_describe::handle)
-    )
+    api!(DescribeAclsRequest, 1..=3, Serial(describe_acls::handle);
+        cluster(Describe, describe_acls::error_response)),
+    api!(CreateAclsRequest, 1..=3, Serial(create_acls::handle);
+        cluster(Alter, create_acls::error_response)),
+    api!(DeleteAclsRequest, 1..=3, Serial(delete_acls::handle);
+        cluster(Alter, delete_acls::error_response)),
+    api!(DescribeConfigsRequest, 1..=4, Serial(describe_configs::handle);
+        checks(Topic: DescribeConfigs, Group: DescribeConfigs, Cluster: DescribeConfigs)),
+    api!(AlterConfigsRequest, 0..=2, Serial(alter_configs::handle);
+        checks(Topic: AlterConfigs, Group: AlterConfigs, Cluster: AlterConfigs)),
+    api!(AlterReplicaLogDirsRequest, 1..=2, Serial(alter_replica_log_dirs::handle);
+        cluster(Alter, alter_replica_log_dirs::error_response)),
+    api!(DescribeLogDirsRequest, 1..=5, Serial(describe_log_dirs::handle);
+        cluster(Describe, describe_log_dirs::error_response)),
+    api!(CreatePartitionsRequest, 0..=3, Serial(create_partitions::handle); checks(Topic: Alter)),
+    api!(DeleteGroupsRequest, 0..=3, Serial(delete_groups::handle); checks(Group: Delete)),
+    api!(ElectLeadersRequest, 0..=2, Serial(elect_leaders::handle);
+        cluster(Alter, elect_leaders::error_response)),
+    api!(IncrementalAlterConfigsRequest, 0..=1, Serial(incremental_alter_configs::handle);
+        checks(Topic: AlterConfigs, Group: AlterConfigs, Cluster: AlterConfigs)),
+    api!(AlterPartitionReassignmentsRequest, 0..=1, Serial(alter_partition_reassignments::handle);
+        cluster(Alter, alter_partition_reassignments::error_response)),
+    api!(ListPartitionReassignmentsRequest, 0..=0, Serial(list_partition_reassignments::handle);
+        cluster(Describe, list_partition_reassignments::error_response)),
+    api!(OffsetDeleteRequest, 0..=0, Serial(offset_delete::handle);
+        checks(Group: Delete, Topic: Read)),
+    api!(DescribeQuorumRequest, 0..=2, Serial(describe_quorum::handle);
+        cluster(Describe, describe_quorum::error_response)),
+    api!(UpdateFeaturesRequest, 0..=2, Serial(update_features::handle);
+        cluster(Alter, update_features::error_response)),
+    api!(DescribeClusterRequest, 0..=2, Serial(describe_cluster::handle);
+        checks(Cluster: Describe)),
+    api!(DescribeProducersRequest, 0..=0, Serial(describe_producers::handle); checks(Topic: Read))
+        .since(ClusterVersion::COORDINATORS),
+    api!(UnregisterBrokerRequest, 0..=0, Serial(unregister_broker::handle);
+        cluster(Alter, unregister_broker::error_response)),
+    api!(DescribeTransactionsRequest, 0..=0, Serial(describe_transactions::handle);
+        checks(TransactionalId: Describe, Topic: Describe))
     .since(ClusterVersion::COORDINATORS),
-    api!(
-        DescribeShareGroupOffsetsRequest,
-        0..=1,
-        Serial(describe_share_group_offsets::handle)
-    )
+    api!(ListTransactionsRequest, 0..=2, Serial(list_transactions::handle);
+        checks(TransactionalId: Describe))
     .since(ClusterVersion::COORDINATORS),
-    api!(
-        AlterShareGroupOffsetsRequest,
-        0..=0,
-        Serial(alter_share_group_offsets::handle)
-    )
+    api!(ConsumerGroupHeartbeatRequest, 0..=1, Serial(consumer_group_heartbeat::handle);
+        checks(Group: Read, Topic: Describe))
     .since(ClusterVersion::COORDINATORS),
-    api!(
-        DeleteShareGroupOffsetsRequest,
-        0..=0,
-        Serial(delete_share_group_offsets::handle)
-    )
+    api!(ConsumerGroupDescribeRequest, 0..=1, Serial(consumer_group_describe::handle);
+        checks(Group: Describe, Topic: Describe))
     .since(ClusterVersion::COORDINATORS),
-    api!(
-        StreamsGroupTopologyDescriptionUpdateRequest,
-        0..=0,
-        Serial(streams_group_topology_description_update::handle)
-    )
+    api!(ListConfigResourcesRequest, 0..=1, Serial(list_config_resources::handle);
+        cluster(DescribeConfigs, list_config_resources::error_response)),
+    api!(DescribeTopicPartitionsRequest, 0..=0, Serial(describe_topic_partitions::handle);
+        checks(Topic: Describe)),
+    api!(ShareGroupHeartbeatRequest, 1..=1, Serial(share_group_heartbeat::handle);
+        checks(Group: Read, Topic: Describe))
+    .since(ClusterVersion::COORDINATORS),
+    api!(ShareGroupDescribeRequest, 1..=1, Serial(share_group_describe::handle);
+        checks(Group: Describe, Topic: Describe))
+    .since(ClusterVersion::COORDINATORS),
+    api!(ShareFetchRequest, 1..=2, Cancellable(share_fetch::handle);
+        checks(Group: Read, Topic: Read))
+    .since(ClusterVersion::COORDINATORS),
+    api!(ShareAcknowledgeRequest, 1..=2, Serial(share_acknowledge::handle);
+        checks(Group: Read, Topic: Read))
+    .since(ClusterVersion::COORDINATORS),
+    api!(StreamsGroupHeartbeatRequest, 0..=1, Serial(streams_group_heartbeat::handle);
+        checks(Group: Read, Topic: Describe, Cluster: Create, Topic: Create))
+    .since(ClusterVersion::COORDINATORS),
+    api!(StreamsGroupDescribeRequest, 0..=1, Serial(streams_group_describe::handle);
+        checks(Group: Describe, Topic: Describe))
+    .since(ClusterVersion::COORDINATORS),
+    api!(DescribeShareGroupOffsetsRequest, 0..=1, Serial(describe_share_group_offsets::handle);
+        checks(Group: Describe, Topic: Describe))
+    .since(ClusterVersion::COORDINATORS),
+    api!(AlterShareGroupOffsetsRequest, 0..=0, Serial(alter_share_group_offsets::handle);
+        checks(Group: Read, Topic: Read))
+    .since(ClusterVersion::COORDINATORS),
+    api!(DeleteShareGroupOffsetsRequest, 0..=0, Serial(delete_share_group_offsets::handle);
+        checks(Group: Delete, Topic: Read))
+    .since(ClusterVersion::COORDINATORS),
+    api!(StreamsGroupTopologyDescriptionUpdateRequest, 0..=0,
+        Serial(streams_group_topology_description_update::handle);
+        checks(Group: Read))
     .since(ClusterVersion::COORDINATORS),
 ];
 
@@ -341,6 +295,8 @@ pub struct Api {
     pub min: i16,
     /// The highest supported version.
     pub max: i16,
+    /// The operations that the authorizer may be asked about. Empty if the API is open to all.
+    pub operations: &'static [(ResourceType, AclOperation)],
     /// The first cluster version in which the API is advertised and served.
     since: ClusterVersion,
     request_name: &'static str,
@@ -356,6 +312,7 @@ impl Api {
     const fn new<R: KafkaRequest + KafkaMessage>(
         min: i16,
         max: i16,
+        operations: &'static [(ResourceType, AclOperation)],
         start: StartFn,
         decode: DecodeFn,
     ) -> Self {
@@ -363,6 +320,7 @@ impl Api {
             key: R::API_KEY.value(),
             min,
             max,
+            operations,
             since: ClusterVersion::FIRST,
             request_name: R::NAME,
             flexible_from: match R::FLEXIBLE_VERSIONS {
@@ -432,6 +390,7 @@ impl Api {
             key,
             min: 0,
             max: 3,
+            operations: &[],
             since: ClusterVersion::FIRST,
             request_name,
             flexible_from: None,

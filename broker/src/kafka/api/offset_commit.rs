@@ -7,11 +7,12 @@ use kafka_wire::offset_commit_response::{
 use kafka_wire::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::coordinator::group::{CommitOffsetsRequest, CommittedOffset, GroupRequest, OffsetKey};
+use crate::kafka::RequestContext;
 use crate::kafka::group_requests::{has_partition, owned, owned_option, storable, topic};
-use crate::kafka::{Broker, RequestContext};
 use crate::message;
 use crate::metadata::Topic;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// First version with topic ids instead of names.
 const TOPIC_IDS_VERSION: i16 = 10;
@@ -34,7 +35,7 @@ pub async fn handle(
             .await?
     };
     let has_topic_ids = context.version >= TOPIC_IDS_VERSION;
-    let plan = CommitPlan::new(&context.broker, &request, has_topic_ids);
+    let plan = CommitPlan::new(context, &request, has_topic_ids, Ok(()));
     response(
         context.version,
         &request,
@@ -81,7 +82,16 @@ pub(super) struct CommitPlan {
 }
 
 impl CommitPlan {
-    pub(super) fn new(broker: &Broker, request: &OffsetCommitRequest, has_topic_ids: bool) -> Self {
+    /// `allowed` is the outcome of the checks that come before that of the group.
+    pub(super) fn new(
+        context: &RequestContext,
+        request: &OffsetCommitRequest,
+        has_topic_ids: bool,
+        allowed: Result<(), ErrorCode>,
+    ) -> Self {
+        let (broker, access) = (&context.broker, context.access());
+        let allowed =
+            allowed.and_then(|()| access.authorize_group(AclOperation::Read, &request.group_id));
         let (image, now_ms) = (&broker.metadata.image(), broker.clock.wall_ms());
         let metadata_limit = broker.groups.options().offset_metadata_max;
         let mut plan = Self {
@@ -92,7 +102,15 @@ impl CommitPlan {
         let expires = (request.retention_time_ms != DEFAULT_RETENTION)
             .then(|| now_ms.saturating_add(request.retention_time_ms));
         for requested in &request.topics {
-            let topic = topic(image, &requested.name, requested.topic_id, has_topic_ids);
+            let topic = allowed.and_then(|()| {
+                let found = topic(image, &requested.name, requested.topic_id, has_topic_ids);
+                let name = if has_topic_ids {
+                    &*found?.name
+                } else {
+                    requested.name.as_str()
+                };
+                access.authorize_topic(AclOperation::Read, name).and(found)
+            });
             for partition in &requested.partitions {
                 let own = match topic {
                     Err(error) => PartitionOutcome::Rejected(error),

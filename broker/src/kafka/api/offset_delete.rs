@@ -11,22 +11,32 @@ use crate::kafka::RequestContext;
 use crate::kafka::group_requests::{has_partition, joinable_group, owned};
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// Responds once the deletion is durable.
 pub async fn handle(
     context: &RequestContext,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
+    let access = context.access();
+    if let Err(error) = access.authorize_group(AclOperation::Delete, &request.group_id) {
+        return message!(OffsetDeleteResponse {
+            error_code: error.code()
+        });
+    }
     let image = context.broker.metadata.image();
     let mut keys = Vec::new();
-    let mut exists = Vec::new();
+    // For each partition, the error that keeps it from the group.
+    let mut errors = Vec::new();
     for topic in &request.topics {
         let name = owned(&topic.name);
+        let denied = access.authorize_topic(AclOperation::Read, &name).err();
         let known = image.topic(&topic.name);
         for partition in &topic.partitions {
             let found = known.is_some_and(|topic| has_partition(topic, partition.partition_index));
-            exists.push(found);
-            if found {
+            let error = denied.or((!found).then_some(ErrorCode::UnknownTopicOrPartition));
+            errors.push(error);
+            if error.is_none() {
                 keys.push(OffsetKey {
                     topic: name.clone(),
                     partition: partition.partition_index,
@@ -35,7 +45,7 @@ pub async fn handle(
         }
     }
     match delete(context, &request, keys).await {
-        Ok(outcomes) => response(&request, &exists, outcomes),
+        Ok(outcomes) => response(&request, &errors, outcomes),
         Err(error) => message!(OffsetDeleteResponse {
             error_code: error.code()
         }),
@@ -62,20 +72,15 @@ async fn delete(
 
 fn response(
     request: &OffsetDeleteRequest,
-    exists: &[bool],
+    errors: &[Option<ErrorCode>],
     outcomes: Vec<ErrorCode>,
 ) -> OffsetDeleteResponse {
-    let (mut exists, mut outcomes) = (exists.iter(), outcomes.into_iter());
+    let (mut errors, mut outcomes) = (errors.iter(), outcomes.into_iter());
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
-            let found = *exists.next().expect("every partition was looked up");
-            let outcome = if found {
-                outcomes
-                    .next()
-                    .expect("every existing partition was asked for")
-            } else {
-                ErrorCode::UnknownTopicOrPartition
-            };
+            let error = *errors.next().expect("every partition was looked up");
+            let outcome = error.or_else(|| outcomes.next());
+            let outcome = outcome.expect("every partition without an error was asked for");
             message!(OffsetDeleteResponsePartition {
                 partition_index: partition.partition_index,
                 error_code: outcome.code(),

@@ -24,6 +24,8 @@ use crate::kafka::group_requests::{owned, topic, wire};
 use crate::message;
 use crate::metadata::Image;
 use crate::protocol::{ErrorCode, StrBytes, Uuid};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// First version with several groups.
 const GROUPS_VERSION: i16 = 8;
@@ -53,6 +55,8 @@ pub async fn handle(context: &RequestContext, request: OffsetFetchRequest) -> Of
 /// A topic in the request. `name` is `None` if there is no topic with this id.
 struct RequestedTopic {
     name: Option<Arc<str>>,
+    /// Whether the client may not describe the topic.
+    is_denied: bool,
     id: Uuid,
     partitions: Vec<i32>,
 }
@@ -80,16 +84,20 @@ async fn fetch_group(
             } else {
                 Some(owned(&requested.name))
             },
+            is_denied: false,
             id: requested.topic_id,
             partitions: requested.partition_indexes.clone(),
         });
         requested_topics.collect()
     });
-    let found = match validate_member(context, group).await {
-        Ok(()) => fetch(context, &group.group_id, requested_topics, require_stable).await,
-        Err(error) => Err(error),
+    let found = async {
+        context
+            .access()
+            .authorize_group(AclOperation::Describe, &group.group_id)?;
+        validate_member(context, group).await?;
+        fetch(context, &group.group_id, requested_topics, require_stable).await
     };
-    let found = match found {
+    let found = match found.await {
         Ok(found) => found,
         Err(error) => {
             return message!(OffsetFetchResponseGroup {
@@ -172,19 +180,25 @@ async fn fetch_single_group(
     let requested_topics = request.topics.as_ref().map(|topics| {
         let requested_topics = topics.iter().map(|requested| RequestedTopic {
             name: Some(owned(&requested.name)),
+            is_denied: false,
             id: Uuid::ZERO,
             partitions: requested.partition_indexes.clone(),
         });
         requested_topics.collect::<Vec<_>>()
     });
-    let found = match fetch(
-        context,
-        &request.group_id,
-        requested_topics,
-        request.require_stable,
-    )
-    .await
-    {
+    let found = async {
+        context
+            .access()
+            .authorize_group(AclOperation::Describe, &request.group_id)?;
+        fetch(
+            context,
+            &request.group_id,
+            requested_topics,
+            request.require_stable,
+        )
+        .await
+    };
+    let found = match found.await {
         Ok(found) => found,
         Err(error) if context.version >= TOP_LEVEL_ERROR_VERSION => {
             return message!(OffsetFetchResponse {
@@ -231,12 +245,20 @@ async fn fetch(
     require_stable: bool,
 ) -> Result<Vec<TopicOffsets>, ErrorCode> {
     let group_id = owned(group);
-    let requested_topics = requested_topics.map(remove_duplicates);
+    let access = context.access();
+    let mut requested_topics = requested_topics.map(remove_duplicates);
+    for topic in requested_topics.iter_mut().flatten() {
+        let name = topic.name.as_deref();
+        topic.is_denied = access
+            .authorize_topics(AclOperation::Describe, name)
+            .is_err();
+    }
     let request = match &requested_topics {
         None => FetchOffsetsRequest::All { group: group_id },
         Some(topics) => {
             let keys = topics
                 .iter()
+                .filter(|topic| !topic.is_denied)
                 .filter_map(|topic| topic.name.as_ref().map(|name| (name, &topic.partitions)));
             let keys = keys.flat_map(|(name, partitions)| {
                 partitions.iter().map(|index| OffsetKey {
@@ -267,7 +289,10 @@ async fn fetch(
             .collect()
     };
     Ok(match requested_topics {
-        None => by_topic(offsets),
+        None => by_topic(offsets)
+            .into_iter()
+            .filter(|topic| access.allows(AclOperation::Describe, Resource::Topic(&topic.name)))
+            .collect(),
         Some(requested_topics) => in_request_order(requested_topics, offsets),
     })
 }
@@ -307,7 +332,7 @@ fn by_topic(offsets: StableOffsets) -> Vec<TopicOffsets> {
 }
 
 /// Groups the offsets by requested topic. They are in the order of the request, without unknown
-/// topics.
+/// and forbidden topics.
 fn in_request_order(
     requested_topics: Vec<RequestedTopic>,
     offsets: StableOffsets,
@@ -316,6 +341,7 @@ fn in_request_order(
     let found = requested_topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|index| match topic.name {
             None => (index, Err(ErrorCode::UnknownTopicId)),
+            Some(_) if topic.is_denied => (index, Err(ErrorCode::TopicAuthorizationFailed)),
             Some(_) => (
                 index,
                 offsets

@@ -10,14 +10,24 @@ use crate::kafka::RequestContext;
 use crate::kafka::replica_lookup::find_replica_by_name;
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 pub async fn handle(
     context: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    let access = context.access();
+    let is_broker = access.allows(AclOperation::ClusterAction, Resource::Cluster);
     let topics = request.topics.iter().map(|topic| {
+        let allowed = if is_broker {
+            Ok(())
+        } else {
+            access.authorize_topic(AclOperation::Describe, &topic.topic)
+        };
         let partitions = topic.partitions.iter().map(|requested| {
-            let (error, end) = match epoch_end_offset(context, &topic.topic, requested) {
+            let end = allowed.and_then(|()| epoch_end_offset(context, &topic.topic, requested));
+            let (error, end) = match end {
                 Ok(end) => (ErrorCode::None, end),
                 Err(error) => (error, None),
             };

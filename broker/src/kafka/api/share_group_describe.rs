@@ -10,11 +10,14 @@ use kafka_wire::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::share::SIMPLE_ASSIGNOR;
 use crate::kafka::RequestContext;
-use crate::kafka::authorized_operations::GROUP_OPERATIONS;
-use crate::kafka::group_requests::{joinable_group, wire, wire_error, wire_option};
+use crate::kafka::group_requests::{
+    authorize_described_topics, joinable_group, wire, wire_error, wire_option,
+};
 use crate::kafka::share_requests::check_enabled;
 use crate::message;
 use crate::protocol::{StrBytes, Uuid};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// A group that is named twice is described once, which bounds the response.
 pub async fn handle(
@@ -35,7 +38,7 @@ pub async fn handle(
         });
         group.group_id = id.clone();
         if request.include_authorized_operations && group.error_code == 0 {
-            group.authorized_operations = GROUP_OPERATIONS;
+            group.authorized_operations = context.access().operations(Resource::Group(id));
         }
         groups.push(group);
     }
@@ -44,6 +47,8 @@ pub async fn handle(
 
 async fn describe(context: &RequestContext, id: &StrBytes) -> Result<DescribedGroup, GroupError> {
     check_enabled(context)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Describe, id)?;
     let group = context
         .broker
         .share_groups
@@ -73,11 +78,16 @@ async fn describe(context: &RequestContext, id: &StrBytes) -> Result<DescribedGr
             }),
         })
     });
+    let members: Vec<Member> = members.collect();
+    let topics = members
+        .iter()
+        .flat_map(|member| &member.assignment.topic_partitions);
+    authorize_described_topics(access, topics.map(|topic| topic.topic_name.as_str()))?;
     Ok(message!(DescribedGroup {
         group_state: wire(group.state),
         group_epoch: group.epoch,
         assignment_epoch: group.assignment_epoch,
         assignor_name: wire(SIMPLE_ASSIGNOR),
-        members: members.collect(),
+        members,
     }))
 }

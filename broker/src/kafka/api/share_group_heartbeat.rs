@@ -9,7 +9,8 @@ use crate::kafka::RequestContext;
 use crate::kafka::group_requests::{client_host, client_id, owned, owned_option, wire, wire_error};
 use crate::kafka::share_requests::check_enabled;
 use crate::message;
-use crate::protocol::{ErrorCode, Uuid};
+use crate::protocol::{ErrorCode, StrBytes, Uuid};
+use crate::security::acl::AclOperation;
 
 pub async fn handle(
     context: &RequestContext,
@@ -29,6 +30,10 @@ async fn heartbeat(
     request: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, GroupError> {
     check_enabled(context)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Read, &request.group_id)?;
+    let names = request.subscribed_topic_names.iter().flatten();
+    access.authorize_topics(AclOperation::Describe, names.map(StrBytes::as_str))?;
     validate(&request).map_err(|message| GroupError::new(ErrorCode::InvalidRequest, message))?;
     let (group, member_id) = (owned(&request.group_id), owned(&request.member_id));
     let topics = request.subscribed_topic_names.as_ref();

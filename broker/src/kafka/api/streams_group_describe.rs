@@ -11,12 +11,16 @@ use crate::coordinator::group::streams::{
 };
 use crate::coordinator::group::{GroupError, GroupRequest, GroupType};
 use crate::kafka::RequestContext;
-use crate::kafka::authorized_operations::GROUP_OPERATIONS;
-use crate::kafka::group_requests::{check_enabled, joinable_group, wire, wire_error, wire_option};
+use crate::kafka::authorization::Access;
+use crate::kafka::group_requests::{
+    authorize_described_topics, check_enabled, joinable_group, wire, wire_error, wire_option,
+};
 use crate::message;
 use crate::metadata::Feature;
 use crate::protocol::StrBytes;
 use crate::protocol::streams_group_describe::StreamsGroupDescribeResponse;
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// The status of a topology description (KIP-1331) that the broker does not have.
 const DESCRIPTION_NOT_STORED: i8 = 1;
@@ -30,7 +34,10 @@ pub async fn handle(
     let mut seen = HashSet::new();
     for id in request.group_ids.iter().filter(|id| seen.insert(*id)) {
         groups.push(match describe(context, id).await {
-            Ok(found) => (group(id, &found, &request), Some(ASSIGNOR_NAME)),
+            Ok(found) => (
+                group(context.access(), id, &found, &request),
+                Some(ASSIGNOR_NAME),
+            ),
             Err(error) => {
                 let (error_code, error_message) = wire_error(error);
                 let failed = message!(response::DescribedGroup {
@@ -50,16 +57,21 @@ async fn describe(
     id: &StrBytes,
 ) -> Result<StreamsGroupDescription, GroupError> {
     check_enabled(&context.broker, GroupType::Streams, Feature::Streams)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Describe, id)?;
     let group = joinable_group(id)?;
     let request = |reply| GroupRequest::StreamsDescribe(group, reply);
-    context
-        .broker
-        .groups
-        .request_with_timeout(id, request)
-        .await?
+    let groups = &context.broker.groups;
+    let group = groups.request_with_timeout(id, request).await??;
+    authorize_described_topics(
+        access,
+        group.topology.iter().flat_map(|it| it.topic_names()),
+    )?;
+    Ok(group)
 }
 
 fn group(
+    access: Access<'_>,
     id: &StrBytes,
     found: &StreamsGroupDescription,
     request: &StreamsGroupDescribeRequest,
@@ -73,7 +85,7 @@ fn group(
         members: found.members.iter().map(member).collect(),
     });
     if request.include_authorized_operations {
-        group.authorized_operations = GROUP_OPERATIONS;
+        group.authorized_operations = access.operations(Resource::Group(id));
     }
     if request.include_topology_description {
         group.topology_description_status = DESCRIPTION_NOT_STORED;

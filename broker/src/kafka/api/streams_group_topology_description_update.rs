@@ -10,11 +10,20 @@ use kafka_wire::{
 use crate::kafka::RequestContext;
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 pub async fn handle(
-    _: &RequestContext,
-    _: StreamsGroupTopologyDescriptionUpdateRequest,
+    context: &RequestContext,
+    request: StreamsGroupTopologyDescriptionUpdateRequest,
 ) -> StreamsGroupTopologyDescriptionUpdateResponse {
+    if let Err(error) = context
+        .access()
+        .authorize_group(AclOperation::Read, &request.group_id)
+    {
+        return message!(StreamsGroupTopologyDescriptionUpdateResponse {
+            error_code: error.code()
+        });
+    }
     message!(StreamsGroupTopologyDescriptionUpdateResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         error_message: Some("The broker does not store topology descriptions.".into()),

@@ -11,10 +11,14 @@ use crate::kafka::RequestContext;
 use crate::kafka::group_requests::{joinable_group, owned, owned_option, wire_option};
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// Responds once the assignment is durable.
 pub async fn handle(context: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
-    let accepted = accept(context.version, &request);
+    let allowed = context
+        .access()
+        .authorize_group(AclOperation::Read, &request.group_id);
+    let accepted = allowed.and_then(|()| accept(context.version, &request));
     // The leader of the group may take minutes. The request's memory is free meanwhile.
     drop(request);
     let answer = match accepted {

@@ -16,6 +16,7 @@ use crate::kafka::transaction_requests::{PartitionVerifier, transaction_version}
 use crate::log::Verification;
 use crate::message;
 use crate::protocol::ErrorCode;
+use crate::security::acl::AclOperation;
 
 /// First version whose clients know `CoordinatorLoadInProgress` (KAFKA-7296).
 const LOAD_IN_PROGRESS_VERSION: i16 = 2;
@@ -43,10 +44,14 @@ pub async fn handle(
             .request_with_timeout(&group, commit)
             .await?
     };
+    let allowed = context
+        .access()
+        .authorize_transactional_id(AclOperation::Write, &request.transactional_id);
     let plan = CommitPlan::new(
-        &context.broker,
+        context,
         &plain,
         context.version >= TOPIC_IDS_VERSION,
+        allowed,
     );
     let mut errors = plan.execute(commit).await.into_iter();
     let topics = request.topics.iter().filter(|it| !it.partitions.is_empty());

@@ -18,6 +18,17 @@ pub async fn handle(
     respond(ControllerClient::new(&context.broker), request.broker_id).await
 }
 
+pub(super) fn error_response(
+    _: &UnregisterBrokerRequest,
+    error: &ApiError,
+    _: i16,
+) -> UnregisterBrokerResponse {
+    message!(UnregisterBrokerResponse {
+        error_code: error.code.code(),
+        error_message: error.message_field()
+    })
+}
+
 async fn respond(controller: ControllerClient<'_>, broker: i32) -> UnregisterBrokerResponse {
     let (error_code, error_message) = error_fields(&unregister(controller, broker).await);
     message!(UnregisterBrokerResponse {

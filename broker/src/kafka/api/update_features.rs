@@ -30,6 +30,17 @@ pub async fn handle(
     .await
 }
 
+pub(super) fn error_response(
+    _: &UpdateFeaturesRequest,
+    error: &ApiError,
+    _: i16,
+) -> UpdateFeaturesResponse {
+    message!(UpdateFeaturesResponse {
+        error_code: error.code.code(),
+        error_message: error.message_field()
+    })
+}
+
 async fn respond(
     controller: ControllerClient<'_>,
     request: &UpdateFeaturesRequest,

@@ -14,17 +14,25 @@ use crate::kafka::{Broker, RequestContext};
 use crate::message;
 use crate::protocol::ErrorCode;
 use crate::record::{TransactionResult, TransactionVersion};
+use crate::security::acl::AclOperation;
+use crate::security::authorizer::Resource;
 
 /// Responds once the markers are committed.
 pub async fn handle(
     context: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
+    let access = context.access();
+    let allowed = if access.allows(AclOperation::Alter, Resource::Cluster) {
+        Ok(())
+    } else {
+        access.authorize_cluster(AclOperation::ClusterAction)
+    };
     let mut markers = Vec::new();
     for marker in request.markers.iter().filter(|it| !it.topics.is_empty()) {
         let mut topics = Vec::new();
         for topic in &marker.topics {
-            topics.push(write_topic(&context.broker, marker, topic).await);
+            topics.push(write_topic(&context.broker, allowed, marker, topic).await);
         }
         markers.push(message!(WritableTxnMarkerResult {
             producer_id: marker.producer_id,
@@ -36,12 +44,16 @@ pub async fn handle(
 
 async fn write_topic(
     broker: &Broker,
+    allowed: Result<(), ErrorCode>,
     marker: &WritableTxnMarker,
     topic: &WritableTxnMarkerTopic,
 ) -> WritableTxnMarkerTopicResult {
     let mut partitions = Vec::new();
     for &partition_index in &topic.partition_indexes {
-        let (Ok(error) | Err(error)) = write(broker, marker, &topic.name, partition_index).await;
+        let (Ok(error) | Err(error)) = match allowed {
+            Ok(()) => write(broker, marker, &topic.name, partition_index).await,
+            Err(error) => Err(error),
+        };
         partitions.push(message!(WritableTxnMarkerPartitionResult {
             partition_index,
             error_code: error.code()

@@ -4,6 +4,8 @@
 //! The epoch of a session counts its requests. It is checked when a request arrives and again when
 //! the response is ready, because a client may have given up on a request and sent another one.
 //! Only one of them may update the session.
+//!
+//! A session belongs to the principal that opened it. For all others it does not exist.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use parking_lot::Mutex;
 use crate::protocol::ErrorCode;
 use crate::protocol::fetch::{FetchPartition, FetchRequest, FetchedPartitions, PartitionData};
 use crate::protocol::fields::TopicRef;
+use crate::security::Principal;
 
 /// When the cache is full, any new session can replace those that were unused for this long. A
 /// larger one can also replace one that was created this long ago.
@@ -35,6 +38,7 @@ pub struct FetchSessionCache {
 }
 
 struct CacheEntry {
+    owner: Principal,
     session: Arc<Mutex<FetchSession>>,
     created: Duration,
     last_used: Duration,
@@ -55,7 +59,7 @@ enum FetchKind {
     /// A fetch without a session.
     Sessionless,
     /// A complete fetch that opens a session.
-    Full,
+    Full { owner: Principal },
     /// A fetch in a session.
     Incremental {
         id: i32,
@@ -78,24 +82,28 @@ impl FetchSessionCache {
     pub fn begin(
         &self,
         version: i16,
+        principal: &Principal,
         request: &mut FetchRequest,
         now: Duration,
     ) -> Result<FetchContext, ErrorCode> {
         let partitions = std::mem::take(&mut request.partitions);
         if matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             if request.session_id != 0 {
-                self.sessions.lock().remove(&request.session_id);
+                self.close(request.session_id, principal);
             }
             let kind = if request.session_epoch == FINAL_EPOCH {
                 FetchKind::Sessionless
             } else {
-                FetchKind::Full
+                FetchKind::Full {
+                    owner: principal.clone(),
+                }
             };
             return Ok(FetchContext { partitions, kind });
         }
         let mut sessions = self.sessions.lock();
         let entry = sessions
             .get_mut(&request.session_id)
+            .filter(|entry| entry.owner == *principal)
             .ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let mut session = entry.session.lock();
         if session.epoch != request.session_epoch {
@@ -151,8 +159,15 @@ impl FetchSessionCache {
     ) -> Result<(i32, FetchedPartitions), ErrorCode> {
         match context.kind {
             FetchKind::Sessionless => Ok((0, partitions)),
-            FetchKind::Full => {
-                let id = self.open(version, context.partitions, &partitions, now, random_id);
+            FetchKind::Full { owner } => {
+                let id = self.open(
+                    version,
+                    owner,
+                    context.partitions,
+                    &partitions,
+                    now,
+                    random_id,
+                );
                 Ok((id, partitions))
             }
             FetchKind::Incremental { id, session, epoch } => {
@@ -174,11 +189,19 @@ impl FetchSessionCache {
         self.len() == 0
     }
 
+    fn close(&self, id: i32, principal: &Principal) {
+        let mut sessions = self.sessions.lock();
+        if sessions.get(&id).is_some_and(|it| it.owner == *principal) {
+            sessions.remove(&id);
+        }
+    }
+
     /// Opens a session after a complete response. Returns its id, or 0 if there is no room. The
     /// client then fetches without a session.
     fn open(
         &self,
         version: i16,
+        owner: Principal,
         fetched: Vec<FetchPartition>,
         response: &FetchedPartitions,
         now: Duration,
@@ -199,6 +222,7 @@ impl FetchSessionCache {
         sessions.insert(
             id,
             CacheEntry {
+                owner,
                 session: Arc::new(Mutex::new(session)),
                 created: now,
                 last_used: now,

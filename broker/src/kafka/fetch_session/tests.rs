@@ -75,7 +75,7 @@ fn exchange(
     mut request: FetchRequest,
     answer: impl Fn(&FetchPartition) -> (TopicRef, PartitionData),
 ) -> Result<(i32, Vec<i32>), ErrorCode> {
-    let context = sessions.begin(NAMES, &mut request, NOW)?;
+    let context = sessions.begin(NAMES, &Principal::anonymous(), &mut request, NOW)?;
     let answers = context.partitions.iter().map(answer).collect();
     let (id, answers) = sessions.finish(NAMES, context, answers, NOW, draw)?;
     Ok((id, answers.iter().map(|(_, data)| data.index).collect()))
@@ -174,7 +174,7 @@ fn partitions_that_had_data_move_to_the_end() {
     );
     let mut next = request(id, 2, vec![]);
     let context = sessions
-        .begin(NAMES, &mut next, NOW)
+        .begin(NAMES, &Principal::anonymous(), &mut next, NOW)
         .expect("the session is open");
     let order: Vec<_> = context.partitions.iter().map(|fetch| fetch.index).collect();
     assert_eq!(order, [1, 2, 0]);
@@ -186,7 +186,7 @@ fn requests_change_add_and_forget_partitions() {
     let mut change = request(id, 1, vec![fetch("t", 1, 9), fetch("u", 7, 3)]);
     change.forgotten = vec![(named("t"), 0), (named("never"), 4)];
     let context = sessions
-        .begin(NAMES, &mut change, NOW)
+        .begin(NAMES, &Principal::anonymous(), &mut change, NOW)
         .expect("the session is open");
     let plan: Vec<_> = context
         .partitions
@@ -221,7 +221,12 @@ fn an_unknown_session_is_refused() {
 #[test]
 fn a_session_by_name_is_not_one_by_id() {
     let (sessions, id) = opened();
-    let refused = sessions.begin(13, &mut request(id, 1, vec![]), NOW);
+    let refused = sessions.begin(
+        13,
+        &Principal::anonymous(),
+        &mut request(id, 1, vec![]),
+        NOW,
+    );
     assert_eq!(refused.err(), Some(ErrorCode::FetchSessionTopicIdError));
 }
 
@@ -257,7 +262,12 @@ fn a_session_that_forgets_everything_ends() {
 fn an_answer_that_comes_after_the_next_request_is_refused() {
     let (sessions, id) = opened();
     let slow = sessions
-        .begin(NAMES, &mut request(id, 1, vec![]), NOW)
+        .begin(
+            NAMES,
+            &Principal::anonymous(),
+            &mut request(id, 1, vec![]),
+            NOW,
+        )
         .expect("the session is open");
     let answers = slow.partitions.iter().map(idle).collect();
     exchange(&sessions, request(id, 2, vec![]), idle).expect("the session is open");
@@ -276,7 +286,9 @@ fn epochs_wrap_around_past_those_that_mean_something_else() {
 /// Opens a session with `size` partitions. Returns its id.
 fn open(sessions: &FetchSessionCache, size: i32, now: Duration) -> i32 {
     let mut request = request(0, 0, (0..size).map(|index| fetch("t", index, 0)).collect());
-    let context = sessions.begin(NAMES, &mut request, now).expect("it opens");
+    let context = sessions
+        .begin(NAMES, &Principal::anonymous(), &mut request, now)
+        .expect("it opens");
     let answers = context.partitions.iter().map(idle).collect();
     sessions
         .finish(NAMES, context, answers, now, draw)
@@ -306,7 +318,12 @@ fn a_session_that_nobody_uses_makes_room_for_any_other() {
         open(&sessions, 1, NOW + EVICTION_AGE + Duration::from_secs(1)),
         0
     );
-    let gone = sessions.begin(NAMES, &mut request(idle, 1, vec![]), NOW);
+    let gone = sessions.begin(
+        NAMES,
+        &Principal::anonymous(),
+        &mut request(idle, 1, vec![]),
+        NOW,
+    );
     assert_eq!(gone.err(), Some(ErrorCode::FetchSessionIdNotFound));
 }
 
@@ -316,7 +333,12 @@ fn an_old_session_in_use_makes_room_for_a_larger_one_only() {
     let id = open(&sessions, 2, NOW);
     let later = NOW + EVICTION_AGE + Duration::from_secs(1);
     sessions
-        .begin(NAMES, &mut request(id, 1, vec![]), later)
+        .begin(
+            NAMES,
+            &Principal::anonymous(),
+            &mut request(id, 1, vec![]),
+            later,
+        )
         .expect("it is used");
     assert_eq!(open(&sessions, 2, later), 0);
     assert_ne!(open(&sessions, 3, later), 0);
@@ -331,7 +353,12 @@ fn what_is_remembered_is_bounded_in_all() {
     let id = open(&sessions, half, NOW);
     assert_ne!(id, 0);
     assert_eq!(open(&sessions, 1, NOW), 0);
-    let more = sessions.begin(NAMES, &mut request(id, 1, vec![fetch("u", 0, 0)]), NOW);
+    let more = sessions.begin(
+        NAMES,
+        &Principal::anonymous(),
+        &mut request(id, 1, vec![fetch("u", 0, 0)]),
+        NOW,
+    );
     assert_eq!(more.err(), Some(ErrorCode::FetchSessionIdNotFound));
 }
 

@@ -1,14 +1,19 @@
 //! Access control lists: which principal may do which operation on which resources.
 
 mod filter;
+mod host;
 mod kinds;
 mod set;
+mod validation;
 
+use std::fmt;
 use std::sync::Arc;
 
 pub use self::filter::{AclBindingFilter, PatternFilter};
+pub(super) use self::host::HostPattern;
 pub use self::kinds::{AclOperation, AclPermissionType, PatternType, ResourceType};
 pub use self::set::Acls;
+pub use self::validation::InvalidAcl;
 use super::Principal;
 
 /// As a literal resource name, or as a host, this stands for all of them.
@@ -49,4 +54,21 @@ pub struct AccessControlEntry {
 pub struct AclBinding {
     pub pattern: ResourcePattern,
     pub entry: AccessControlEntry,
+}
+
+impl fmt::Display for AclBinding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { pattern, entry } = self;
+        write!(
+            f,
+            "{} {} from {} to {} {}:{}:{}",
+            entry.permission_type,
+            entry.principal,
+            entry.host,
+            entry.operation,
+            pattern.resource_type,
+            pattern.pattern_type,
+            pattern.name
+        )
+    }
 }

@@ -67,6 +67,7 @@ impl ConsumerGroup {
                 replaced,
                 metadata,
                 owned: Some(&subscription.owned),
+                topic_filter: None,
             },
         )?;
         // SyncGroup must follow within this time.
@@ -186,7 +187,9 @@ impl ConsumerGroup {
         instance: Option<&str>,
         generation: i32,
     ) -> Result<&ClassicMemberMetadata, GroupError> {
-        let Member { metadata, current } = self.requester(id, instance)?;
+        let Member {
+            metadata, current, ..
+        } = self.requester(id, instance)?;
         let classic = metadata
             .classic
             .as_ref()

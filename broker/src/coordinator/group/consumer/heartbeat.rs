@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::assignor::Assignor;
 use super::membership::{MemberUpdate, given_or_new_id};
-use super::{ConsumerGroup, Record, assignment_of, partitions_of};
+use super::{ConsumerGroup, Record, TopicFilter, assignment_of, partitions_of};
 use crate::config::BrokerConfig;
 use crate::coordinator::group::modern::{
     GroupError, JOIN_EPOCH, LEAVE_EPOCH, Membership, ModernContext, STATIC_LEAVE_EPOCH,
@@ -29,6 +29,8 @@ pub(crate) struct ConsumerHeartbeatRequest {
     pub topics: Option<BTreeSet<Arc<str>>>,
     /// An empty expression removes the former one.
     pub regex: Option<Arc<str>>,
+    /// `None` if there is no authorizer.
+    pub topic_filter: Option<TopicFilter>,
     pub assignor: Option<Arc<str>>,
     /// The partitions that the member owns.
     pub owned: Option<Assignment>,
@@ -169,6 +171,7 @@ impl ConsumerGroup {
             replaced,
             metadata: request.updated(former.metadata),
             owned: request.owned.as_ref(),
+            topic_filter: request.topic_filter.clone(),
         };
         self.update_member(cx, update)?;
         let CurrentAssignment {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::regex::RegexMatcher;
+use super::regex::{RegexMatcher, TopicFilter};
 use super::{ConsumerGroup, Record, member_tombstones};
 use crate::coordinator::group::classic::millis;
 use crate::coordinator::group::modern::{GroupError, JOIN_EPOCH, ModernContext, ModernTimer};
@@ -25,6 +25,7 @@ pub(super) struct MemberUpdate<'a> {
     pub metadata: ConsumerMemberMetadata,
     /// `None` if the member's partitions have not changed.
     pub owned: Option<&'a Assignment>,
+    pub topic_filter: Option<TopicFilter>,
 }
 
 /// The member id of a request, or a new one if the request has none.
@@ -54,6 +55,7 @@ impl ConsumerGroup {
             replaced,
             metadata,
             owned,
+            topic_filter,
         } = update;
         let former = self
             .members
@@ -63,6 +65,7 @@ impl ConsumerGroup {
             Some(former) => former.topics != metadata.topics || former.regex != metadata.regex,
             None => !metadata.topics.is_empty() || !metadata.regex.is_empty(),
         };
+        let mut needs_epoch = false;
         if replaced.is_some() || former != Some(&metadata) {
             self.admit_subscription(cx, id, &metadata)?;
             let (assignor, size) = (self.assignor(cx), self.members.len());
@@ -71,9 +74,12 @@ impl ConsumerGroup {
                 None => self.write(cx, Record::Member(id.clone(), Some(metadata.into()))),
             }
             // The group shrinks if one of its members takes the place of another.
-            if has_new_subscription || self.assignor(cx) != assignor || self.members.len() < size {
-                self.raise_epoch(cx);
-            }
+            needs_epoch =
+                has_new_subscription || self.assignor(cx) != assignor || self.members.len() < size;
+        }
+        self.set_topic_filter(id, topic_filter);
+        if needs_epoch {
+            self.raise_epoch(cx);
         }
         self.update_target(cx);
         self.reconcile(cx, id, owned, has_new_subscription);

@@ -223,10 +223,13 @@ impl ConsumerGroup {
         let (first_id, first) = self.members.first_key_value()?;
         let mut protocols = first.metadata.classic.as_ref()?.protocols.iter();
         let (protocol, _) = protocols.find(|(name, _)| self.classic_members_support(name))?;
-        let members = self
-            .members
-            .iter()
-            .map(|(id, Member { metadata, current })| {
+        let members = self.members.iter().map(
+            |(
+                id,
+                Member {
+                    metadata, current, ..
+                },
+            )| {
                 let classic = metadata.classic.as_ref()?;
                 let (_, subscription) = classic
                     .protocols
@@ -247,7 +250,8 @@ impl ConsumerGroup {
                         cx.image,
                     ),
                 })
-            });
+            },
+        );
         Some(GroupMetadataValue {
             protocol_type: PROTOCOL_TYPE.into(),
             generation: self.target_metadata.epoch,

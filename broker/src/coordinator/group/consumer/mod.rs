@@ -29,6 +29,7 @@ use self::counts::Counts;
 pub(crate) use self::describe::{ConsumerGroupDescription, ConsumerMemberDescription};
 pub(crate) use self::heartbeat::{ConsumerHeartbeatRequest, ConsumerHeartbeatResponse};
 use self::regex::RegexMatcher;
+pub(crate) use self::regex::TopicFilter;
 use self::subscriptions::Subscriptions;
 use super::modern::{
     Committer, GroupType, INITIAL_GROUP_EPOCH, Membership, ModernContext, ModernGroup,
@@ -70,6 +71,8 @@ fn assignment_of<'a>(partitions: impl IntoIterator<Item = &'a PartitionId>) -> A
 pub(crate) struct Member {
     metadata: ConsumerMemberMetadata,
     current: CurrentAssignment,
+    /// From its latest heartbeat. It is not in the log.
+    topic_filter: Option<TopicFilter>,
 }
 
 impl Member {

@@ -22,7 +22,9 @@ impl ConsumerGroup {
         owned: Option<&Assignment>,
         has_new_subscription: bool,
     ) {
-        let Member { metadata, current } = &self.members[id];
+        let Member {
+            metadata, current, ..
+        } = &self.members[id];
         let is_revoking = still_owns(owned, &current.pending_revocation);
         let is_at_target =
             current.state == MemberState::Stable && current.epoch == self.target_metadata.epoch;

@@ -1,7 +1,12 @@
 //! Subscriptions by regular expression.
+//!
+//! With an authorizer, an expression stands for the matching topics that a member may describe. As
+//! in Kafka, one member counts for all that have the same expression.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
+use std::fmt;
 use std::sync::Arc;
 
 use super::{ConsumerGroup, Record};
@@ -10,6 +15,24 @@ use crate::coordinator::group::records::consumer::ResolvedRegex;
 use crate::coordinator::name_pattern::NamePattern;
 use crate::metadata::{Image, TopicChange};
 use crate::protocol::ErrorCode;
+
+type TopicPredicate = dyn Fn(&Image, &str) -> bool + Send + Sync;
+
+/// Decides whether a member may describe a topic, by the ACLs of an image.
+#[derive(Clone)]
+pub(crate) struct TopicFilter(Arc<TopicPredicate>);
+
+impl TopicFilter {
+    pub(crate) fn new(allows: impl Fn(&Image, &str) -> bool + Send + Sync + 'static) -> Self {
+        Self(Arc::new(allows))
+    }
+}
+
+impl fmt::Debug for TopicFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TopicFilter")
+    }
+}
 
 /// A compiled expression, with the topics that match it in one image.
 #[derive(Debug)]
@@ -69,6 +92,15 @@ impl ConsumerGroup {
         }
     }
 
+    /// Keeps the filter of a member's latest heartbeat.
+    pub(super) fn set_topic_filter(&mut self, id: &str, filter: Option<TopicFilter>) {
+        let member = self.members.get_mut(id).expect("the member has joined");
+        if member.topic_filter.is_none() && filter.is_some() && !member.metadata.regex.is_empty() {
+            self.checked_image = None;
+        }
+        member.topic_filter = filter;
+    }
+
     fn resolve_regex(
         &mut self,
         cx: &mut ModernContext<'_>,
@@ -78,12 +110,24 @@ impl ConsumerGroup {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(RegexMatcher::new(&pattern)?),
         };
-        let topics = matcher.topics(cx.image);
-        if self.subscriptions.resolved.get(&pattern) == Some(topics) {
+        let mut topics = Cow::Borrowed(matcher.topics(cx.image));
+        let former = self.subscriptions.resolved.get(&pattern);
+        if cx.broker.has_authorizer() {
+            let members = self.members.values();
+            let filter = members
+                .filter(|member| member.metadata.regex == pattern)
+                .find_map(|member| member.topic_filter.as_ref());
+            topics.to_mut().retain(|topic| match filter {
+                Some(TopicFilter(allows)) => allows(cx.image, topic),
+                // The group was just loaded. New topics wait for the next heartbeat of such a member.
+                None => former.is_some_and(|former| former.contains(topic)),
+            });
+        }
+        if former == Some(&*topics) {
             return Ok(());
         }
         let resolved = ResolvedRegex {
-            topics: topics.clone(),
+            topics: topics.into_owned(),
             version: cx.image.index() as i64,
             timestamp_ms: cx.now.wall_ms,
         };

@@ -6,6 +6,7 @@
 mod delayed_fetch;
 mod preferred_replica;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use crate::protocol::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchedPartitions, PartitionData,
 };
 use crate::protocol::response_memory::ResponseReservation;
+use crate::security::acl::AclOperation;
 use crate::stream::Partition;
 
 /// First version whose errors name the current leader (KIP-951).
@@ -45,12 +47,14 @@ async fn fetch(
     request: &mut FetchRequest,
 ) -> Result<FetchResponse, ErrorCode> {
     let broker = &context.broker;
-    let fetch_context =
-        broker
-            .fetch_sessions
-            .begin(context.version, request, broker.clock.monotonic())?;
+    let fetch_context = broker.fetch_sessions.begin(
+        context.version,
+        &context.session.principal,
+        request,
+        broker.clock.monotonic(),
+    )?;
     let (partitions, reservation) = if request.replica_id >= 0 {
-        (reject_follower(&fetch_context.partitions), None)
+        (reject_follower(context, &fetch_context.partitions), None)
     } else {
         read(context, request, &fetch_context.partitions).await
     };
@@ -75,10 +79,15 @@ async fn fetch(
 
 /// Rejects the fetch of a Kafka follower. The replicas of this cluster do not fetch: their leader
 /// streams the WAL to them.
-fn reject_follower(partitions: &[FetchPartition]) -> FetchedPartitions {
-    let rejected = |fetch: &FetchPartition| {
-        PartitionData::without_records(fetch.index, ErrorCode::NotLeaderOrFollower)
+fn reject_follower(context: &RequestContext, partitions: &[FetchPartition]) -> FetchedPartitions {
+    let error = match context
+        .access()
+        .authorize_cluster(AclOperation::ClusterAction)
+    {
+        Ok(()) => ErrorCode::NotLeaderOrFollower,
+        Err(_) => ErrorCode::TopicAuthorizationFailed,
     };
+    let rejected = |fetch: &FetchPartition| PartitionData::without_records(fetch.index, error);
     partitions
         .iter()
         .map(|fetch| (fetch.topic.clone(), rejected(fetch)))
@@ -108,12 +117,26 @@ async fn read(
             &image,
             &settings,
             broker.node,
+            &context.session.listener,
             &request.rack_id,
         ),
         memory: &broker.response_memory,
         disk_reads: &broker.offload.disk,
     };
     let mut result = delayed_fetch.run(Instant::now() + max_wait).await;
+    // The client decides how long it waits. Its right may have been revoked meanwhile.
+    if context.access().has_authorizer()
+        && !Arc::ptr_eq(image.acls(), broker.metadata.image().acls())
+    {
+        for (topic, data) in &mut result.partitions {
+            if let Err(error) = context
+                .access()
+                .authorize_topic_ref(AclOperation::Read, topic)
+            {
+                *data = unreadable(data.index, error);
+            }
+        }
+    }
     for (target, (_, data)) in delayed_fetch.targets.iter().zip(&result.partitions) {
         if let Ok(partition) = &target.replica {
             count_request(partition, data);
@@ -145,28 +168,35 @@ fn count_request(partition: &Partition, data: &PartitionData) {
     }
 }
 
-/// Finds the replicas to read. Unknown partitions are returned separately, because they do not end
-/// the wait for the others. As in Kafka, they come last in the response, and have an empty list of
-/// aborted transactions.
+/// Finds the replicas to read. Unknown and forbidden partitions are returned separately, because
+/// they do not end the wait for the others. As in Kafka, they come last in the response.
 fn find_targets<'a>(
     context: &RequestContext,
     partitions: &'a [FetchPartition],
 ) -> (Vec<FetchTarget<'a>>, FetchedPartitions) {
     let mut targets = Vec::with_capacity(partitions.len());
     let mut unknown = Vec::new();
+    let access = context.access();
     for fetch in partitions {
-        match find_replica(&context.broker, &fetch.topic, fetch.index) {
-            Err(error @ (ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)) => {
-                let data = PartitionData {
-                    aborted: Some(Vec::new()),
-                    ..PartitionData::without_records(fetch.index, error)
-                };
-                unknown.push((fetch.topic.clone(), data));
-            }
+        let allowed = access.authorize_topic_ref(AclOperation::Read, &fetch.topic);
+        match allowed.and_then(|()| find_replica(&context.broker, &fetch.topic, fetch.index)) {
+            Err(
+                error @ (ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::TopicAuthorizationFailed),
+            ) => unknown.push((fetch.topic.clone(), unreadable(fetch.index, error))),
             replica => targets.push(FetchTarget { fetch, replica }),
         }
     }
     (targets, unknown)
+}
+
+/// As in Kafka, an unknown or forbidden partition has an empty list of aborted transactions.
+fn unreadable(index: i32, error: ErrorCode) -> PartitionData {
+    PartitionData {
+        aborted: Some(Vec::new()),
+        ..PartitionData::without_records(index, error)
+    }
 }
 
 /// Names the current leader of each partition that the client should not have fetched from this
@@ -186,6 +216,7 @@ fn add_current_leaders(context: &RequestContext, response: &mut FetchResponse) {
         if is_stale(data) {
             data.current_leader = Some(current_leader(
                 &image,
+                &context.session.listener,
                 topic,
                 data.index,
                 &mut response.endpoints,

@@ -3,7 +3,7 @@
 
 use crate::config::{BrokerConfig, ReplicaSelector};
 use crate::ids::{NodeId, Offset};
-use crate::metadata::Image;
+use crate::metadata::{Image, ListenerId};
 use crate::stream::Partition;
 
 /// Selects replicas in the rack of a consumer.
@@ -11,6 +11,8 @@ pub(super) struct RackAwareReplicaSelector<'a> {
     image: &'a Image,
     /// This node.
     node: NodeId,
+    /// The listener that the consumer uses.
+    listener: &'a ListenerId,
     /// The rack of the consumer.
     rack: &'a str,
 }
@@ -21,11 +23,17 @@ impl<'a> RackAwareReplicaSelector<'a> {
         image: &'a Image,
         settings: &BrokerConfig,
         node: NodeId,
+        listener: &'a ListenerId,
         rack: &'a str,
     ) -> Option<Self> {
         let is_enabled =
             settings.replica_selector() == ReplicaSelector::RackAware && !rack.is_empty();
-        is_enabled.then_some(Self { image, node, rack })
+        is_enabled.then_some(Self {
+            image,
+            node,
+            listener,
+            rack,
+        })
     }
 
     /// Returns the follower that the consumer should fetch from: one in the consumer's rack and in
@@ -35,7 +43,11 @@ impl<'a> RackAwareReplicaSelector<'a> {
     pub(super) fn preferred_replica(&self, leader: &Partition, offset: i64) -> Option<NodeId> {
         let offset = Offset::try_from(offset).ok()?;
         let is_in_rack = |node: NodeId| {
-            let node = self.image.node(node).filter(|node| !node.fenced);
+            let node = self
+                .image
+                .node(node)
+                .filter(|node| !node.fenced)
+                .filter(|node| self.image.client_address(node, self.listener).is_some());
             node.is_some_and(|node| node.rack.as_deref() == Some(self.rack))
         };
         // For a consumer before the log start, only the leader can say where to continue.

@@ -28,6 +28,7 @@ use crate::log::{AppendOrigin, Offloadable, TopicCounter};
 use crate::protocol::fields::TopicRef;
 use crate::protocol::produce::{PartitionRecords, PartitionResponse, ProduceRequest};
 use crate::protocol::{DecodeError, ErrorCode};
+use crate::security::acl::AclOperation;
 use crate::stream::{Acks, AppendReceipt, AppendRequest, Partition, PartitionError};
 use crate::wal::Admission;
 
@@ -126,8 +127,14 @@ impl RequestAppender {
             batch::single_batch(version, records.records.as_ref())
                 .is_ok_and(|batch| batch.is_transactional)
         };
-        let is_unauthorized =
-            request.transactional_id.is_none() && request.partitions.iter().any(is_transactional);
+        let is_denied = |id| {
+            context
+                .access()
+                .authorize_transactional_id(AclOperation::Write, id)
+                .is_err()
+        };
+        let is_unauthorized = request.partitions.iter().any(is_transactional)
+            && request.transactional_id.as_deref().is_none_or(is_denied);
         let first_topic = request.topics.first().map_or(0, |(_, count)| *count);
         Self {
             context,
@@ -187,6 +194,9 @@ impl RequestAppender {
         if let Some(error) = self.request_error {
             return Err(error);
         }
+        self.context
+            .access()
+            .authorize_topic_ref(AclOperation::Write, topic)?;
         let partition = find_replica(&self.context.broker, topic, records.index)?;
         let batch = self.check_batch(&partition, records);
         let (batch, acks) = batch.inspect_err(|_| count_request(&partition, true))?;

@@ -76,6 +76,7 @@ pub(super) fn build_response(
         {
             partition.current_leader = Some(current_leader(
                 &image,
+                &request.context.session.listener,
                 topic,
                 partition.index,
                 &mut endpoints,

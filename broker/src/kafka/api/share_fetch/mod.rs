@@ -191,6 +191,11 @@ async fn acquire(
     response.reservation = fetch.run(&mut targets, deadline).await;
     for target in targets {
         if target.acquisition.count > 0 {
+            // The right may have been revoked during the wait. The locks of the records then expire.
+            if let Err(error) = member.authorize_again(target.id) {
+                add_error(member, target.id, error, response);
+                continue;
+            }
             let data = response.partitions.entry(target.id).or_default();
             data.records = target.records;
             data.acquired = target.acquisition.ranges;

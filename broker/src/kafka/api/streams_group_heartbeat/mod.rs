@@ -19,12 +19,14 @@ use crate::coordinator::group::streams::{
 };
 use crate::coordinator::group::{GroupError, GroupRequest, GroupType};
 use crate::kafka::RequestContext;
+use crate::kafka::authorization::Access;
 use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
 use crate::kafka::errors::{ApiError, shortened};
 use crate::kafka::group_requests::{check_enabled, wire, wire_error};
 use crate::kafka::topics::{MAX_NEW_PARTITIONS, RequestedTopic};
 use crate::message;
 use crate::metadata::Feature;
+use crate::security::acl::AclOperation;
 
 /// How often members report the offsets of their tasks, and the lag up to which they count as
 /// caught up. Kafka 4.4 has no public settings for these.
@@ -54,14 +56,23 @@ async fn heartbeat(
 ) -> Result<StreamsGroupHeartbeatResponse, GroupError> {
     let broker = &context.broker;
     check_enabled(broker, GroupType::Streams, Feature::Streams)?;
+    let access = context.access();
+    access.authorize_group(AclOperation::Read, &request.group_id)?;
     let heartbeat = Box::new(request::convert(context, request)?);
+    let topics = heartbeat.topology.iter().flat_map(|it| it.topic_names());
+    access.authorize_topics(AclOperation::Describe, topics)?;
     let (group_id, member_id) = (heartbeat.group_id.clone(), heartbeat.member_id.clone());
     let request = |reply| GroupRequest::StreamsHeartbeat(heartbeat, reply);
     let mut result = broker
         .groups
         .request_with_timeout(&group_id, request)
         .await??;
-    let failures = create_topics(ControllerClient::new(broker), &result.missing_topics).await;
+    let failures = create_topics(
+        ControllerClient::new(broker),
+        access,
+        &result.missing_topics,
+    )
+    .await;
     for status in &mut result.statuses {
         if status.code == StatusCode::MissingInternalTopics && !failures.is_empty() {
             status.detail = format!(
@@ -79,10 +90,23 @@ async fn heartbeat(
 }
 
 /// Returns a text for each topic that could not be created.
-async fn create_topics(controller: ControllerClient<'_>, topics: &[TopicInfo]) -> Vec<String> {
+async fn create_topics(
+    controller: ControllerClient<'_>,
+    access: Access<'_>,
+    topics: &[TopicInfo],
+) -> Vec<String> {
+    // As in Kafka, no topic is created if one of them is forbidden.
+    let denied = topics
+        .iter()
+        .filter(|topic| access.authorize_topic_creation(&topic.name).is_err());
+    let mut failures: Vec<_> = denied
+        .map(|topic| format!("{} (not authorized to CREATE it)", topic.name))
+        .collect();
+    if !failures.is_empty() {
+        return failures;
+    }
     let deadline = RequestDeadline::after(CREATION_TIMEOUT);
     let mut room = MAX_NEW_PARTITIONS;
-    let mut failures = Vec::new();
     for topic in topics {
         if i64::from(topic.partitions) > room {
             failures.push(format!(

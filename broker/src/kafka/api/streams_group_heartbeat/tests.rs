@@ -197,7 +197,7 @@ async fn a_heartbeat_creates_the_topics_that_it_has_room_for() {
         replication_factor: 1,
         ..TopicInfo::default()
     });
-    let failures = create_topics(controller.client(), &topics).await;
+    let failures = create_topics(controller.client(), Access::UNRESTRICTED, &topics).await;
     assert_eq!(
         failures,
         ["a (a heartbeat creates 10000 partitions at most)"]

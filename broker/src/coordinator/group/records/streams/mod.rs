@@ -120,6 +120,17 @@ pub(crate) struct Topology {
     pub subtopologies: BTreeMap<Arc<str>, Subtopology>,
 }
 
+impl Topology {
+    /// The topics that it reads or writes, some of them more than once.
+    pub(crate) fn topic_names(&self) -> impl Iterator<Item = &str> {
+        let names = self
+            .subtopologies
+            .values()
+            .flat_map(|it| it.required_topics().chain(&it.repartition_sink_topics));
+        names.map(|name| &**name)
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Subtopology {
     pub source_topics: Vec<Arc<str>>,
