@@ -47,10 +47,10 @@ metadata:
     helm.sh/chart: chronik-operator-0.2.0
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikclusters]
+    resources: [chronikclusters, chroniktopics, chronikusers]
     verbs: [get, list, watch]
   - apiGroups: [chronik.io]
-    resources: [chronikclusters/status]
+    resources: [chronikclusters/status, chroniktopics/status, chronikusers/status]
     verbs: [get, patch, update]
   # Needed for owner references with blockOwnerDeletion, if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [chronik.io]

@@ -52,10 +52,10 @@ capabilities:
 {{/* The permissions that the operator needs in each watched namespace. */}}
 {{- define "chronik-operator.rules" -}}
 - apiGroups: [chronik.io]
-  resources: [chronikclusters]
+  resources: [chronikclusters, chroniktopics, chronikusers]
   verbs: [get, list, watch]
 - apiGroups: [chronik.io]
-  resources: [chronikclusters/status]
+  resources: [chronikclusters/status, chroniktopics/status, chronikusers/status]
   verbs: [get, patch, update]
 # Needed for owner references with blockOwnerDeletion, if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
 - apiGroups: [chronik.io]

@@ -3,6 +3,7 @@
 //!
 //! `v1alpha1` has only fields for what the broker implements.
 
+mod acl;
 mod bounds;
 mod cluster;
 mod listener;
@@ -14,8 +15,14 @@ mod status;
 mod template;
 #[cfg(test)]
 mod tests;
+mod topic;
+mod user;
 pub mod yaml;
 
+pub use acl::{
+    AclOperation, AclPatternType, AclResource, AclResourceType, AclRule, AclRuleType,
+    UserAuthorization, UserAuthorizationType,
+};
 pub use cluster::{ChronikCluster, ChronikClusterSpec, DeletionPolicy, Rebalance};
 pub use listener::{
     Authentication, AuthenticationType, Authorization, Listener, ListenerType, SecretRef,
@@ -28,3 +35,8 @@ pub use status::{
     RECONCILING, STALLED,
 };
 pub use template::{AdditionalVolume, DnsPolicy, PoolTemplate};
+pub use topic::{ChronikTopic, ChronikTopicSpec, ChronikTopicStatus, TopicDeletionPolicy};
+pub use user::{
+    ChronikUser, ChronikUserSpec, ChronikUserStatus, Password, PasswordSource, SecretKeyRef,
+    SecretTemplate, UserAuthentication, UserAuthenticationType, UserQuotas, UserTemplate,
+};

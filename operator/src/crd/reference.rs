@@ -51,8 +51,15 @@ pub fn markdown() -> String {
             text(&schema["description"])
         );
         write_rules(&mut page, schema);
+        // Headings must differ, because links name them. Those of the cluster have no prefix.
+        let prefix = if kind == "ChronikCluster" {
+            String::new()
+        } else {
+            format!("{kind}.")
+        };
         for part in ["spec", "status"] {
-            write_section(&mut page, part, &schema["properties"][part]);
+            let path = format!("{prefix}{part}");
+            write_section(&mut page, &path, &schema["properties"][part]);
         }
     }
     page
@@ -85,13 +92,13 @@ fn write_section(page: &mut String, path: &str, schema: &Value) {
         let _ = writeln!(
             page,
             "| `{name}` | {} | {default} | {} |",
-            type_name(name, field),
+            type_name(path, name, field),
             meaning.replace('|', "\\|")
         );
     }
     for (name, field) in fields
         .iter()
-        .filter(|(name, _)| !KUBERNETES_FIELDS.contains(&name.as_str()))
+        .filter(|(name, _)| !is_kubernetes_field(path, name))
     {
         write_section(page, &format!("{path}.{name}"), field);
         write_section(page, &format!("{path}.{name}[]"), &field["items"]);
@@ -126,8 +133,13 @@ fn one_line(text: &Value) -> String {
         .join(" ")
 }
 
-fn type_name(name: &str, schema: &Value) -> String {
-    if KUBERNETES_FIELDS.contains(&name) {
+fn is_kubernetes_field(path: &str, name: &str) -> bool {
+    // In a user, `secret` is not a volume.
+    KUBERNETES_FIELDS.contains(&name) && !(name == "secret" && path.starts_with("ChronikUser."))
+}
+
+fn type_name(path: &str, name: &str, schema: &Value) -> String {
+    if is_kubernetes_field(path, name) {
         return "Kubernetes type".to_owned();
     }
     if let Some(values) = schema["enum"].as_array() {

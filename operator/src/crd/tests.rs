@@ -1,11 +1,13 @@
 //! Every object that the schema accepts can be decoded into the types.
 
+use kube::{CustomResourceExt, ResourceExt};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::string::string_regex;
 use proptest::test_runner::TestRunner;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::{ChronikCluster, ClusterObject, yaml};
+use super::{ChronikCluster, ChronikTopic, ChronikUser, ClusterObject, yaml};
 
 /// Number of strings generated for each pattern.
 const STRINGS_PER_PATTERN: usize = 16;
@@ -30,12 +32,16 @@ impl ValueGenerator {
             (Value::Array(values), _) => values.clone(),
             (_, Some("boolean")) => vec![json!(true), json!(false)],
             (_, Some("integer")) => integers(schema),
+            (_, Some("number")) => vec![json!(1), json!(0.5), json!(1e300)],
             (_, Some("string")) => self.strings(schema),
             (_, Some("array")) => self.arrays(schema),
             (_, Some("object")) if schema["properties"].is_object() => self.objects(schema),
             (_, Some("object")) => self.maps(schema),
             _ if schema["x-kubernetes-int-or-string"] == true => {
                 [integers(schema), self.strings(schema)].concat()
+            }
+            _ if schema["x-kubernetes-preserve-unknown-fields"] == true => {
+                vec![json!("a"), json!(1), json!(true), json!([{}])]
             }
             _ => panic!("no generator for {schema}"),
         };
@@ -144,22 +150,28 @@ fn is_date_time(text: &str) -> bool {
         && number(17) < 60
 }
 
+/// The errors of decoding the objects that the schema of a kind accepts. There must be more than
+/// `min_objects` objects.
+fn decoding_errors<K: CustomResourceExt + DeserializeOwned>(min_objects: usize) -> Vec<String> {
+    let mut definitions = yaml::definitions().into_iter();
+    let definition = definitions.find(|it| it.name_any() == K::crd_name());
+    let definition = serde_json::to_value(definition).expect("JSON");
+    let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let objects = ValueGenerator(TestRunner::deterministic()).values(schema);
+    assert!(objects.len() > min_objects, "{} objects", objects.len());
+    let error = |mut object: Value| {
+        object["metadata"] = json!({ "name": "events" });
+        let decoded = serde_path_to_error::deserialize::<_, K>(&object);
+        decoded.err().map(|why| why.to_string())
+    };
+    objects.into_iter().filter_map(error).collect()
+}
+
 #[test]
 fn what_the_schema_accepts_can_be_read() {
-    let mut unreadable = Vec::new();
-    for definition in yaml::definitions() {
-        let definition = serde_json::to_value(&definition).expect("JSON");
-        let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-        let objects = ValueGenerator(TestRunner::deterministic()).values(schema);
-        assert!(objects.len() > 500, "{} objects", objects.len());
-        for mut object in objects {
-            object["metadata"] = json!({ "name": "events" });
-            if let Err(why) = serde_path_to_error::deserialize::<_, ChronikCluster>(&object) {
-                unreadable.push(why.to_string());
-            }
-        }
-    }
-    assert_eq!(unreadable, [""; 0]);
+    assert_eq!(decoding_errors::<ChronikCluster>(500), [""; 0]);
+    assert_eq!(decoding_errors::<ChronikTopic>(50), [""; 0]);
+    assert_eq!(decoding_errors::<ChronikUser>(100), [""; 0]);
 }
 
 /// The definition of an older version may be installed, which lacks the rule.

@@ -6,15 +6,19 @@ use std::path::{Path, PathBuf};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{CustomResourceExt, ResourceExt};
 
-use super::ChronikCluster;
 use super::bounds::add_bounds;
+use super::{ChronikCluster, ChronikTopic, ChronikUser};
 
 /// Annotation of a definition: the version of Chronik that it belongs to.
 pub const VERSION: &str = "chronik.io/version";
 
 /// All custom resource definitions.
 pub fn definitions() -> Vec<CustomResourceDefinition> {
-    let mut definitions = vec![ChronikCluster::crd()];
+    let mut definitions = vec![
+        ChronikCluster::crd(),
+        ChronikTopic::crd(),
+        ChronikUser::crd(),
+    ];
     for definition in &mut definitions {
         let version = env!("CARGO_PKG_VERSION").to_owned();
         definition

@@ -200,14 +200,14 @@ fn invalid_values_are_refused_and_named() {
 /// A chart can only contain files of its own folder. With `UPDATE_CHARTS` this test copies them.
 #[test]
 fn the_chart_has_the_current_definitions_and_alert_rules() {
-    let definition = "chronikclusters.chronik.io.yaml";
-    for (original, copy) in [
-        (format!("crds/{definition}"), format!("crds/{definition}")),
-        (
-            "deploy/monitoring/rules.yaml".to_owned(),
-            "files/rules.yaml".to_owned(),
-        ),
-    ] {
+    let definitions = ["chronikclusters", "chroniktopics", "chronikusers"]
+        .map(|plural| format!("crds/{plural}.chronik.io.yaml"))
+        .map(|file| (file.clone(), file));
+    let rules = (
+        "deploy/monitoring/rules.yaml".to_owned(),
+        "files/rules.yaml".to_owned(),
+    );
+    for (original, copy) in definitions.into_iter().chain([rules]) {
         let (original, copy) = (
             path(&original),
             path(&format!("charts/chronik-operator/{copy}")),

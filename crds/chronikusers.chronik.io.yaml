@@ -1,0 +1,362 @@
+# Generated from operator/src/crd. Run `make crds` to update it.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    chronik.io/version: 0.2.0
+  name: chronikusers.chronik.io
+spec:
+  group: chronik.io
+  names:
+    kind: ChronikUser
+    plural: chronikusers
+    shortNames:
+    - chu
+    singular: chronikuser
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - jsonPath: .spec.authentication.type
+      name: Authentication
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Why the user is not ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A user of a cluster, with its credentials, ACLs and quotas.
+        properties:
+          spec:
+            description: Desired state of the user.
+            properties:
+              authentication:
+                description: |-
+                  How the user logs in. Without it the operator creates no credentials, and the ACLs and
+                  quotas are those of `User:NAME`, for example for a client with an OAuth token.
+                nullable: true
+                properties:
+                  password:
+                    description: The password to use. Without it the operator generates one.
+                    nullable: true
+                    properties:
+                      valueFrom:
+                        description: Where the password is.
+                        properties:
+                          secretKeyRef:
+                            description: An entry of a Secret in the same namespace.
+                            properties:
+                              key:
+                                description: Key of the entry.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                            required:
+                            - key
+                            - name
+                            type: object
+                        required:
+                        - secretKeyRef
+                        type: object
+                    required:
+                    - valueFrom
+                    type: object
+                  pkcs12:
+                    description: |-
+                      Whether the Secret also has the certificate and its key as a PKCS#12 file, `user.p12`, and
+                      the password of that file, `user.password`.
+                    type: boolean
+                  type:
+                    description: |-
+                      `scram-sha-512`: with a password, as `User:NAME`. `tls`: with a certificate that the operator
+                      issues, as `User:CN=NAME`. The operator writes both to a Secret with the name of the
+                      resource. `tls-external`: with a certificate from elsewhere, as `User:CN=NAME`.
+                    enum:
+                    - scram-sha-512
+                    - tls
+                    - tls-external
+                    type: string
+                required:
+                - type
+                type: object
+                x-kubernetes-validations:
+                - message: Only the type scram-sha-512 has a password.
+                  rule: '!has(self.password) || self.type == ''scram-sha-512'''
+                - message: Only the type tls has a PKCS#12 file.
+                  rule: '!self.?pkcs12.orValue(false) || self.type == ''tls'''
+              authorization:
+                description: What the user may do. All other ACLs of this user are deleted.
+                nullable: true
+                properties:
+                  acls:
+                    description: The rules. They have an effect only if the cluster has `spec.authorization`.
+                    items:
+                      description: Allows or denies operations on a resource.
+                      properties:
+                        host:
+                          default: '*'
+                          description: The client's IP address, or `*` for all.
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                        operations:
+                          description: |-
+                            The operations: `Read`, `Write`, `Create`, `Delete`, `Alter`, `Describe`, `ClusterAction`,
+                            `DescribeConfigs`, `AlterConfigs`, `IdempotentWrite`, `TwoPhaseCommit` or `All`.
+                          items:
+                            description: An operation in Kafka's ACLs.
+                            enum:
+                            - Read
+                            - Write
+                            - Create
+                            - Delete
+                            - Alter
+                            - Describe
+                            - ClusterAction
+                            - DescribeConfigs
+                            - AlterConfigs
+                            - IdempotentWrite
+                            - TwoPhaseCommit
+                            - All
+                            type: string
+                          maxItems: 12
+                          minItems: 1
+                          type: array
+                        resource:
+                          description: What the rule is about.
+                          properties:
+                            name:
+                              description: The name, its beginning, or `*` for all names.
+                              maxLength: 255
+                              minLength: 1
+                              nullable: true
+                              type: string
+                            patternType:
+                              default: literal
+                              description: Whether `name` is the whole name or its beginning.
+                              enum:
+                              - literal
+                              - prefix
+                              type: string
+                            type:
+                              description: The kind of the resource.
+                              enum:
+                              - topic
+                              - group
+                              - cluster
+                              - transactionalId
+                              type: string
+                          required:
+                          - type
+                          type: object
+                          x-kubernetes-validations:
+                          - message: A topic, a group or a transactionalId needs a name. Use '*' for all.
+                            rule: self.type == 'cluster' || has(self.name)
+                          - message: The cluster has no name and no prefix. Remove name and patternType.
+                            rule: self.type != 'cluster' || (!has(self.name) && self.patternType == 'literal')
+                          - message: In a prefix, '*' is no wildcard. Remove it.
+                            rule: self.patternType == 'literal' || !has(self.name) || !self.name.endsWith('*')
+                        type:
+                          default: allow
+                          description: Whether the operations are allowed or denied. A denial takes precedence.
+                          enum:
+                          - allow
+                          - deny
+                          type: string
+                      required:
+                      - operations
+                      - resource
+                      type: object
+                    maxItems: 1000
+                    type: array
+                  type:
+                    default: simple
+                    description: '`simple`, the default and only type: Kafka''s ACLs.'
+                    enum:
+                    - simple
+                    type: string
+                required:
+                - acls
+                type: object
+              cluster:
+                description: Name of the `ChronikCluster`, in the same namespace.
+                maxLength: 63
+                minLength: 1
+                pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                type: string
+                x-kubernetes-validations:
+                - message: cluster can't change. Create another ChronikUser.
+                  rule: self == oldSelf
+              quotas:
+                description: |-
+                  Limits for all clients of the user together, on each broker. All other quotas of this user
+                  are removed.
+                nullable: true
+                properties:
+                  consumerByteRate:
+                    description: Bytes per second that the user may fetch.
+                    format: int64
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  controllerMutationRate:
+                    description: Partitions per second that the user may create and delete.
+                    format: double
+                    minimum: 0.001
+                    nullable: true
+                    type: number
+                  producerByteRate:
+                    description: Bytes per second that the user may produce.
+                    format: int64
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  requestPercentage:
+                    description: Time that a broker may spend on the user's requests. 100 is the whole time of one thread.
+                    format: int64
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
+              template:
+                description: Additions to the objects that the operator creates for the user.
+                nullable: true
+                properties:
+                  secret:
+                    description: Additions to the Secret with the credentials.
+                    nullable: true
+                    properties:
+                      metadata:
+                        description: |-
+                          Labels and annotations to add, for example for a tool that copies the Secret to other
+                          namespaces.
+                        nullable: true
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Annotations to add.
+                            maxProperties: 50
+                            type: object
+                            x-kubernetes-validations:
+                            - message: Annotations that start with chronik.io/ are reserved for the operator. Use other names.
+                              rule: self.all(key, !key.startsWith('chronik.io/'))
+                            - message: A key may have letters, digits, '-', '_' and '.', at most 63 characters, and a domain with '/' before it.
+                              rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                              type: string
+                            description: Labels to add.
+                            maxProperties: 50
+                            type: object
+                            x-kubernetes-validations:
+                            - message: Labels that start with chronik.io/, app.kubernetes.io/ or apps.kubernetes.io/ are reserved for the operator. Use other names.
+                              rule: self.all(key, !key.startsWith('chronik.io/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('apps.kubernetes.io/'))
+                            - message: A key may have letters, digits, '-', '_' and '.', at most 63 characters, and a domain with '/' before it.
+                              rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        type: object
+                    type: object
+                type: object
+              userName:
+                description: Name of the user in the cluster. Defaults to the name of the resource.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                pattern: ^[A-Za-z0-9][-A-Za-z0-9_.@:/=,+ ]*$
+                type: string
+            required:
+            - cluster
+            type: object
+            x-kubernetes-validations:
+            - message: userName can't change. Create another ChronikUser.
+              rule: has(self.userName) == has(oldSelf.userName) && (!has(self.userName) || self.userName == oldSelf.userName)
+          status:
+            default:
+              conditions:
+              - lastTransitionTime: 1970-01-01T00:00:00Z
+                message: The operator has not seen the resource yet.
+                reason: Pending
+                status: Unknown
+                type: Ready
+              observedGeneration: -1
+            description: Observed state of the user.
+            nullable: true
+            properties:
+              conditions:
+                default: []
+                description: 'Conditions of the user. `Ready`: the cluster has the user as the spec describes it.'
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt][0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?([Zz]|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              secret:
+                description: Name of the Secret with the credentials.
+                nullable: true
+                type: string
+              username:
+                description: Name of the user in ACLs and quotas, without `User:`.
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: ChronikUser
+        type: object
+        x-kubernetes-validations:
+        - message: The name of a user with a certificate may have at most 64 letters, digits, '-', '_', '.' and '@', because it is the certificate's common name.
+          rule: '!has(self.spec.authentication) || self.spec.authentication.type == ''scram-sha-512'' || (has(self.spec.userName) ? self.spec.userName : self.metadata.name).matches(''^[-A-Za-z0-9_.@]{1,64}$'')'
+    served: true
+    storage: true
+    subresources:
+      status: {}
