@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use super::broker_without_effect::WITHOUT_EFFECT;
 use super::definition::Validator::{Any, AtLeast, Between, GzipLevel, OneOf, OneOfIgnoringCase};
 use super::definition::{ConfigDefinition, UpdateMode, settings, sorted};
+use super::security_settings::SECURITY_DEFINITIONS;
 use super::value::ConfigType;
 use crate::metadata::replication_quota;
 
@@ -14,7 +15,7 @@ settings! {
         add_partitions_to_txn_retry_backoff_max_ms: i32 = Int "add.partitions.to.txn.retry.backoff.max.ms", Some("100"), AtLeast(0), ReadOnly,
             "Time that the first batch of a transaction waits until the producer's previous transaction has ended, in ms.";
         advertised_listeners: Option<Vec<String>> = List "advertised.listeners", None, Any, ReadOnly,
-            "Address that clients use to connect to this broker. The same as `advertised_addr`.";
+            "Addresses that clients use to connect to this broker. The same as `advertised_addr`.";
         authorizer_class_name: String = String "authorizer.class.name", Some(""), Any, ReadOnly,
             "`org.apache.kafka.metadata.authorizer.StandardAuthorizer` checks each request against the ACLs. Without it, every client may do everything.";
         auto_create_topics_enable: bool = Boolean "auto.create.topics.enable", Some("true"), Any, ReadOnly,
@@ -35,6 +36,8 @@ settings! {
             "Compression level for zstd: -131072 to 22.";
         connections_max_idle_ms: i64 = Long "connections.max.idle.ms", Some("600000"), Any, ReadOnly,
             "Time after which an idle connection is closed, in ms.";
+        controller_listener_names: Option<Vec<String>> = List "controller.listener.names", None, Any, ReadOnly,
+            "Listeners that are not opened. Kafka's controllers use them; Chronik's nodes use `grpc_addr`.";
         default_replication_factor: i32 = Int "default.replication.factor", Some("1"), Any, ReadOnly,
             "Replication factor of topics that are created automatically or without a replication factor.";
         delete_topic_enable: bool = Boolean "delete.topic.enable", Some("true"), Any, ReadOnly,
@@ -143,8 +146,10 @@ settings! {
             "Client tags that members of a streams group are warned about if they lack them. The assignor does not use them.";
         group_streams_session_timeout_ms: i32 = Int "group.streams.session.timeout.ms", Some("45000"), AtLeast(1), ReadOnly,
             "A member of a streams group is removed after this time without a heartbeat.";
+        listener_security_protocol_map: String = String "listener.security.protocol.map", Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any, ReadOnly,
+            "The protocol of each listener, `NAME:PROTOCOL,…`. A listener that has the name of a protocol needs no entry.";
         listeners: Vec<String> = List "listeners", Some("PLAINTEXT://:9092"), Any, ReadOnly,
-            "Address on which the broker accepts Kafka clients. Chronik has one listener. The same as `kafka_addr`.";
+            "Addresses on which the broker accepts Kafka clients. The same as `kafka_addr`.";
         leader_imbalance_check_interval_seconds: i64 = Long "leader.imbalance.check.interval.seconds", Some("300"), AtLeast(1), ReadOnly,
             "Interval at which the controller checks for partitions that are not led by their preferred replica, in seconds.";
         log_cleaner_backoff_ms: i64 = Long "log.cleaner.backoff.ms", Some("15000"), AtLeast(0), ClusterWide,
@@ -277,7 +282,7 @@ settings! {
 }
 
 static ALL: LazyLock<Vec<ConfigDefinition>> =
-    LazyLock::new(|| sorted(&[WITH_EFFECT, WITHOUT_EFFECT]));
+    LazyLock::new(|| sorted(&[WITH_EFFECT, SECURITY_DEFINITIONS, WITHOUT_EFFECT]));
 
 /// Returns all broker settings, sorted by name.
 pub fn broker_definitions() -> &'static [ConfigDefinition] {

@@ -66,6 +66,8 @@ pub fn check_broker(
     for (name, value) in overrides {
         let definition = require_definition("broker", dynamic_broker_definition(name), name)?;
         match definition.update_mode {
+            // An earlier release may have stored it, which must not prevent other changes.
+            UpdateMode::ReadOnly if layers.has_dynamic_value(name, value) => continue,
             UpdateMode::ReadOnly => return Err(CheckError::ReadOnly(definition.name)),
             UpdateMode::PerBroker if is_default => {
                 return Err(CheckError::PerBroker(definition.name));
@@ -268,16 +270,13 @@ mod tests {
             assert_eq!(check(&[(quota, "1000")], false), Ok(()));
             assert!(check(&[(quota, "-1")], false).is_err());
         }
-        assert_eq!(check(&[("ssl.keystore.location", "x")], false), Ok(()));
+        assert_eq!(check(&[("ssl.provider", "x")], false), Ok(()));
         assert_eq!(
             check(&[("num.partitions", "2")], false),
             Err(CheckError::ReadOnly("num.partitions"))
         );
-        let per_broker = CheckError::PerBroker("ssl.keystore.location");
-        assert_eq!(
-            check(&[("ssl.keystore.location", "x")], true),
-            Err(per_broker)
-        );
+        let per_broker = CheckError::PerBroker("ssl.provider");
+        assert_eq!(check(&[("ssl.provider", "x")], true), Err(per_broker));
         assert!(matches!(
             check(&[("message.max.bytes", "-1")], true),
             Err(CheckError::InvalidValue(_))

@@ -35,6 +35,9 @@ pub enum ConfigError {
         origin: ConfigOrigin,
         reason: String,
     },
+    /// The settings of a listener are incomplete or not supported.
+    #[error("{0}")]
+    Listener(String),
     /// Settings that are valid by themselves but not together.
     #[error("contradictory settings: {0}")]
     Contradiction(String),

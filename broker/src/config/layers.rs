@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::broker::names_by_unit;
 use super::{
-    BrokerConfig, ConfigDefinition, ConfigType, ConfigValue, GroupConfig, NodeConfig, TopicConfig,
-    broker_definition, broker_synonym, dynamic_broker_definition, group_definition, group_synonym,
-    topic_definition,
+    BrokerConfig, ConfigDefinition, ConfigType, ConfigValue, GroupConfig, HostPort, ListenerConfig,
+    NodeConfig, TopicConfig, broker_definition, broker_synonym, dynamic_broker_definition,
+    group_definition, group_synonym, topic_definition,
 };
 use crate::ids::NodeId;
 use crate::metadata::{ConfigResource, Image};
@@ -66,10 +66,17 @@ impl ConfigLayers {
         let mut static_config = config.broker.clone();
         static_config.insert("node.id", config.node_id.to_string());
         static_config.insert("broker.id", config.node_id.to_string());
-        static_config.insert("listeners", format!("PLAINTEXT://{}", config.kafka_addr));
+        let list = |address: fn(&ListenerConfig) -> Option<&HostPort>| {
+            let listeners = config.listeners.iter();
+            let items =
+                listeners.filter_map(|it| Some(format!("{}://{}", it.name(), address(it)?)));
+            items.collect::<Vec<_>>().join(",")
+        };
+        static_config.insert("listeners", list(|it| Some(&it.address)));
         static_config.insert("log.dirs", config.data_dir.display().to_string());
-        if let Some(address) = &config.advertised_addr {
-            static_config.insert("advertised.listeners", format!("PLAINTEXT://{address}"));
+        let advertised = list(|it| it.advertised.as_ref());
+        if !advertised.is_empty() {
+            static_config.insert("advertised.listeners", advertised);
         }
         Self {
             static_config,
@@ -104,6 +111,13 @@ impl ConfigLayers {
             dynamic_default,
             static_config: self.static_config.clone(),
         }
+    }
+
+    /// Whether this value is stored for this broker.
+    pub(super) fn has_dynamic_value(&self, name: &str, value: &str) -> bool {
+        self.dynamic_per_broker
+            .get(name)
+            .is_some_and(|stored| stored == value)
     }
 
     /// Returns the values that were set for a setting, the strongest layer first.

@@ -6,7 +6,8 @@
 //! as `data_dir` and `log.dirs`, must have the same value. [`Settings`] adds the dynamic settings
 //! from the metadata image.
 //!
-//! `node` defines Chronik's own settings, and `broker`, `topic` and `group` those of Kafka. `check`
+//! `node` defines Chronik's own settings, and `broker`, `topic` and `group` those of Kafka.
+//! `listeners` describes the ports for clients, with `security_settings` and `tls`. `check`
 //! validates dynamic changes, and `describe` lists settings with their sources, both for the admin
 //! APIs.
 
@@ -20,13 +21,16 @@ mod environment;
 mod error;
 mod group;
 mod layers;
+mod listeners;
 mod load;
 mod log_config;
 mod node;
 mod offset_reset;
 mod origin;
 pub mod reference;
+mod security_settings;
 mod settings;
+mod tls;
 mod topic;
 mod value;
 
@@ -41,9 +45,12 @@ pub use group::{
     CLIENT_METRICS_DEFINITIONS, GroupConfig, group_definition, group_definitions, group_synonym,
 };
 pub use layers::{ConfigLayers, ConfigSource, ConfigSynonym};
+pub use listeners::{ListenerConfig, NamedAddress, SecurityProtocol};
 pub use load::{canonical_name, check_file, load, node_id_in_environment};
 pub use node::{HostPort, NODE_SETTINGS, NodeConfig, NodeSetting};
 pub use offset_reset::OffsetReset;
+pub use security_settings::{ListenerSettings, SecuritySettings};
 pub use settings::Settings;
+pub use tls::TlsConfig;
 pub use topic::{TopicConfig, broker_synonym, topic_definition, topic_definitions};
 pub use value::{ConfigType, ConfigValue};

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use super::cluster::ClusterConfig;
+use super::listeners::ListenerConfig;
 use crate::ids::NodeId;
+use crate::metadata::Endpoint;
 use crate::security::authorizer::AuthorizerConfig;
 use crate::wal::Durability;
 
@@ -26,6 +28,15 @@ impl HostPort {
         self.host
             .parse::<IpAddr>()
             .is_ok_and(|address| address.is_unspecified())
+    }
+}
+
+impl From<&HostPort> for Endpoint {
+    fn from(address: &HostPort) -> Self {
+        Self {
+            host: address.host.clone(),
+            port: address.port,
+        }
     }
 }
 
@@ -69,10 +80,13 @@ impl fmt::Display for HostPort {
 /// single settings.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeConfig {
-    pub kafka_addr: HostPort,
-    /// The address that clients connect to. By default it is derived from `kafka_addr`.
-    pub advertised_addr: Option<HostPort>,
+    /// The ports for Kafka clients. There is at least one.
+    pub listeners: Vec<ListenerConfig>,
+    /// A file with advertised addresses that become known or change while the node runs.
+    pub advertised_listeners_file: Option<PathBuf>,
     pub http_addr: HostPort,
+    /// The folder with the certificate of the HTTP port. `None` if it is plaintext.
+    pub http_tls_dir: Option<PathBuf>,
     pub data_dir: PathBuf,
     pub node_id: NodeId,
     /// A file that contains the rack. Replaces `broker.rack`.
@@ -87,18 +101,8 @@ pub struct NodeConfig {
     pub max_decompressed_batch_bytes: u32,
     /// The values of Kafka's broker settings that were given, by name. They are valid.
     pub broker: BTreeMap<&'static str, String>,
-}
-
-impl NodeConfig {
-    /// Returns the given settings that have no effect in Chronik.
-    pub fn settings_without_effect(&self) -> impl Iterator<Item = &'static str> {
-        super::broker_definitions()
-            .iter()
-            .filter(|definition| {
-                !definition.has_effect() && self.broker.contains_key(definition.name)
-            })
-            .map(|definition| definition.name)
-    }
+    /// The given settings and variables that have no effect in Chronik.
+    pub without_effect: Vec<String>,
 }
 
 /// The definition of one of Chronik's own settings.
@@ -120,20 +124,49 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         name: "kafka_addr",
         default: "0.0.0.0:9092",
         documentation: "Address on which the node accepts Kafka clients, `HOST:PORT`. Port 0 means any free port. Without \
-                        a host, all addresses of the machine, IPv6 and IPv4.",
+                        a host, all addresses of the machine, IPv6 and IPv4. For TLS, SASL or several listeners: \
+                        `NAME://HOST:PORT,…`.",
         synonyms: &["listeners"],
     },
     NodeSetting {
         name: "advertised_addr",
         default: "",
         documentation: "Address that Kafka clients use to connect to this node, `HOST:PORT`. The default is \
-                        `kafka_addr`, with the name of the machine instead of 0.0.0.0.",
+                        `kafka_addr`, with the name of the machine instead of 0.0.0.0. For several listeners: \
+                        `NAME://HOST:PORT,…`.",
         synonyms: &["advertised.listeners"],
+    },
+    NodeSetting {
+        name: "advertised_listeners_file",
+        default: "",
+        documentation: "File with advertised addresses, `NAME://HOST:PORT,…`, for all listeners but the first. It is read \
+                        every second, and overrides `advertised_addr`. A listener that is in neither has no address.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "ssl.certificate.location",
+        default: "",
+        documentation: "Replaces `ssl.keystore.location`, with `ssl.key.location`: PEM file with a listener's certificate \
+                        and the intermediate ones. It is reloaded when it changes.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "ssl.key.location",
+        default: "",
+        documentation: "PEM file with the private key of `ssl.certificate.location`, without encryption.",
+        synonyms: &[],
     },
     NodeSetting {
         name: "http_addr",
         default: "0.0.0.0:9491",
         documentation: "Address of the HTTP server for `/livez`, `/readyz` and `/metrics`, `HOST:PORT`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "http_tls_dir",
+        default: "",
+        documentation: "Folder with `tls.crt` and `tls.key`, which makes the HTTP server use TLS. Changed files are \
+                        reloaded.",
         synonyms: &[],
     },
     NodeSetting {

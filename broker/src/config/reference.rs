@@ -13,7 +13,8 @@ const HEAD: &str = "# Settings\n\n\
     (`--set name=value`). The environment overrides the file, and the command line overrides both. In the file, Kafka's \
     settings can also be in a map `config`. The name of the environment variable is `CHRONIK_` and the name of the \
     setting in capitals, with `_` instead of `.`: `CHRONIK_LOG_RETENTION_MS`. It does \
-    not repeat a leading `chronik.`: `CHRONIK_DURABILITY`.\n\n\
+    not repeat a leading `chronik.`: `CHRONIK_DURABILITY`. [Listeners](../listeners.md) explains the prefix \
+    `listener.name.NAME.`, and when `KAFKA_` variables are read.\n\n\
     If a setting is unknown or contradicts another one, the node does not start: it prints an error that names the \
     setting, and exits with code 2. Some settings have two names, such as `data_dir` and `log.dirs`. It is an error to \
     give both with different values.\n\n\
@@ -141,6 +142,7 @@ fn code(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::security_settings::SECURITY_DEFINITIONS;
 
     #[test]
     fn docs_reference_configs_md_is_up_to_date() {
@@ -186,8 +188,13 @@ mod tests {
             .lines()
             .filter(|line| !line.starts_with('#'));
         let kafkas = kafkas.map(|line| match line.split('\t').nth(1) {
-            // Unlike Kafka, Chronik cannot change its listener while it runs.
-            Some("listeners") => line.replace("dynamic", "read-only"),
+            // Unlike Kafka, Chronik cannot change the settings of its listeners while it runs.
+            Some(name)
+                if ["listeners", "listener.security.protocol.map"].contains(&name)
+                    || SECURITY_DEFINITIONS.iter().any(|it| it.name == name) =>
+            {
+                line.replace("dynamic", "read-only")
+            }
             // With Kafka's default, connections over long distances are slow.
             Some("socket.receive.buffer.bytes" | "socket.send.buffer.bytes") => {
                 line.replace("102400", "-1")

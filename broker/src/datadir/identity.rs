@@ -14,8 +14,9 @@ use crate::io::disk::Disk;
 
 /// The format of a folder until its cluster has version 2. Every release can read it.
 const FIRST_FORMAT: u32 = 1;
-/// The newest format that this program can read. Its logs may contain transactions.
-pub const FORMAT_VERSION: u32 = 2;
+/// The newest format that this program can read. A folder has the format with the number of its
+/// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
+pub const FORMAT_VERSION: u32 = 3;
 
 pub(super) const IDENTITY_FILE: &str = "node.json";
 
@@ -158,14 +159,14 @@ pub(super) fn write_identity(
     write_file(disk, dir, &file)
 }
 
-/// Gives an open data folder the newest format, so that older releases refuse it before they change
-/// a file. Blocks on the disk.
-pub fn raise_format(disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
+/// Gives an open data folder at least this format, so that older releases refuse it before they
+/// change a file. Blocks on the disk.
+pub fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), DataDirError> {
     let mut file = read_file(disk, dir)?.ok_or_else(|| DataDirError::NoIdentity(dir.to_owned()))?;
-    if file.format_version == FORMAT_VERSION {
+    if file.format_version >= format {
         return Ok(());
     }
-    file.format_version = FORMAT_VERSION;
+    file.format_version = format;
     write_file(disk, dir, &file)
 }
 

@@ -413,11 +413,15 @@ mod tests {
         let disk = SimDisk::new();
         let identity = form(&disk).identity().clone();
         assert_eq!(format(&disk), 1);
-        raise_format(&disk, path()).expect("no faults");
+        raise_format(&disk, path(), 2).expect("no faults");
         let disk = disk.crash(1);
         let dir = used(&disk).expect("its own");
         assert_eq!((dir.identity(), dir.is_formed()), (&identity, true));
         assert_eq!(format(&disk), 2);
+        for raised_to in [3, 2] {
+            raise_format(&disk, path(), raised_to).expect("no faults");
+            assert_eq!(format(&disk), 3);
+        }
     }
 
     #[test]
@@ -428,10 +432,10 @@ mod tests {
             &disk,
             path(),
             IDENTITY_FILE,
-            br#"{"format_version": 3, "anything": []}"#,
+            br#"{"format_version": 4, "anything": []}"#,
         )
         .expect("no faults");
-        let text = "the data folder /srv/data has format 3, written by a newer version; this one reads up to 2";
+        let text = "the data folder /srv/data has format 4, written by a newer version; this one reads up to 3";
         assert_eq!(refusal(open(&disk)), text);
     }
 

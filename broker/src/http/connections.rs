@@ -13,11 +13,13 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::io::flood::RateLimitedLog;
+use crate::io::net::tls::acceptor::ReloadingAcceptor;
 use crate::kafka::connection_quotas::{ConnectionQuotas, ConnectionSlot};
 use crate::kafka::limits::ConnectionLimits;
 
@@ -62,6 +64,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Accepts connections until `stop` is cancelled, and waits for them to end.
 pub(super) async fn serve(
     listener: TcpListener,
+    tls: Option<Arc<ReloadingAcceptor>>,
     router: Router,
     limits: HttpLimits,
     stop: CancellationToken,
@@ -99,7 +102,7 @@ pub(super) async fn serve(
                     client,
                     _slot: slot,
                 };
-                connections.spawn(connection.serve(stream, stop.clone()));
+                connections.spawn(connection.accept(stream, tls.clone(), stop.clone()));
             }
             Err(_too_many) => {
                 tracing::debug!(%client, "HTTP connection rejected: too many are open");
@@ -118,7 +121,25 @@ struct HttpConnection {
 }
 
 impl HttpConnection {
-    async fn serve(self, stream: TcpStream, stop: CancellationToken) {
+    async fn accept(
+        self,
+        stream: TcpStream,
+        tls: Option<Arc<ReloadingAcceptor>>,
+        stop: CancellationToken,
+    ) {
+        let Some(tls) = tls else {
+            return self.serve(stream, stop).await;
+        };
+        match stop.run_until_cancelled(Box::pin(tls.accept(stream))).await {
+            Some(Ok(stream)) => self.serve(Box::new(stream), stop).await,
+            Some(Err(error)) => {
+                tracing::debug!(client = %self.client, "HTTP connection failed: {error}")
+            }
+            None => {}
+        }
+    }
+
+    async fn serve(self, stream: impl AsyncRead + AsyncWrite + Unpin, stop: CancellationToken) {
         let Self {
             router,
             limits,
@@ -175,7 +196,7 @@ mod tests {
             let address = listener.local_addr().expect("it is bound");
             let router = Router::new().route("/", get(|| async { "page" }));
             let stop = CancellationToken::new();
-            let task = tokio::spawn(serve(listener, router, limits, stop.clone()));
+            let task = tokio::spawn(serve(listener, None, router, limits, stop.clone()));
             Self {
                 address,
                 stop,

@@ -15,6 +15,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::io::net::tls::acceptor::ReloadingAcceptor;
 use crate::logging::LogLevelHandle;
 use connections::HttpLimits;
 use metrics::{ExpositionFormat, NodeMetrics};
@@ -63,8 +64,13 @@ pub struct HttpState {
 
 /// Serves HTTP requests until `stop` is cancelled. Responses in progress then get a short time to
 /// finish.
-pub async fn serve(listener: TcpListener, state: HttpState, stop: CancellationToken) {
-    connections::serve(listener, router(state), HttpLimits::default(), stop).await;
+pub async fn serve(
+    listener: TcpListener,
+    tls: Option<Arc<ReloadingAcceptor>>,
+    state: HttpState,
+    stop: CancellationToken,
+) {
+    connections::serve(listener, tls, router(state), HttpLimits::default(), stop).await;
 }
 
 fn router(state: HttpState) -> Router {

@@ -12,6 +12,8 @@ pub struct ConnectionLimits {
     pub max_connections: usize,
     /// `max.connections.per.ip`.
     pub max_connections_per_ip: usize,
+    /// The most connections whose clients have not authenticated yet.
+    pub max_pending_connections: usize,
     /// `connections.max.idle.ms`: a connection without requests is closed after this time, and so
     /// is one whose client does not read its responses. `None` disables it.
     pub max_idle: Option<Duration>,
@@ -39,6 +41,7 @@ impl Default for ConnectionLimits {
         Self {
             max_connections: usize::MAX,
             max_connections_per_ip: usize::MAX,
+            max_pending_connections: 4096,
             max_idle: Some(Duration::from_mins(10)),
             max_request_bytes: 100 << 20,
             max_queued_bytes: 128 << 20,

@@ -50,6 +50,17 @@ impl CloseSignal {
         self.event.get().copied()
     }
 
+    /// Resolves with the event, also if the signal was triggered before.
+    pub(super) async fn triggered(&self) -> ListenerEvent {
+        loop {
+            let notified = self.notify.notified();
+            match self.event() {
+                Some(event) => return event,
+                None => notified.await,
+            }
+        }
+    }
+
     /// Resolves when the signal is triggered after this call.
     pub(super) fn notified(&self) -> OwnedNotified {
         Arc::clone(&self.notify).notified_owned()

@@ -29,6 +29,11 @@ struct ReasonLabels {
     reason: ReasonLabel,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ListenerLabels {
+    listener: String,
+}
+
 /// Why a connection was closed or rejected. `CloseReason` has the details.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ReasonLabel {
@@ -41,6 +46,8 @@ pub enum ReasonLabel {
     Slow,
     /// The client sent an invalid or unsupported request.
     BadRequest,
+    /// The TLS handshake failed.
+    Tls,
     /// A request without a response failed.
     Handler,
     Shutdown,
@@ -58,6 +65,7 @@ impl EncodeLabelValue for ReasonLabel {
             Self::Idle => "idle",
             Self::Slow => "slow",
             Self::BadRequest => "bad_request",
+            Self::Tls => "tls",
             Self::Handler => "handler",
             Self::Shutdown => "shutdown",
             Self::Upgrade => "upgrade",
@@ -77,6 +85,7 @@ pub struct ListenerMetrics {
     requests_by_key: Vec<AtomicU64>,
     closed: Family<ReasonLabels, Counter>,
     rejected: Family<ReasonLabels, Counter>,
+    certificate_expiry: Family<ListenerLabels, Gauge>,
     /// Open connections.
     pub connections: Gauge,
     /// Accepted connections.
@@ -97,6 +106,7 @@ impl Default for ListenerMetrics {
             requests_by_key: (0..key_count).map(|_| AtomicU64::new(0)).collect(),
             closed: Family::default(),
             rejected: Family::default(),
+            certificate_expiry: Family::default(),
             connections: Gauge::default(),
             accepted: Counter::default(),
             received_bytes: Counter::<u64, AtomicU64>::default(),
@@ -135,6 +145,12 @@ impl ListenerMetrics {
             self.closed.clone(),
         );
         registry.register_with_unit(
+            "certificate_expiry_timestamp",
+            "When the TLS certificate of a listener expires, as Unix time",
+            Unit::Seconds,
+            self.certificate_expiry.clone(),
+        );
+        registry.register_with_unit(
             "received",
             "Bytes read from clients",
             Unit::Bytes,
@@ -163,6 +179,14 @@ impl ListenerMetrics {
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let count = |api: &Api| self.requests_by_key[api.key as usize].load(Ordering::Relaxed);
         APIS.iter().map(move |api| (api.name(), count(api)))
+    }
+
+    pub fn set_certificate_expiry(&self, listener: &str, unix_seconds: i64) {
+        let listener = listener.to_owned();
+        let labels = ListenerLabels { listener };
+        self.certificate_expiry
+            .get_or_create(&labels)
+            .set(unix_seconds);
     }
 
     pub fn connection_closed(&self, reason: ReasonLabel) {

@@ -1,6 +1,7 @@
 //! Serves Kafka clients.
 //!
-//! A [`listener`] accepts connections and spreads them over the network threads. A `connection`
+//! A [`listener`] accepts connections and spreads them over the network threads. The
+//! [`handshake`] encrypts a connection and authenticates its client. A `connection`
 //! cuts its bytes into requests and sends the responses in order. [`api`] has one file for each
 //! API; its module doc explains how to add one. [`request_handler`] is the interface between the two.
 //! The other modules belong to the connections, or hold what several APIs need.
@@ -16,6 +17,7 @@ mod errors;
 mod features;
 pub mod fetch_session;
 mod group_requests;
+pub mod handshake;
 pub mod limits;
 pub mod listener;
 mod listener_context;
@@ -24,6 +26,7 @@ pub mod metrics;
 mod network_threads;
 pub mod offload;
 mod partition_reads;
+mod pending_connections;
 mod replica_lookup;
 pub mod request_handler;
 mod request_memory;
@@ -104,7 +107,7 @@ pub struct Broker {
 /// Serves the clients of `broker` until `stop` is cancelled. Changes of the dynamic settings apply
 /// at once. `max_connections` is the number of connections for which there are file descriptors.
 pub async fn serve(
-    listener: Listener,
+    listeners: Vec<Listener>,
     broker: Arc<Broker>,
     max_connections: usize,
     metrics: Arc<ListenerMetrics>,
@@ -112,16 +115,25 @@ pub async fn serve(
 ) -> io::Result<()> {
     let limits = ConnectionLimits::from_settings(&broker.settings.static_broker_config());
     let quotas = ConnectionQuotas::new(&limits);
-    let serving = listener.serve(
+    let handshakes: Vec<_> = listeners
+        .iter()
+        .map(|it| Arc::clone(&it.handshake))
+        .collect();
+    let reloads = handshakes
+        .iter()
+        .map(|it| Box::pin(it.reload_on_change(&metrics)));
+    let serving = listener::serve(
+        listeners,
         Arc::clone(&broker),
         limits,
         Arc::clone(&quotas),
-        metrics,
+        Arc::clone(&metrics),
         stop,
     );
     tokio::select! {
         biased;
         never = quotas.follow_settings(&broker, max_connections) => match never {},
+        (never, ..) = futures::future::select_all(reloads) => match never {},
         served = serving => served,
     }
 }

@@ -61,10 +61,6 @@ pub(super) fn registration(
     addresses: &AdvertisedAddresses,
     rack: Option<String>,
 ) -> Node {
-    let endpoint = |address: &HostPort| Endpoint {
-        host: address.host.clone(),
-        port: address.port,
-    };
     Node {
         id: settings.node(),
         directory: dir.identity().directory,
@@ -74,8 +70,8 @@ pub(super) fn registration(
         stopping: false,
         host: advertised_addr.host.clone(),
         port: advertised_addr.port,
-        wal: Some(endpoint(&addresses.wal)),
-        grpc: Some(endpoint(&addresses.grpc)),
+        wal: Some(Endpoint::from(&addresses.wal)),
+        grpc: Some(Endpoint::from(&addresses.grpc)),
         rack,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         newest_version: ClusterVersion::NEWEST,

@@ -12,9 +12,11 @@
 //! - `rack` finds out in which rack the node is.
 //! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
 //! - `upgrade` raises the cluster version of a standalone node, and the format of the data folder.
+//! - `endpoints` publishes the addresses of its listeners.
 //! - `replication` starts the links between leaders and followers.
 
 pub mod addresses;
+mod endpoints;
 mod grpc;
 mod lifecycle;
 mod rack;
@@ -49,7 +51,7 @@ use crate::kafka::offload::OffloadPools;
 use crate::log::LogManager;
 use crate::metadata::controller::{ControllerOptions, ControllerService};
 use crate::metadata::quorum::QuorumView;
-use crate::metadata::{Image, MetadataPlane};
+use crate::metadata::{Image, ListenerEndpoints, MetadataPlane};
 use crate::protocol::response_memory::ResponseMemory;
 use crate::raft::{LocalNode, RaftLimits, RaftNode, RaftRunMode};
 use crate::share::SharePartitions;
@@ -58,6 +60,7 @@ use crate::stream::links::LinkMetrics;
 use crate::wal::{self, GroupCommitWal, WalOptions};
 
 use addresses::{AdvertisedAddresses, Listeners};
+use endpoints::EndpointPublisher;
 use grpc::GrpcServer;
 use tasks::{TaskGroup, TaskResult};
 
@@ -100,8 +103,10 @@ pub struct PlanesOptions {
     pub raft: RaftLimits,
     pub dir: DataDir,
     pub settings: Arc<Settings>,
-    /// The address that Kafka clients use to connect to this node.
+    /// The address that clients of the first listener use to connect to this node.
     pub advertised_addr: HostPort,
+    /// The advertised addresses of the named listeners.
+    pub endpoints: ListenerEndpoints,
 }
 
 /// Both planes of a node that is registered in its cluster. It leads and follows partitions, and
@@ -130,7 +135,8 @@ pub struct Planes {
     replica_tasks: TaskGroup,
     /// Replicate to and from other nodes.
     link_tasks: TaskGroup,
-    heartbeat_task: TaskGroup,
+    /// Send heartbeats, and publish the addresses of the listeners.
+    registration_tasks: TaskGroup,
     /// Serve the gRPC port, and run the controller while this node leads the Raft group. They stop
     /// last.
     metadata_tasks: TaskGroup,
@@ -149,6 +155,7 @@ impl Planes {
             mut dir,
             settings,
             advertised_addr,
+            endpoints,
         } = options;
         let (fatal_sender, mut fatal_errors) = mpsc::channel(1);
         let MetadataServices {
@@ -181,8 +188,8 @@ impl Planes {
         let epoch = lifecycle::register(&raft, registration.clone(), &mut dir, &settings)
             .await
             .map_err(|error| actual_reason(error, &mut fatal_errors))?;
-        let mut heartbeat_task = TaskGroup::new();
-        heartbeat_task.spawn("send heartbeats to the controller", |stop| {
+        let mut registration_tasks = TaskGroup::new();
+        registration_tasks.spawn("send heartbeats to the controller", |stop| {
             lifecycle::send_heartbeats(
                 raft.clone(),
                 registration,
@@ -192,6 +199,18 @@ impl Planes {
                 stop,
             )
         });
+
+        let mut publisher =
+            EndpointPublisher::new(raft.clone(), settings.config(), epoch, endpoints);
+        publisher.publish().await;
+        registration_tasks.spawn(
+            "publish the addresses of the listeners",
+            |stop| async move {
+                stop.run_until_cancelled(publisher.follow_changes()).await;
+                stop.cancelled().await;
+                Ok(())
+            },
+        );
 
         let partitions = ReplicaManager::new(
             local_node.node,
@@ -268,7 +287,7 @@ impl Planes {
             cluster_reachable: true,
             replica_tasks,
             link_tasks,
-            heartbeat_task,
+            registration_tasks,
             metadata_tasks,
             fatal_errors,
         })
@@ -306,7 +325,7 @@ impl Planes {
             Some(reason) = self.fatal_errors.recv() => reason,
             reason = self.replica_tasks.failure() => reason,
             reason = self.link_tasks.failure() => reason,
-            reason = self.heartbeat_task.failure() => reason,
+            reason = self.registration_tasks.failure() => reason,
             reason = self.metadata_tasks.failure() => reason,
         }
     }
@@ -324,7 +343,7 @@ impl Planes {
     /// value is dropped.
     pub async fn stop(self) -> Result<DataDir, NodeError> {
         self.coordinators.stop().await;
-        self.heartbeat_task.stop().await;
+        self.registration_tasks.stop().await;
         if self.cluster_reachable {
             lifecycle::leave_isrs(&self.raft, self.epoch).await;
         }

@@ -37,6 +37,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
     )
     .expect("no faults");
     Planes::start(PlanesOptions {
+        endpoints: Default::default(),
         io: Io {
             disk,
             clock: Arc::new(SystemClock::start()),

@@ -45,7 +45,7 @@ pub(super) async fn raise_version_if_alone(
     Ok(())
 }
 
-/// Raises the format of the data folder once the cluster has version 2. The cluster refuses the
+/// Raises the format of the data folder with the cluster version. The cluster refuses the
 /// registration of an older release anyway, but by then that release has opened the logs.
 pub(super) async fn raise_data_format(
     disk: Arc<dyn Disk>,
@@ -53,31 +53,34 @@ pub(super) async fn raise_data_format(
     mut images: watch::Receiver<Arc<Image>>,
     stop: CancellationToken,
 ) -> TaskResult {
-    tokio::select! {
-        biased;
-        raised = images.wait_for(|image| image.cluster_version() >= ClusterVersion::COORDINATORS) => {
-            raised.map(drop).map_err(|_| METADATA_PLANE_ENDED)?;
-        }
-        () = stop.cancelled() => return Ok(()),
-    }
+    let mut written = ClusterVersion::FIRST;
     loop {
+        let version = tokio::select! {
+            biased;
+            raised = images.wait_for(|image| image.cluster_version() > written) => {
+                raised.map_err(|_| METADATA_PLANE_ENDED)?.cluster_version()
+            }
+            () = stop.cancelled() => return Ok(()),
+        };
         let (disk, dir) = (disk.clone(), dir.clone());
-        match blocking(move || raise_format(disk.as_ref(), &dir)).await {
-            Ok(()) => break,
+        match blocking(move || raise_format(disk.as_ref(), &dir, version.get())).await {
+            Ok(()) => written = version,
             Err(DataDirError::Io { source, .. })
                 if is_full_error(&source) || is_out_of_descriptors(&source) =>
             {
                 tracing::warn!(error = %source, "could not write the format of the data folder; retrying");
+                let pause = stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY));
+                if pause.await.is_none() {
+                    return Ok(());
+                }
             }
             Err(error) => return Err(error.into()),
         }
-        let pause = stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY));
-        if pause.await.is_none() {
-            break;
+        if written == ClusterVersion::NEWEST {
+            stop.cancelled().await;
+            return Ok(());
         }
     }
-    stop.cancelled().await;
-    Ok(())
 }
 
 #[cfg(test)]
@@ -85,6 +88,11 @@ mod tests {
     use super::*;
     use crate::config::load;
     use crate::metadata::testing::{InMemoryMetadata, node};
+
+    #[test]
+    fn the_newest_format_is_that_of_the_newest_cluster_version() {
+        assert_eq!(crate::datadir::FORMAT_VERSION, ClusterVersion::NEWEST.get());
+    }
 
     #[tokio::test]
     async fn only_a_standalone_node_without_other_members_raises_the_version() {

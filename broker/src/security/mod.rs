@@ -2,7 +2,9 @@
 //! in. `kafka` applies the decisions to connections, and `metadata` replicates what they depend on.
 
 // Who a client is.
+pub mod distinguished_name;
 pub mod principal;
+pub mod principal_mapper;
 
 // Passwords and tokens.
 pub mod scram;

@@ -1,29 +1,71 @@
-//! The ports for Kafka clients and for HTTP, and the address that Kafka clients use.
+//! The ports for Kafka clients and for HTTP, and the addresses that Kafka clients use.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, lookup_host};
 
-use crate::config::{ConfigLayers, HostPort, NodeConfig};
+use crate::config::{ConfigLayers, HostPort, ListenerConfig, NodeConfig};
 use crate::io::net::listen::{ListenOptions, listen};
+use crate::io::net::tls::acceptor::{AcceptorConfig, PemSource, ReloadingAcceptor};
+use crate::kafka::handshake::Handshake;
 use crate::kafka::listener::{Listener, listen_options};
+use crate::metadata::ListenerEndpoints;
+use crate::node::tasks::TaskGroup;
 use crate::node::{NodeError, refused};
 
 /// How long to wait for the address of this machine's own host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn bind_kafka(config: &NodeConfig) -> Result<Listener, NodeError> {
-    let address = resolve("kafka_addr", &config.kafka_addr).await?;
-    let settings = ConfigLayers::from_static(config).broker_config();
-    Listener::bind(address, &listen_options(&settings))
-        .map_err(|error| bind_error("kafka_addr", &config.kafka_addr, &error))
+/// Binds all listeners, in the order of the configuration, and reads their certificates.
+pub(super) async fn bind_kafka(config: &NodeConfig) -> Result<Vec<Listener>, NodeError> {
+    let options = listen_options(&ConfigLayers::from_static(config).broker_config());
+    let mut listeners = Vec::new();
+    for listener in &config.listeners {
+        let setting = match &listener.id.name {
+            Some(name) => format!("listener {name}"),
+            None => "kafka_addr".to_owned(),
+        };
+        let handshake = Handshake::open(listener).await;
+        let handshake = handshake.map_err(|error| refused(format!("{setting}: {error}")))?;
+        let address = resolve(&setting, &listener.address).await?;
+        let bound = Listener::bind(address, &options, handshake);
+        listeners.push(bound.map_err(|error| bind_error(&setting, &listener.address, &error))?);
+    }
+    Ok(listeners)
 }
 
 pub(super) async fn bind_http(config: &NodeConfig) -> Result<TcpListener, NodeError> {
     let address = resolve("http_addr", &config.http_addr).await?;
     listen(address, &ListenOptions::default())
         .map_err(|error| bind_error("http_addr", &config.http_addr, &error))
+}
+
+/// Reads the certificate of the HTTP port, if it has one, and starts the task that reloads it.
+pub(super) async fn http_tls(
+    config: &NodeConfig,
+    tasks: &mut TaskGroup,
+) -> Result<Option<Arc<ReloadingAcceptor>>, NodeError> {
+    let Some(dir) = &config.http_tls_dir else {
+        return Ok(None);
+    };
+    let file = |name| PemSource::File(dir.join(name));
+    let acceptor = ReloadingAcceptor::open(AcceptorConfig::new(file("tls.crt"), file("tls.key")));
+    let acceptor = acceptor
+        .await
+        .map_err(|error| refused(format!("http_tls_dir: {error}")))?;
+    let acceptor = Arc::new(acceptor);
+    let reloading = Arc::clone(&acceptor);
+    tasks.spawn(
+        "reload the certificate of the HTTP port",
+        |stop| async move {
+            stop.run_until_cancelled(reloading.reload_on_change("the HTTP port"))
+                .await;
+            Ok(())
+        },
+    );
+    Ok(Some(acceptor))
 }
 
 async fn resolve(setting: &str, address: &HostPort) -> Result<SocketAddr, NodeError> {
@@ -47,26 +89,42 @@ fn bind_error(setting: &str, address: &HostPort, error: &std::io::Error) -> Node
     }
 }
 
-/// Returns the address that Kafka clients use to connect to this node: the setting
-/// `advertised_addr`, or else an address derived from `kafka_addr`. `bound` is the address that the
-/// node listens on.
-pub(super) async fn advertised_addr(config: &NodeConfig, bound: SocketAddr) -> HostPort {
-    match &config.advertised_addr {
-        // Port 0 stands for the port that the node listens on.
-        Some(HostPort { host, port: 0 }) => HostPort {
-            host: host.clone(),
-            port: bound.port(),
-        },
-        Some(address) => address.clone(),
-        None if config.kafka_addr.is_wildcard() => HostPort {
-            host: host_name().await,
-            port: bound.port(),
-        },
-        None => HostPort {
-            host: config.kafka_addr.host.clone(),
-            port: bound.port(),
-        },
+/// Returns the address that clients of the first listener use, and those of all named listeners.
+/// With `advertised_listeners_file`, the file provides the ones that the settings lack.
+pub(super) async fn advertised_addresses(
+    config: &NodeConfig,
+    bound: &[Listener],
+) -> (HostPort, ListenerEndpoints) {
+    let first = advertised_addr(&config.listeners[0], bound[0].local_addr()).await;
+    let mut endpoints = ListenerEndpoints::new();
+    for (listener, bound) in config.listeners.iter().zip(bound) {
+        let Some(name) = &listener.id.name else {
+            continue;
+        };
+        if listener.id.is_first {
+            endpoints.insert(Arc::clone(name), (&first).into());
+        } else if listener.advertised.is_some() || config.advertised_listeners_file.is_none() {
+            let address = advertised_addr(listener, bound.local_addr()).await;
+            endpoints.insert(Arc::clone(name), (&address).into());
+        }
     }
+    (first, endpoints)
+}
+
+/// Returns the advertised address of a listener, or else one derived from the address that it
+/// listens on, which is `bound`.
+async fn advertised_addr(listener: &ListenerConfig, bound: SocketAddr) -> HostPort {
+    let mut address = listener.advertised.clone().unwrap_or(HostPort {
+        host: listener.address.host.clone(),
+        port: 0,
+    });
+    if address.host.is_empty() || address.is_wildcard() {
+        address.host = host_name().await;
+    }
+    if address.port == 0 {
+        address.port = bound.port();
+    }
+    address
 }
 
 /// Returns the host name of this machine if it can be resolved, or else `localhost`. Then only

@@ -1,5 +1,5 @@
 //! The process of a node. It starts and stops everything in order: signals, HTTP, both planes
-//! (`node`), and the Kafka listener. If any task ends by itself, the process ends too.
+//! (`node`), and the Kafka listeners. If any task ends by itself, the process ends too.
 
 mod listeners;
 mod network;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::config::{NodeConfig, Settings};
+use crate::config::{NodeConfig, SecurityProtocol, Settings};
 use crate::datadir::{DataDir, DataDirError};
 use crate::http::metrics::NodeMetrics;
 use crate::http::{self, BrokerState, HttpState, Readiness};
@@ -47,7 +47,7 @@ pub async fn run(config: NodeConfig, log_level: LogLevelHandle) -> Result<(), No
     let mut signals = StopSignals::listen().map_err(failed)?;
     system::raise_file_limit();
     system::disable_huge_pages();
-    for name in config.settings_without_effect() {
+    for name in &config.without_effect {
         tracing::warn!(setting = name, "this setting has no effect in Chronik");
     }
     let mut server = tokio::select! {
@@ -85,7 +85,12 @@ fn program_name() -> String {
 /// A running node that serves clients.
 struct Server {
     cluster_id: String,
+    /// The address of the first listener.
     kafka_addr: SocketAddr,
+    /// The names and addresses of all listeners.
+    listeners: String,
+    /// Whether a client without any settings can use the first listener.
+    is_open: bool,
     http_addr: SocketAddr,
     advertised_addr: String,
     planes: Planes,
@@ -100,9 +105,15 @@ impl Server {
     async fn start(config: NodeConfig, log_level: LogLevelHandle) -> Result<Self, NodeError> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let dir = open_data_dir(&disk, &config).await?;
-        let kafka_listener = listeners::bind_kafka(&config).await?;
+        let kafka_listeners = listeners::bind_kafka(&config).await?;
         let http_listener = listeners::bind_http(&config).await?;
-        let kafka_addr = kafka_listener.local_addr();
+        let kafka_addr = kafka_listeners[0].local_addr();
+        let listeners = config.listeners.iter().zip(&kafka_listeners);
+        let listeners =
+            listeners.map(|(it, bound)| format!("{}://{}", it.name(), bound.local_addr()));
+        let listeners = listeners.collect::<Vec<_>>().join(",");
+        let is_open = config.authorizer.is_none()
+            && config.listeners[0].protocol == SecurityProtocol::Plaintext;
         let http_addr = http_listener.local_addr().map_err(failed)?;
 
         let readiness = Arc::new(Readiness::default());
@@ -113,8 +124,9 @@ impl Server {
             log_level,
         };
         let mut http_tasks = TaskGroup::new();
+        let http_tls = listeners::http_tls(&config, &mut http_tasks).await?;
         http_tasks.spawn("serve HTTP requests", |stop| async move {
-            http::serve(http_listener, http_state, stop).await;
+            http::serve(http_listener, http_tls, http_state, stop).await;
             Ok(())
         });
         http_tasks.spawn("report suppressed log lines", |stop| async move {
@@ -127,7 +139,8 @@ impl Server {
         let clock = Arc::new(SystemClock::start());
         let settings = Arc::new(Settings::new(config));
         let files = system::FileBudget::for_process();
-        let advertised_addr = listeners::advertised_addr(settings.config(), kafka_addr).await;
+        let (advertised_addr, endpoints) =
+            listeners::advertised_addresses(settings.config(), &kafka_listeners).await;
         let planes = Planes::start(PlanesOptions {
             io: Io {
                 disk,
@@ -142,6 +155,7 @@ impl Server {
             dir,
             settings,
             advertised_addr: advertised_addr.clone(),
+            endpoints,
         })
         .await?;
 
@@ -154,12 +168,14 @@ impl Server {
             });
         let mut kafka_tasks = TaskGroup::new();
         kafka_tasks.spawn("serve Kafka clients", |stop| {
-            serve_kafka(kafka_listener, broker, kafka_metrics, files, stop)
+            serve_kafka(kafka_listeners, broker, kafka_metrics, files, stop)
         });
         readiness.set(BrokerState::Ready);
         Ok(Self {
             cluster_id,
             kafka_addr,
+            listeners,
+            is_open,
             http_addr,
             advertised_addr: advertised_addr.to_string(),
             planes,
@@ -175,6 +191,7 @@ impl Server {
             epoch = self.planes.epoch.get(),
             cluster = self.cluster_id,
             kafka = %self.kafka_addr,
+            listeners = self.listeners,
             advertised = self.advertised_addr,
             wal = %self.planes.addresses.wal,
             grpc = %self.planes.addresses.grpc,
@@ -182,7 +199,9 @@ impl Server {
             ms = start_duration.as_millis() as u64,
             "ready"
         );
-        quick_start::QuickStart::new(&program_name(), self.kafka_addr).log();
+        if self.is_open {
+            quick_start::QuickStart::new(&program_name(), self.kafka_addr).log();
+        }
     }
 
     /// Waits until the node can no longer run, and returns the reason.
@@ -242,13 +261,13 @@ async fn retry_while_in_use<T, A: Future<Output = Result<T, DataDirError>>>(
 }
 
 async fn serve_kafka(
-    listener: Listener,
+    listeners: Vec<Listener>,
     broker: Arc<Broker>,
     metrics: Arc<ListenerMetrics>,
     files: system::FileBudget,
     stop: CancellationToken,
 ) -> TaskResult {
-    kafka::serve(listener, broker, files.connections, metrics, stop)
+    kafka::serve(listeners, broker, files.connections, metrics, stop)
         .await
         .map_err(|error| format!("cannot start the threads for connections: {error}").into())
 }

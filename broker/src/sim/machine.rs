@@ -464,6 +464,7 @@ impl NodeProcess {
             },
             dir,
             settings: Arc::new(Settings::new(config)),
+            endpoints: Default::default(),
             advertised_addr: HostPort {
                 host: format!("node{}", machine.id),
                 port: 9092,

@@ -211,7 +211,7 @@ mod tests {
     fn the_first_node_of_the_default_has_the_default_ports() {
         let config = config::load(None, [], layout(3).settings(0)).expect("valid");
         let ports = [
-            config.kafka_addr.port,
+            config.listeners[0].address.port,
             config.cluster.wal_receiver_addr.port,
             config.cluster.grpc_addr.port,
             config.http_addr.port,

@@ -93,7 +93,7 @@ async fn check_layout(layout: &ClusterLayout) -> Result<(), Failure> {
             .map_err(|why| Failure::Usage(why.to_string()))?;
         let cluster = &config.cluster;
         for address in [
-            &config.kafka_addr,
+            &config.listeners[0].address,
             &cluster.wal_receiver_addr,
             &cluster.grpc_addr,
             &config.http_addr,

@@ -2,8 +2,13 @@
 //! line.
 //!
 //! `sources` reads the settings from their sources as text. This file determines the value that
-//! applies for each setting. `parse` converts it to its type.
+//! applies for each setting. `parse` converts it to its type. `listeners` builds the listeners,
+//! and `kafka_variables` reads the variables of Kafka's container images.
 
+mod kafka_variables;
+#[cfg(test)]
+mod listener_tests;
+mod listeners;
 mod parse;
 mod sources;
 #[cfg(test)]
@@ -16,7 +21,8 @@ use super::cluster::ExplicitIds;
 use super::error::ConfigError;
 use super::origin::ConfigOrigin;
 use super::{
-    ClusterConfig, ConfigLayers, LinkSecurity, NODE_SETTINGS, NodeConfig, broker_definition,
+    ClusterConfig, ConfigLayers, LinkSecurity, NODE_SETTINGS, NamedAddress, NodeConfig,
+    broker_definition,
 };
 use crate::ids::NodeId;
 use crate::io::text::read_text_file;
@@ -42,13 +48,19 @@ pub fn load(
         })?;
         read_yaml(path, &text, &mut settings)?;
     }
-    read_environment(environment, &mut settings)?;
+    let environment: Vec<(String, String)> = environment.into_iter().collect();
+    read_environment(environment.iter().cloned(), &mut settings)?;
     settings.extend(command_line.into_iter().map(|(name, value)| RawSetting {
         name,
         value,
         origin: ConfigOrigin::CommandLine,
     }));
-    build_config(settings)
+    let mut unused_variables = Vec::new();
+    let mut all = kafka_variables::read(&environment, &settings, &mut unused_variables);
+    all.extend(settings);
+    let mut config = build_config(all)?;
+    config.without_effect.extend(unused_variables);
+    Ok(config)
 }
 
 /// Checks whether a node with this environment could start with a configuration file. `text` is the
@@ -133,9 +145,14 @@ fn effective_settings(settings: Vec<RawSetting>) -> Result<EffectiveSettings, Co
 /// depends on the name under which they were given.
 fn is_same_value(canonical_name: &str, one: &RawSetting, other: &RawSetting) -> bool {
     let (one, other) = (one.value.trim(), other.value.trim());
-    let is_same_address = || match (parse::address(one), parse::address(other)) {
-        (Ok(one), Ok(other)) => {
-            one == other || one.port == other.port && one.is_wildcard() && other.is_wildcard()
+    let is_same_listener = |(one, other): (&NamedAddress, &NamedAddress)| {
+        let (a, b) = (&one.address, &other.address);
+        one.name_or_default() == other.name_or_default()
+            && (a == b || a.port == b.port && a.is_wildcard() && b.is_wildcard())
+    };
+    let is_same_address = || match [one, other].map(NamedAddress::parse_list) {
+        [Ok(one), Ok(other)] => {
+            one.len() == other.len() && one.iter().zip(&other).all(is_same_listener)
         }
         _ => false,
     };
@@ -147,10 +164,23 @@ fn is_same_value(canonical_name: &str, one: &RawSetting, other: &RawSetting) -> 
 }
 
 fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
+    let has_prefix = |raw: &RawSetting| raw.name.starts_with(listeners::PREFIX);
+    let (prefixed, settings): (Vec<_>, Vec<_>) = settings.into_iter().partition(has_prefix);
     let settings = effective_settings(settings)?;
+    let mut without_effect: Vec<String> = settings
+        .keys()
+        .filter(|name| broker_definition(name).is_some_and(|it| !it.has_effect()))
+        .map(ToString::to_string)
+        .collect();
     let config = NodeConfig {
-        kafka_addr: setting(&settings, "kafka_addr", parse::address)?,
-        advertised_addr: optional_setting(&settings, "advertised_addr", parse::advertised_address)?,
+        listeners: listeners::listeners(&settings, &prefixed, &mut without_effect)?,
+        without_effect,
+        advertised_listeners_file: optional_setting(
+            &settings,
+            "advertised_listeners_file",
+            parse::file,
+        )?,
+        http_tls_dir: optional_setting(&settings, "http_tls_dir", parse::folder)?,
         http_addr: setting(&settings, "http_addr", str::parse)?,
         data_dir: setting(&settings, "data_dir", parse::data_dir)?,
         node_id: node_id(&settings)?,
@@ -283,17 +313,23 @@ fn rack_file(settings: &EffectiveSettings) -> Result<Option<PathBuf>, ConfigErro
 fn broker_settings(
     settings: &EffectiveSettings,
 ) -> Result<BTreeMap<&'static str, String>, ConfigError> {
-    let mut broker = BTreeMap::new();
-    for (name, raw) in settings {
-        let Some(definition) = broker_definition(name) else {
-            continue;
-        };
-        let value = definition
-            .parse(&raw.value)
-            .map_err(|error| invalid_value(raw, error.reason))?;
-        broker.insert(definition.name, value.to_string());
-    }
-    Ok(broker)
+    let of_kafka = settings
+        .iter()
+        .filter(|(name, _)| broker_definition(name).is_some());
+    of_kafka
+        .map(|(name, raw)| Ok((*name, valid_text(name, raw)?)))
+        .collect()
+}
+
+/// Returns a value as text. That of one of Kafka's settings is checked, and written as Kafka shows it.
+fn valid_text(name: &str, raw: &RawSetting) -> Result<String, ConfigError> {
+    let Some(definition) = broker_definition(name) else {
+        return Ok(raw.value.trim().to_owned());
+    };
+    let value = definition.parse(&raw.value);
+    Ok(value
+        .map_err(|error| invalid_value(raw, error.reason))?
+        .to_string())
 }
 
 /// Returns one of Chronik's own settings, or its default.

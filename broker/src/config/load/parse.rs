@@ -2,43 +2,26 @@
 
 use std::path::PathBuf;
 
-use crate::config::{HostPort, InitialVoter};
+use crate::config::{HostPort, InitialVoter, NamedAddress};
 use crate::ids::NodeId;
 use crate::security::Principal;
 use crate::wal::Durability;
 
-/// Parses `HOST:PORT`, or Kafka's `PLAINTEXT://HOST:PORT`.
-pub(super) fn address(text: &str) -> Result<HostPort, String> {
-    if text.contains("://") {
-        listener(text)
-    } else {
-        text.parse()
+/// Parses the addresses that clients connect to. As in Kafka, one without a host stands for the name
+/// of the machine, which is the default.
+pub(super) fn advertised_addresses(text: &str) -> Result<Vec<NamedAddress>, String> {
+    let mut addresses = NamedAddress::parse_list(text)?;
+    for it in &mut addresses {
+        if text
+            .to_ascii_uppercase()
+            .contains(&format!("{}://:", it.name_or_default()))
+        {
+            it.address.host.clear();
+        } else if it.address.is_wildcard() {
+            return Err("clients cannot connect to a wildcard address".to_owned());
+        }
     }
-}
-
-/// Parses Kafka's setting `listeners`. Chronik has one listener, without TLS and SASL.
-fn listener(text: &str) -> Result<HostPort, String> {
-    if text.contains(',') {
-        return Err("must be one address, because Chronik has one listener".to_owned());
-    }
-    let Some((protocol, address)) = text.trim().split_once("://") else {
-        return Err("must be PLAINTEXT://host:port".to_owned());
-    };
-    if protocol != "PLAINTEXT" {
-        return Err(format!(
-            "the protocol must be PLAINTEXT, because Chronik does not support {protocol}"
-        ));
-    }
-    address.parse()
-}
-
-/// Parses the address that clients connect to. Port 0 stands for the port that the node listens on.
-pub(super) fn advertised_address(text: &str) -> Result<HostPort, String> {
-    let address = address(text)?;
-    if address.is_wildcard() {
-        return Err("clients cannot connect to a wildcard address".to_owned());
-    }
-    Ok(address)
+    Ok(addresses)
 }
 
 /// Parses an address that other nodes connect to.
@@ -161,26 +144,5 @@ pub(super) fn boolean(text: &str) -> Result<bool, String> {
         "true" => Ok(true),
         "false" => Ok(false),
         _ => Err("must be true or false".to_owned()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn kafka_listeners() {
-        assert_eq!(
-            listener("PLAINTEXT://:9").map(|it| it.to_string()),
-            Ok("[::]:9".to_owned())
-        );
-        for wrong in [
-            "SSL://a:1",
-            "a:1",
-            "PLAINTEXT://a:1,PLAINTEXT://b:1",
-            "PLAINTEXT://a",
-        ] {
-            assert!(listener(wrong).is_err(), "{wrong}");
-        }
     }
 }

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::path::Path;
 
+use super::listeners::PREFIX;
 use crate::config::error::ConfigError;
 use crate::config::origin::ConfigOrigin;
 use crate::config::{ConfigDefinition, NODE_SETTINGS, broker_definition, broker_definitions};
@@ -180,7 +181,7 @@ pub(super) fn read_environment(
         let with_prefix = format!("{OWN_PREFIX}{with_dots}");
         let name = [&with_underscores, &with_dots, &with_prefix]
             .into_iter()
-            .find(|name| canonical_name(name).is_some());
+            .find(|name| canonical_name(name).is_some() || name.starts_with(PREFIX));
         match name {
             Some(name) => settings.push(RawSetting {
                 name: name.clone(),

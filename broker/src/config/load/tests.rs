@@ -8,7 +8,7 @@ fn pairs(settings: &[(&str, &str)]) -> Vec<(String, String)> {
         .collect()
 }
 
-fn load_from(
+pub(super) fn load_from(
     yaml: &str,
     environment: &[(&str, &str)],
     command_line: &[(&str, &str)],
@@ -22,7 +22,7 @@ fn load_from(
 #[test]
 fn defaults() {
     let config = load(None, [], []).expect("the defaults are valid");
-    assert_eq!(config.kafka_addr.to_string(), "0.0.0.0:9092");
+    assert_eq!(config.listeners[0].address.to_string(), "0.0.0.0:9092");
     assert_eq!(config.http_addr.to_string(), "0.0.0.0:9491");
     assert_eq!(config.data_dir, Path::new("./data"));
     assert_eq!(config.node_id, NodeId::new(0));
@@ -51,9 +51,13 @@ fn chroniks_own_settings_can_be_given_by_kafkas_names() {
     let yaml = "node.id: 4\nlisteners: PLAINTEXT://:1234\nadvertised.listeners: PLAINTEXT://broker:1\nlog.dirs: /d\n";
     let config = load_from(yaml, &[("CHRONIK_DURABILITY", "os")], &[]).expect("valid");
     assert_eq!(config.node_id, NodeId::new(4));
-    assert_eq!(config.kafka_addr.to_string(), "[::]:1234");
+    assert_eq!(config.listeners[0].address.to_string(), "[::]:1234");
     assert_eq!(
-        config.advertised_addr.map(|it| it.to_string()).as_deref(),
+        config.listeners[0]
+            .advertised
+            .as_ref()
+            .map(ToString::to_string)
+            .as_deref(),
         Some("broker:1")
     );
     assert_eq!(config.data_dir, Path::new("/d"));
@@ -182,10 +186,7 @@ fn settings_without_effect_are_accepted_and_reported() {
         &[],
     )
     .expect("valid");
-    assert_eq!(
-        config.settings_without_effect().collect::<Vec<_>>(),
-        ["num.network.threads"]
-    );
+    assert_eq!(config.without_effect, ["num.network.threads"]);
 }
 
 #[test]
@@ -283,7 +284,12 @@ fn errors_name_the_setting() {
             &[],
             &["kafka_addr", "host:port"],
         ),
-        ("listeners: SSL://:1", &[], &[], &["listeners", "PLAINTEXT"]),
+        (
+            "listeners: SSL://:1",
+            &[],
+            &[],
+            &["listener SSL", "ssl.keystore.location"],
+        ),
         (
             "advertised_addr: 0.0.0.0:1",
             &[],
@@ -430,7 +436,7 @@ fn equal_values_and_overrides_of_the_same_name_are_no_contradiction() {
         &[("data_dir", "/a"), ("num.partitions", "3")],
     )
     .expect("the values are equal");
-    assert_eq!(config.kafka_addr.to_string(), "[::]:9092");
+    assert_eq!(config.listeners[0].address.to_string(), "[::]:9092");
     assert_eq!(config.broker["num.partitions"], "3");
     let overridden = load_from(
         "log.dirs: /a",

@@ -216,7 +216,7 @@ mod tests {
                 ErrorCode::InvalidRequest,
             ),
             (
-                of(4, "", &[("ssl.keystore.location", 0, Some("x"))]),
+                of(4, "", &[("ssl.provider", 0, Some("x"))]),
                 ErrorCode::InvalidRequest,
             ),
             (of(4, "7777", &[]), ErrorCode::InvalidRequest),

@@ -3,6 +3,7 @@
 use std::io;
 
 use super::receive_buffer::InvalidFrameSize;
+use crate::io::net::tls::acceptor::HandshakeError;
 use crate::kafka::api::Api;
 use crate::kafka::listener_context::ListenerEvent;
 use crate::kafka::metrics::ReasonLabel;
@@ -15,6 +16,12 @@ pub(in crate::kafka) enum CloseReason {
     ClosedByClient,
     #[error("connection failed: {0}")]
     Network(#[from] io::Error),
+    #[error(transparent)]
+    Tls(#[from] HandshakeError),
+    #[error("no rule in ssl.principal.mapping.rules fits the client's certificate, {0:?}")]
+    UnmappedSubject(String),
+    #[error("the client had not authenticated when other connections needed room")]
+    Evicted,
     /// See `connections.max.idle.ms`.
     #[error("idle for too long")]
     Idle,
@@ -48,10 +55,14 @@ impl CloseReason {
     /// The label in the metrics.
     pub(in crate::kafka) fn label(&self) -> ReasonLabel {
         match self {
-            Self::ClosedByClient => ReasonLabel::Client,
+            Self::ClosedByClient | Self::Tls(HandshakeError::NoData) => ReasonLabel::Client,
             Self::Network(_) => ReasonLabel::Network,
             Self::Idle => ReasonLabel::Idle,
-            Self::SlowRequest | Self::SlowReader => ReasonLabel::Slow,
+            Self::SlowRequest
+            | Self::SlowReader
+            | Self::Evicted
+            | Self::Tls(HandshakeError::TimedOut) => ReasonLabel::Slow,
+            Self::Tls(_) | Self::UnmappedSubject(_) => ReasonLabel::Tls,
             Self::InvalidFrameSize(_)
             | Self::InvalidHeader(_)
             | Self::UnsupportedApi(_)

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
@@ -75,7 +75,7 @@ struct SerialRequest {
     request: InFlightRequest,
 }
 
-/// A client connection. `T` is a TCP stream, or that of a test.
+/// A client connection. `T` is a TCP stream, a TLS stream, or that of a test.
 pub(super) struct Connection<H: ApiRequestHandler, T> {
     listener: Arc<ListenerContext<H>>,
     stream: T,
@@ -142,6 +142,8 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
     pub(super) async fn serve(mut self) -> (CloseReason, Option<ResponseFuture>) {
         let reason = std::future::poll_fn(|cx| self.poll(cx)).await;
         self.listener.handler.connection_closed(self.session.peer);
+        // TLS announces the end, if the socket has room for that. The stream is closed anyway.
+        drop(self.stream.shutdown().now_or_never());
         let serial = self
             .serial
             .take()
@@ -319,6 +321,11 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
                 self.received.note_read(read);
                 self.listener.metrics.received_bytes.inc_by(read as u64);
                 self.last_activity = Instant::now();
+            }
+            // Most clients close a TLS connection without announcing it. A frame has its length,
+            // so a request that is cut off is never taken for a whole one.
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                self.eof = true
             }
             Poll::Ready(Err(error)) => return Err(error),
             Poll::Pending => {

@@ -30,6 +30,9 @@ pub(super) struct SendBuffer {
     reservations: VecDeque<(usize, ResponseReservation)>,
     /// The number of unsent bytes after the last response with a reservation.
     unreserved_bytes: usize,
+    /// Whether the stream still holds bytes that were written to it, as TLS does when the socket is
+    /// full.
+    unflushed: bool,
 }
 
 impl SendBuffer {
@@ -94,8 +97,9 @@ impl SendBuffer {
         self.chunk_bytes + self.tail.len()
     }
 
+    /// Whether everything has reached the socket.
     pub(super) fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.len() == 0 && !self.unflushed
     }
 
     /// Writes until everything is sent or the socket accepts no more. Adds the number of bytes
@@ -106,7 +110,7 @@ impl SendBuffer {
         cx: &mut Context<'_>,
         sent: &mut usize,
     ) -> Poll<io::Result<()>> {
-        while !self.is_empty() {
+        while self.len() > 0 {
             let written = if self.chunks.is_empty() {
                 stream.as_mut().poll_write(cx, &self.tail)
             } else {
@@ -131,7 +135,9 @@ impl SendBuffer {
                 }
             }
         }
-        stream.poll_flush(cx)
+        let flushed = stream.poll_flush(cx);
+        self.unflushed = flushed.is_pending();
+        flushed
     }
 
     fn advance(&mut self, written: usize) {

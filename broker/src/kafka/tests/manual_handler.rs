@@ -19,8 +19,9 @@ use tokio_util::sync::CancellationToken;
 use crate::io::net::listen::ListenOptions;
 use crate::kafka::api::Api;
 use crate::kafka::connection_quotas::ConnectionQuotas;
+use crate::kafka::handshake::Handshake;
 use crate::kafka::limits::ConnectionLimits;
-use crate::kafka::listener::Listener;
+use crate::kafka::listener::{self, Listener};
 use crate::kafka::metrics::ListenerMetrics;
 use crate::kafka::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 use crate::protocol::response_memory::ResponseMemory;
@@ -251,8 +252,12 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn start(limits: ConnectionLimits) -> Self {
+        Self::with_handshake(limits, Handshake::plaintext())
+    }
+
+    pub(super) fn with_handshake(limits: ConnectionLimits, handshake: Handshake) -> Self {
         let local = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listener = Listener::bind(local, &ListenOptions::default()).unwrap();
+        let listener = Listener::bind(local, &ListenOptions::default(), handshake).unwrap();
         let (addr, handler, stop) = (
             listener.local_addr(),
             ManualHandler::default(),
@@ -260,7 +265,8 @@ impl Server {
         );
         let metrics = Arc::new(ListenerMetrics::default());
         let quotas = ConnectionQuotas::new(&limits);
-        let task = tokio::spawn(listener.serve(
+        let task = tokio::spawn(listener::serve(
+            vec![listener],
             handler.clone(),
             limits,
             Arc::clone(&quotas),

@@ -9,4 +9,5 @@ mod manual_handler;
 mod ordering;
 mod share_groups;
 mod slow_clients;
+mod tls;
 mod transactions;

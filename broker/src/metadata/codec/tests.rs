@@ -9,7 +9,7 @@ use super::{decode, encode};
 use crate::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicPartition,
 };
-use crate::metadata::testing::{Cluster, downgrade, ids, node};
+use crate::metadata::testing::{Cluster, downgrade, ids, node, security_commands};
 use crate::metadata::{
     AlterPartition, ClusterVersion, Command, ConfigResource, ElectionKind, Endpoint, Feature, Move,
     NewTopic, Node,
@@ -160,6 +160,7 @@ fn each_command_has_its_golden_bytes() {
         .into_iter()
         .chain(of_partitions())
         .chain(of_the_cluster())
+        .chain(security_commands(BrokerEpoch::new(300)))
     {
         let bytes = encode(&command);
         let debug = format!("{command:?}");

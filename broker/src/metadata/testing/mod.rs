@@ -14,7 +14,9 @@ use crate::metadata::{
 };
 
 mod member;
+mod security;
 
+pub(crate) use self::security::security_commands;
 pub(crate) use member::TestMember;
 
 thread_local! {

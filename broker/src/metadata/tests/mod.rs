@@ -4,4 +4,5 @@ mod operations;
 mod partitions;
 mod properties;
 mod recorded_log;
+mod security;
 mod versions;

@@ -56,6 +56,7 @@ impl RaftWalStorage {
             return Ok(());
         }
         create_dir_durably(disk, dir).map_err(RaftError::io("create", dir))?;
+        Self::make_private(disk, dir);
         let file = SnapshotFile {
             index,
             term,
@@ -63,6 +64,15 @@ impl RaftWalStorage {
             state,
         };
         snapshot_file::write(disk, dir, &file)
+    }
+
+    /// Keeps other users of the machine from reading the metadata, which has the keys of SCRAM.
+    /// Some file systems, and folders of another owner, don't allow that. The node runs on them all
+    /// the same.
+    pub(super) fn make_private(disk: &dyn Disk, dir: &Path) {
+        if let Err(error) = disk.make_private(dir) {
+            tracing::warn!(%error, dir = %dir.display(), "cannot keep other users from reading the metadata");
+        }
     }
 
     pub const fn first_snapshot_index() -> u64 {

@@ -80,6 +80,7 @@ impl RaftWalStorage {
     ) -> Result<(Self, Bytes), RaftError> {
         let newest = snapshot_file::newest_index(disk.as_ref(), dir)?
             .ok_or_else(|| RaftError::Empty(dir.to_owned()))?;
+        Self::make_private(disk.as_ref(), dir);
         let file = snapshot_file::read(disk.as_ref(), dir, newest)?;
         snapshot_file::remove_before(disk.as_ref(), dir, newest)?;
         let reserve_file = ReserveFile::open(Arc::clone(&disk), dir, limits.reserve_bytes)?;

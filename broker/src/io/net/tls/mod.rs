@@ -1,9 +1,12 @@
 //! Mutual TLS over another network. The certificate of each peer contains its cluster and node id.
 //!
 //! Certificates with extended key usages need both server and client authentication.
+//! [`acceptor`] has the TLS of the ports for clients.
 
+pub mod acceptor;
 mod credentials;
 mod identity;
+mod read_ahead;
 #[cfg(test)]
 pub(crate) mod testing;
 

@@ -24,11 +24,17 @@ impl Authority {
         let name = |uri: &&str| SanType::URI((*uri).try_into().expect("a URI is ASCII"));
         let mut params = CertificateParams::default();
         params.subject_alt_names = uris.iter().map(name).collect();
+        let (certificate, key) = self.sign(&params);
+        write(dir, "ca.crt", &self.pem());
+        write(dir, "tls.crt", &certificate);
+        write(dir, "tls.key", &key);
+    }
+
+    /// Returns a certificate and its new key.
+    pub(crate) fn sign(&self, params: &CertificateParams) -> (String, String) {
         let key = KeyPair::generate().expect("a key can be made");
         let certificate = params.signed_by(&key, &self.0).expect("an authority signs");
-        write(dir, "ca.crt", &self.pem());
-        write(dir, "tls.crt", &certificate.pem());
-        write(dir, "tls.key", &key.serialize_pem());
+        (certificate.pem(), key.serialize_pem())
     }
 }
 

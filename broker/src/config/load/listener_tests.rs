@@ -1,0 +1,231 @@
+use super::tests::load_from;
+use crate::config::{LinkSecurity, NodeConfig};
+use crate::io::net::tls::acceptor::PemSource;
+use crate::metadata::ListenerId;
+
+fn described(config: &NodeConfig) -> Vec<String> {
+    let describe = |it: &crate::config::ListenerConfig| {
+        let advertised = it
+            .advertised
+            .as_ref()
+            .map_or(String::new(), ToString::to_string);
+        format!(
+            "{} {} {} {advertised}",
+            it.name(),
+            it.protocol.name(),
+            it.address
+        )
+    };
+    config.listeners.iter().map(describe).collect()
+}
+
+#[test]
+fn one_plaintext_listener_has_no_name() {
+    for yaml in [
+        "",
+        "kafka_addr: a:1",
+        "listeners: PLAINTEXT://:1,C://:2\ncontroller.listener.names: c",
+    ] {
+        let config = load_from(yaml, &[], &[]).unwrap();
+        assert_eq!(config.listeners.len(), 1);
+        assert_eq!(config.listeners[0].id, ListenerId::UNNAMED, "{yaml}");
+    }
+}
+
+#[test]
+fn each_listener_has_its_protocol_and_address() {
+    let yaml = "
+listeners: [inner://:1, 'SSL://127.0.0.1:2', 'CONTROLLER://:3', 'OUTER://:4']
+advertised.listeners: OUTER://a:5,INNER://:6,CONTROLLER://b:3
+listener.security.protocol.map: INNER:PLAINTEXT, outer:ssl, CONTROLLER:SASL_SSL
+controller.listener.names: CONTROLLER
+ssl.keystore.location: /k.pem
+";
+    let config = load_from(yaml, &[], &[]).unwrap();
+    let expected = [
+        "INNER PLAINTEXT [::]:1 :6",
+        "SSL SSL 127.0.0.1:2 ",
+        "OUTER SSL [::]:4 a:5",
+    ];
+    assert_eq!(described(&config), expected);
+    let firsts: Vec<bool> = config.listeners.iter().map(|it| it.id.is_first).collect();
+    assert_eq!(firsts, [true, false, false]);
+}
+
+#[test]
+fn a_setting_with_a_prefix_applies_to_its_listener_only() {
+    let yaml = "
+listeners: A://:1,A_SSL://:2,SSL://:3
+listener.security.protocol.map: A:SSL,A_SSL:SSL
+ssl.certificate.location: /general.crt
+ssl.key.location: /general.key
+listener.name.a.ssl.keystore.location: /overridden.pem
+listener.name.a.ssl.keystore.type: PEM
+";
+    let environment = [
+        ("CHRONIK_LISTENER_NAME_A_SSL_KEYSTORE_LOCATION", "/a.pem"),
+        (
+            "CHRONIK_LISTENER_NAME_A_SSL_SSL_KEYSTORE_LOCATION",
+            "/a_ssl.pem",
+        ),
+    ];
+    let config = load_from(yaml, &environment, &[]).unwrap();
+    let keys = config
+        .listeners
+        .iter()
+        .map(|it| it.tls.clone().unwrap().acceptor.key);
+    let files = ["/a.pem", "/a_ssl.pem", "/general.key"].map(|it| PemSource::File(it.into()));
+    assert_eq!(keys.collect::<Vec<_>>(), files);
+    assert_eq!(config.without_effect, ["listener.name.a.ssl.keystore.type"]);
+}
+
+#[test]
+fn a_private_key_is_not_in_the_description_of_a_listener() {
+    let yaml = "listeners: SSL://:1\nssl.keystore.key: hunter2\nssl.keystore.certificate.chain: c";
+    let config = load_from(yaml, &[], &[]).unwrap();
+    assert!(!format!("{:?}", config.listeners).contains("hunter2"));
+}
+
+#[test]
+fn listeners_that_cannot_work_are_refused() {
+    let tls = "listeners: SSL://:1\nssl.keystore.location: /k\n";
+    for (yaml, reason) in [
+        ("listeners: A://:1", "listener A has no protocol"),
+        (
+            "listeners: A://:1\nlistener.security.protocol.map: A:TLS",
+            "\"TLS\" is not a protocol",
+        ),
+        ("listeners: PLAINTEXT://:1,SSL://a:1", "have the same port"),
+        (
+            "listeners: C://:1\ncontroller.listener.names: C",
+            "add a listener for clients",
+        ),
+        ("advertised.listeners: SSL://a:1", "listeners has no SSL"),
+        ("advertised.listeners: PLAINTEXT://0.0.0.0:1", "wildcard"),
+        (
+            "listeners: PLAINTEXT://:1,SSL://:2\nkafka_addr: ':1'",
+            "are the same setting",
+        ),
+        (
+            "listener.name.other.ssl.client.auth: required",
+            "name of a listener (plaintext)",
+        ),
+        (
+            "listener.name.plaintext.num.partitions: 1",
+            "unknown setting",
+        ),
+        (
+            "listener.name.plaintext.ssl.client.auth: always",
+            "must be one of required",
+        ),
+        (
+            "authorizer.class.name: com.example.Authorizer",
+            "cannot load Java classes",
+        ),
+        ("super.users: alice", "write it as User:NAME"),
+        (
+            &format!("{tls}ssl.client.auth: required"),
+            "set ssl.truststore.location",
+        ),
+        (
+            &format!("{tls}ssl.enabled.protocols: TLSv1.1"),
+            "must include TLSv1.2",
+        ),
+        (
+            &format!("{tls}ssl.cipher.suites: TLS_RSA_WITH_RC4_128_SHA"),
+            "TLS_AES_128_GCM_SHA256",
+        ),
+        (
+            &format!("{tls}ssl.principal.mapping.rules: RULE:a"),
+            "RULE:pattern/replacement/",
+        ),
+        (
+            &format!("{tls}principal.builder.class: com.example.Builder"),
+            "cannot load Java classes",
+        ),
+    ] {
+        let error = load_from(yaml, &[], &[]).expect_err(yaml).to_string();
+        assert!(error.contains(reason), "{yaml}: {error}");
+    }
+}
+
+const CONTAINER: [(&str, &str); 9] = [
+    ("KAFKA_NODE_ID", "2"),
+    ("KAFKA_PROCESS_ROLES", "broker,controller"),
+    (
+        "KAFKA_LISTENERS",
+        "CONTROLLER://:9093,DOCKER://:19092,HOST://:9092",
+    ),
+    (
+        "KAFKA_ADVERTISED_LISTENERS",
+        "DOCKER://b:19092,HOST://localhost:29092",
+    ),
+    (
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP",
+        "CONTROLLER:PLAINTEXT,DOCKER:PLAINTEXT,HOST:PLAINTEXT",
+    ),
+    ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+    ("KAFKA_INTER_BROKER_LISTENER_NAME", "DOCKER"),
+    ("KAFKA_CFG_NUM_PARTITIONS", "3"),
+    ("KAFKA_HEAP_OPTS", "-Xmx1G"),
+];
+
+fn container(voters: &str, yaml: &str) -> NodeConfig {
+    let environment = [
+        &CONTAINER[..],
+        &[("KAFKA_CONTROLLER_QUORUM_VOTERS", voters)],
+    ]
+    .concat();
+    load_from(yaml, &environment, &[]).unwrap()
+}
+
+#[test]
+fn the_variables_of_a_kafka_container_configure_a_node() {
+    let config = container("2@b:9093", "");
+    let expected = [
+        "DOCKER PLAINTEXT [::]:19092 b:19092",
+        "HOST PLAINTEXT [::]:9092 localhost:29092",
+    ];
+    assert_eq!(described(&config), expected);
+    assert_eq!(
+        (config.node_id.get(), &*config.broker["num.partitions"]),
+        (2, "3")
+    );
+    assert!(
+        config
+            .without_effect
+            .contains(&"KAFKA_HEAP_OPTS".to_owned())
+    );
+    assert!(config.cluster.is_standalone());
+    assert_eq!(config.cluster.link_security, LinkSecurity::LoopbackOnly);
+    assert_eq!(container("2@b:9093", "node_id: 7").node_id.get(), 7);
+
+    let only_advertised = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://a:29092")];
+    let config = load_from("", &only_advertised, &[]).unwrap();
+    assert_eq!(
+        described(&config),
+        ["PLAINTEXT PLAINTEXT 0.0.0.0:29092 a:29092"]
+    );
+}
+
+#[test]
+fn the_controllers_of_kafka_containers_become_the_voters() {
+    let voter = container("1@a:9093,2@b:9093,3@c:9093", "").cluster;
+    assert_eq!(voter.initial_voters.len(), 3);
+    assert_eq!(voter.grpc_addr.to_string(), "[::]:9093");
+    assert_eq!(voter.link_security, LinkSecurity::Insecure);
+    let other = container("1@a:9093", "").cluster;
+    assert_eq!(other.seeds[0].to_string(), "a:9093");
+    assert_eq!(other.grpc_advertised_addr.unwrap().to_string(), "b:9391");
+}
+
+#[test]
+fn kafkas_variables_are_ignored_unless_only_they_configure_the_listeners() {
+    let default = load_from("", &[], &[]).unwrap();
+    let unrelated = [("KAFKA_NODE_ID", "x"), ("CLUSTER_ID", "y")];
+    assert_eq!(load_from("", &unrelated, &[]).unwrap(), default);
+    assert_eq!(
+        container("1@a:1,2@b:1,3@c:1", "kafka_addr: 0.0.0.0:9092"),
+        default
+    );
+}

@@ -1,0 +1,127 @@
+//! What happens on a connection before its first request: TLS, and the authentication of the
+//! client.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+
+use super::connection::CloseReason;
+use super::metrics::ListenerMetrics;
+use super::session::Session;
+use crate::config::ListenerConfig;
+use crate::io::net::tls::acceptor::{AcceptorError, ReloadingAcceptor, TlsStream};
+use crate::metadata::ListenerId;
+use crate::security::principal_mapper::SslPrincipalMapper;
+use crate::security::{Principal, distinguished_name};
+
+/// How often the metric of a certificate's expiry is updated.
+const EXPIRY_METRIC_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The connection of a client that has authenticated.
+pub(super) enum ClientStream {
+    Plaintext(TcpStream),
+    Tls(Box<TlsStream>),
+}
+
+/// The handshake that a listener requires.
+pub struct Handshake {
+    listener: ListenerId,
+    name: Arc<str>,
+    tls: Option<Tls>,
+}
+
+struct Tls {
+    acceptor: ReloadingAcceptor,
+    principal_mapper: SslPrincipalMapper,
+}
+
+impl Handshake {
+    /// Reads the listener's certificates.
+    pub async fn open(config: &ListenerConfig) -> Result<Self, AcceptorError> {
+        let tls = match &config.tls {
+            Some(tls) => Some(Tls {
+                acceptor: ReloadingAcceptor::open(tls.acceptor.clone()).await?,
+                principal_mapper: tls.principal_mapper.clone(),
+            }),
+            None => None,
+        };
+        Ok(Self {
+            listener: config.id.clone(),
+            name: config.name().into(),
+            tls,
+        })
+    }
+
+    /// The handshake of a node's only listener, in which nothing is exchanged.
+    #[cfg(test)]
+    pub(crate) fn plaintext() -> Self {
+        Self {
+            listener: ListenerId::UNNAMED,
+            name: "PLAINTEXT".into(),
+            tls: None,
+        }
+    }
+
+    pub(super) fn listener_name(&self) -> &str {
+        &self.name
+    }
+
+    /// Whether a client has to send something before it is served.
+    pub(super) fn is_required(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Keeps the listener's certificates up to date.
+    pub(super) async fn reload_on_change(&self, metrics: &ListenerMetrics) -> Infallible {
+        let Some(Tls { acceptor, .. }) = &self.tls else {
+            return std::future::pending().await;
+        };
+        let report_expiry = async {
+            loop {
+                metrics.set_certificate_expiry(&self.name, acceptor.not_after());
+                tokio::time::sleep(EXPIRY_METRIC_INTERVAL).await;
+            }
+        };
+        let port = format!("listener {}", self.name);
+        tokio::select! {
+            never = acceptor.reload_on_change(&port) => never,
+            never = report_expiry => never,
+        }
+    }
+
+    /// Runs the handshake with a client, within a limited time.
+    pub(super) async fn run(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+    ) -> Result<(ClientStream, Session), CloseReason> {
+        let (stream, principal) = match &self.tls {
+            Some(tls) => {
+                let stream = Box::new(tls.acceptor.accept(stream).await?);
+                let principal = tls.principal(&stream)?;
+                (ClientStream::Tls(stream), principal)
+            }
+            None => (ClientStream::Plaintext(stream), Principal::anonymous()),
+        };
+        Ok((stream, Session::new(self.listener.clone(), peer, principal)))
+    }
+}
+
+impl Tls {
+    /// The principal of the client's certificate. A client without one is anonymous.
+    fn principal(&self, stream: &TlsStream) -> Result<Principal, CloseReason> {
+        let chain = stream.get_ref().1.peer_certificates();
+        let Some(certificate) = chain.and_then(<[_]>::first) else {
+            return Ok(Principal::anonymous());
+        };
+        let subject = distinguished_name::subject(certificate);
+        let name = subject
+            .as_deref()
+            .and_then(|it| self.principal_mapper.user_name(it));
+        name.map(|name| Principal::user(&name))
+            .ok_or_else(|| CloseReason::UnmappedSubject(subject.unwrap_or_default()))
+    }
+}
