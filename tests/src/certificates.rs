@@ -1,4 +1,4 @@
-//! Certificate authorities, and certificates for the links between nodes.
+//! Certificate authorities, and certificates for listeners and for the links between nodes.
 
 use std::path::Path;
 
@@ -31,12 +31,22 @@ impl CertificateAuthority {
     pub fn issue(&self, dir: &Path, uri: &str, trusted: &str) {
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("a URI is ASCII"))];
+        self.write_signed(dir, &params);
+        replace_file(dir, "ca.crt", trusted);
+    }
+
+    /// Writes a new key, and a certificate for a server with this host name.
+    pub fn issue_for_host(&self, dir: &Path, host: &str) {
+        let params = CertificateParams::new([host.to_owned()]).expect("a host name is ASCII");
+        self.write_signed(dir, &params);
+    }
+
+    fn write_signed(&self, dir: &Path, params: &CertificateParams) {
         let key = KeyPair::generate().expect("a key can be generated");
         let certificate = params
             .signed_by(&key, &self.0)
             .expect("a certificate can be signed");
         std::fs::create_dir_all(dir).expect("a folder can be created");
-        replace_file(dir, "ca.crt", trusted);
         replace_file(dir, "tls.crt", &certificate.pem());
         replace_file(dir, "tls.key", &key.serialize_pem());
     }
