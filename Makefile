@@ -42,10 +42,10 @@ fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs c
 bench: build ## side by side with Apache Kafka; needs CHRONIK_PEER
 	tests/bench/run
 
-docs: ## write the generated reference pages anew
+docs: ## regenerate the reference pages
 	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) -p chronik-broker -p chronik-operator --lib docs_
 
-charts: ## write deploy/operator and the charts' snapshots anew from charts/; needs helm
+charts: ## regenerate deploy/operator and the charts' snapshots from charts/; needs helm
 	INSTA_UPDATE=always UPDATE_CHARTS=1 $(CARGO) test -j$(JOBS) -p chronik-k8s-tests --test charts
 
 package: ## build a .tar.gz and a .deb of the broker into target/package; FORMATS=tar.gz builds only the first
@@ -63,5 +63,5 @@ e2e: ## the Kubernetes tests against the cluster that KUBECONFIG names; needs ku
 e2e-long: ## the same, and the operator is killed at every step of every operation
 	CHRONIK_E2E_LONG=1 tests/k8s/run
 
-crds: ## write crds/*.yaml anew from the types
+crds: ## regenerate crds/*.yaml from the types
 	$(CARGO) run --quiet -j$(JOBS) -p chronik-operator -- crds print --into crds

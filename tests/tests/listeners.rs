@@ -54,7 +54,7 @@ fn start_tls_node(dir: &Path, settings: &[(&str, &str)]) -> Node {
     Node::start_with(&[&tls, settings].concat())
 }
 
-/// The ports of the brokers that a client of this port is told about.
+/// The ports of the brokers in the metadata for a client of this port.
 fn advertised_ports(port: u16) -> Vec<u16> {
     let mut config = rdkafka::ClientConfig::new();
     let client: BaseConsumer = config

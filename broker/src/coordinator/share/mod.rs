@@ -88,7 +88,7 @@ impl ShareCoordinator {
             .map(drop)
     }
 
-    /// Lets a share partition start anew.
+    /// Resets the state of a share partition.
     pub async fn reset(
         &self,
         key: &SharePartitionKey,

@@ -235,7 +235,7 @@ struct Model {
     queued: Vec<(i64, AcknowledgeType)>,
     writing: Option<(ShareState, Vec<(i64, AcknowledgeType)>)>,
     late: Vec<ShareState>,
-    /// Accepted or rejected, and the member was told that this succeeded.
+    /// Accepted or rejected, and the member got a response without an error.
     confirmed: BTreeSet<i64>,
     /// A member tried to accept or reject them, or they had their last delivery.
     may_be_done: BTreeSet<i64>,

@@ -35,7 +35,7 @@ pub struct SharePartition {
     state: Mutex<PartitionState>,
     wake_task: Notify,
     /// Held from the choice of an offset until its records are acquired, so that members do not
-    /// read the same records in vain. Has the average bytes of a record in the last read.
+    /// read the same records and acquire none. Has the average bytes of a record in the last read.
     pub fetch_lock: tokio::sync::Mutex<Option<usize>>,
 }
 

@@ -21,7 +21,7 @@ use crate::stream::PartitionError;
 static STATE_FAILURES: RateLimitedLog =
     RateLimitedLog::new("failed reads and writes of share partitions");
 
-/// A share partition that nobody has used for this long is unloaded.
+/// A share partition that no member has used for this long is unloaded.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The same for one that could not be loaded. Clients can name any group, so these must not pile up.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -133,7 +133,7 @@ impl SharePartition {
         Ok(self.unless_fenced(written)?.is_some())
     }
 
-    /// `None` for an error after which the share partition goes on.
+    /// `None` for an error after which the share partition continues.
     fn unless_fenced<T>(&self, result: Result<T, ErrorCode>) -> Result<Option<T>, ShareError> {
         match result {
             Ok(value) => Ok(Some(value)),

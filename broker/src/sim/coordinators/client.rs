@@ -89,7 +89,7 @@ impl CoordinatorType {
     }
 }
 
-/// Whom a request is for.
+/// The node that a request is for.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Destination<'a> {
     Leader(TopicPartition),

@@ -55,7 +55,7 @@ pub(crate) struct ShareMemberMetadata {
     pub topics: BTreeSet<Arc<str>>,
 }
 
-/// The partitions that a member was told to fetch.
+/// The partitions that are assigned to a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ShareAssignment {
     pub epoch: i32,

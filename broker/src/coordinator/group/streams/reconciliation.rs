@@ -1,5 +1,5 @@
 //! Moves a member one step towards its target (txn rule 16). It first gives up tasks, and then
-//! gets those that nobody else is in the way of.
+//! gets those that no other member still holds.
 //!
 //! A task that only changes its role never leaves the member, so that its state stays open.
 
@@ -62,7 +62,7 @@ pub(super) fn reconcile(
                 .insert(task.clone(), *since.unwrap_or(&target_epoch));
         }
     }
-    // A member that only goes on waiting keeps its previous epoch, in case that answers get lost.
+    // A member that still waits keeps its previous epoch, because a response may get lost.
     let has_moved = (next.epoch, next.state, &next.assigned)
         != (current.epoch, current.state, &current.assigned);
     has_moved.then_some(next)

@@ -20,7 +20,7 @@ pub(super) enum StateOperation {
     Initialize {
         start_offset: Option<i64>,
     },
-    /// Initializes the state anew.
+    /// Replaces the state with an initial one.
     Reset {
         state_epoch: i32,
         start_offset: Option<i64>,

@@ -32,7 +32,7 @@ use crate::security::acl::AclOperation;
 /// caught up. Kafka 4.4 has no public settings for these.
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
-/// How long a heartbeat spends on creating topics. The next one goes on with the rest.
+/// How long a heartbeat spends on creating topics. The next one creates the rest.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Older clients fail on the status MISSING_CLIENT_TAGS (KAFKA-20744).
 const CLIENT_TAGS_VERSION: i16 = 1;

@@ -56,7 +56,7 @@ pub(super) fn convert(
 }
 
 fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Result<Option<Tasks>, GroupError> {
-    // A task that is listed in two roles counts as active, so that nobody else gets it.
+    // A task that is listed in two roles counts as active, so that no other member gets it.
     let lists = match (
         &request.warmup_tasks,
         &request.standby_tasks,

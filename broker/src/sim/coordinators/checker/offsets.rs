@@ -3,7 +3,7 @@
 //! - A coordinator knows every commit below its high watermark, even one whose client got an error
 //!   (txn rule 1).
 //! - An offset of an aborted transaction is never returned. With `require_stable`, neither is one that
-//!   an open transaction goes on to replace (txn rule 13).
+//!   an open transaction replaces later (txn rule 13).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! What producers and readers have seen of transactions. These rules must hold:
 //! - A transaction is committed everywhere or aborted everywhere, its offsets included.
-//! - It is committed if its producer was told so. It is aborted if its producer did not ask for the
+//! - It is committed if its commit was acknowledged. It is aborted if its producer did not ask for the
 //!   commit, or asked after a newer epoch had been given out.
 //! - Committed records are in the log once, in the order in which they were sent.
 //! - `read_committed` returns exactly the committed records, in the order of the log.

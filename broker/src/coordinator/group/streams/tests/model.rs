@@ -13,7 +13,7 @@ enum Step {
         client: usize,
         is_answered: bool,
     },
-    /// The client starts and stops tasks as it was told.
+    /// The client starts and stops tasks as its assignment says.
     Obey(usize),
     Restart {
         client: usize,
