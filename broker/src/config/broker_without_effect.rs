@@ -134,7 +134,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Int "replication.quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly;
     Int "request.timeout.ms", Some("30000"), Any, ReadOnly;
     Class "sasl.client.callback.handler.class", None, Any, ReadOnly;
-    Password "sasl.jaas.config", None, Any, PerBroker;
     String "sasl.kerberos.kinit.cmd", Some("/usr/bin/kinit"), Any, PerBroker;
     Long "sasl.kerberos.min.time.before.relogin", Some("60000"), Any, PerBroker;
     List "sasl.kerberos.principal.to.local.rules", Some("DEFAULT"), Any, PerBroker;

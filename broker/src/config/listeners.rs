@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use super::tls::TlsConfig;
-use super::{HostPort, ListenerSettings};
+use super::{HostPort, ListenerSettings, SaslConfig};
 use crate::metadata::ListenerId;
 
 /// How the connections of a listener are protected.
@@ -137,6 +137,8 @@ pub struct ListenerConfig {
     pub protocol: SecurityProtocol,
     /// `None` unless the protocol has TLS.
     pub tls: Option<TlsConfig>,
+    /// `None` unless the protocol has SASL.
+    pub sasl: Option<SaslConfig>,
 }
 
 impl ListenerConfig {
@@ -148,21 +150,20 @@ impl ListenerConfig {
         protocol: SecurityProtocol,
         settings: &ListenerSettings,
     ) -> Result<Self, String> {
-        if protocol.has_sasl() {
-            return Err("SASL is not supported".to_owned());
-        }
         if protocol != SecurityProtocol::Plaintext {
             settings.require_default_class("principal.builder.class")?;
         }
         let tls = protocol
             .has_tls()
             .then(|| TlsConfig::read(settings, protocol));
+        let sasl = protocol.has_sasl().then(|| SaslConfig::read(settings));
         Ok(Self {
             id,
             address,
             advertised,
             protocol,
             tls: tls.transpose()?,
+            sasl: sasl.transpose()?,
         })
     }
 

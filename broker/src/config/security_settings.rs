@@ -13,11 +13,13 @@ settings! {
     /// The effective settings of a listener, or of one of its SASL mechanisms.
     SecuritySettings, WITH_EFFECT {
         connection_failed_authentication_delay_ms: i32 = Int "connection.failed.authentication.delay.ms", Some("100"), AtLeast(0), ReadOnly,
-            "Time until the connection is closed after a failed login, in ms.";
+            "Time until a failed login is answered and its connection is closed, in ms.";
         connections_max_reauth_ms: i64 = Long "connections.max.reauth.ms", Some("0"), Any, ReadOnly,
             "Time after which a SASL client must authenticate again, in ms. 0 means never.";
         sasl_enabled_mechanisms: Vec<String> = List "sasl.enabled.mechanisms", Some("GSSAPI"), Any, ReadOnly,
             "The mechanisms of a SASL listener: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. GSSAPI is not supported, so this must be set.";
+        sasl_jaas_config: Option<String> = Password "sasl.jaas.config", None, Any, ReadOnly,
+            "Only its options `ssl.truststore.location` and `ssl.truststore.certificates` are used, for the download of the keys that sign tokens. Options `user_NAME` are refused.";
         sasl_oauthbearer_allow_unverified_audience: bool = Boolean "sasl.oauthbearer.allow.unverified.audience", Some("false"), Any, ReadOnly,
             "Whether OAUTHBEARER works without `sasl.oauthbearer.expected.audience`.";
         sasl_oauthbearer_allow_unverified_issuer: bool = Boolean "sasl.oauthbearer.allow.unverified.issuer", Some("false"), Any, ReadOnly,
@@ -31,11 +33,11 @@ settings! {
         sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = Long "sasl.oauthbearer.jwks.endpoint.refresh.ms", Some("3600000"), Any, ReadOnly,
             "Time between two downloads of the keys that sign tokens.";
         sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 = Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Some("10000"), Any, ReadOnly,
-            "Longest wait after a failed download of the keys.";
+            "Longest pause after a download of the keys that failed or brought nothing new.";
         sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Some("100"), Any, ReadOnly,
-            "First wait after a failed download of the keys.";
+            "Shortest pause between two downloads of the keys.";
         sasl_oauthbearer_jwks_endpoint_url: Option<String> = String "sasl.oauthbearer.jwks.endpoint.url", None, Any, ReadOnly,
-            "URL of the keys that sign tokens (JWKS).";
+            "URL of the keys that sign tokens (JWKS): https, http or file.";
         sasl_oauthbearer_sub_claim_name: String = String "sasl.oauthbearer.sub.claim.name", Some("sub"), Any, ReadOnly,
             "The claim of a token that is the user's name.";
         sasl_server_max_receive_size: i32 = Int "sasl.server.max.receive.size", Some("524288"), Any, ReadOnly,

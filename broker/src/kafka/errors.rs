@@ -97,6 +97,10 @@ impl From<Refused> for ApiError {
             Refused::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
             Refused::PreferredLeaderNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Refused::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,
+            Refused::UnknownCredential => {
+                let message = "Attempt to delete a user credential that does not exist";
+                return Self::new(ErrorCode::ResourceNotFound, message);
+            }
             Refused::NoReassignment => ErrorCode::NoReassignmentInProgress,
             Refused::UnsupportedFeatureLevel | Refused::WrongUpgradeType => {
                 ErrorCode::InvalidUpdateVersion

@@ -3,15 +3,17 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 
+use super::Broker;
+use super::authentication::SaslAcceptor;
 use super::connection::CloseReason;
 use super::metrics::ListenerMetrics;
 use super::session::Session;
-use crate::config::ListenerConfig;
+use crate::config::{ListenerConfig, SaslConfig};
 use crate::io::net::tls::acceptor::{AcceptorError, ReloadingAcceptor, TlsStream};
 use crate::metadata::ListenerId;
 use crate::security::principal_mapper::SslPrincipalMapper;
@@ -31,6 +33,13 @@ pub struct Handshake {
     listener: ListenerId,
     name: Arc<str>,
     tls: Option<Tls>,
+    sasl: Option<Sasl>,
+}
+
+struct Sasl {
+    config: SaslConfig,
+    /// It needs the broker, which starts after the listener is bound.
+    acceptor: OnceLock<Arc<SaslAcceptor>>,
 }
 
 struct Tls {
@@ -52,7 +61,24 @@ impl Handshake {
             listener: config.id.clone(),
             name: config.name().into(),
             tls,
+            sasl: config.sasl.clone().map(|config| Sasl {
+                config,
+                acceptor: OnceLock::new(),
+            }),
         })
+    }
+
+    /// Gives SASL the broker that knows the users. Must be called before the first client is accepted.
+    pub(super) fn attach(&self, broker: &Arc<Broker>, metrics: &Arc<ListenerMetrics>) {
+        if let Some(Sasl { config, acceptor }) = &self.sasl {
+            let (broker, metrics) = (Arc::clone(broker), Arc::clone(metrics));
+            acceptor.get_or_init(|| SaslAcceptor::new(&self.name, config.clone(), broker, metrics));
+        }
+    }
+
+    fn sasl_acceptor(&self) -> Option<&Arc<SaslAcceptor>> {
+        let acceptor = self.sasl.as_ref()?.acceptor.get();
+        Some(acceptor.expect("the broker is attached before the listener is served"))
     }
 
     /// The handshake of a node's only listener, in which nothing is exchanged.
@@ -62,6 +88,7 @@ impl Handshake {
             listener: ListenerId::UNNAMED,
             name: "PLAINTEXT".into(),
             tls: None,
+            sasl: None,
         }
     }
 
@@ -71,11 +98,21 @@ impl Handshake {
 
     /// Whether a client has to send something before it is served.
     pub(super) fn is_required(&self) -> bool {
-        self.tls.is_some()
+        self.tls.is_some() || self.sasl.is_some()
     }
 
-    /// Keeps the listener's certificates up to date.
+    /// Keeps the listener's certificates, and the keys that sign tokens, up to date.
     pub(super) async fn reload_on_change(&self, metrics: &ListenerMetrics) -> Infallible {
+        let Some(sasl) = self.sasl_acceptor() else {
+            return self.reload_certificates(metrics).await;
+        };
+        tokio::select! {
+            never = self.reload_certificates(metrics) => never,
+            never = sasl.refresh_keys() => never,
+        }
+    }
+
+    async fn reload_certificates(&self, metrics: &ListenerMetrics) -> Infallible {
         let Some(Tls { acceptor, .. }) = &self.tls else {
             return std::future::pending().await;
         };
@@ -95,18 +132,24 @@ impl Handshake {
     /// Runs the handshake with a client, within a limited time.
     pub(super) async fn run(
         &self,
-        stream: TcpStream,
+        mut stream: TcpStream,
         peer: SocketAddr,
     ) -> Result<(ClientStream, Session), CloseReason> {
-        let (stream, principal) = match &self.tls {
-            Some(tls) => {
-                let stream = Box::new(tls.acceptor.accept(stream).await?);
-                let principal = tls.principal(&stream)?;
-                (ClientStream::Tls(stream), principal)
-            }
-            None => (ClientStream::Plaintext(stream), Principal::anonymous()),
+        let listener = self.listener.clone();
+        let Some(tls) = &self.tls else {
+            let session = match self.sasl_acceptor() {
+                Some(sasl) => sasl.login(&mut stream, listener, peer).await?,
+                None => Session::new(listener, peer, Principal::anonymous()),
+            };
+            return Ok((ClientStream::Plaintext(stream), session));
         };
-        Ok((stream, Session::new(self.listener.clone(), peer, principal)))
+        let mut stream = Box::new(tls.acceptor.accept(stream).await?);
+        // With SASL, a client certificate does not decide who the client is.
+        let session = match self.sasl_acceptor() {
+            Some(sasl) => sasl.login(&mut stream, listener, peer).await?,
+            None => Session::new(listener, peer, tls.principal(&stream)?),
+        };
+        Ok((ClientStream::Tls(stream), session))
     }
 }
 

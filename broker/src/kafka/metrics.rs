@@ -13,6 +13,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::api::{APIS, Api};
+use super::authentication::AuthenticationMetrics;
 
 /// The upper bounds of the latency histogram in seconds, from a cached read to a long poll.
 const LATENCY_BUCKETS: [f64; 14] = [
@@ -48,6 +49,10 @@ pub enum ReasonLabel {
     BadRequest,
     /// The TLS handshake failed.
     Tls,
+    /// A SASL login failed.
+    Authentication,
+    /// The client did not authenticate again in time.
+    SessionExpired,
     /// A request without a response failed.
     Handler,
     Shutdown,
@@ -66,6 +71,8 @@ impl EncodeLabelValue for ReasonLabel {
             Self::Slow => "slow",
             Self::BadRequest => "bad_request",
             Self::Tls => "tls",
+            Self::Authentication => "authentication",
+            Self::SessionExpired => "session_expired",
             Self::Handler => "handler",
             Self::Shutdown => "shutdown",
             Self::Upgrade => "upgrade",
@@ -86,6 +93,7 @@ pub struct ListenerMetrics {
     closed: Family<ReasonLabels, Counter>,
     rejected: Family<ReasonLabels, Counter>,
     certificate_expiry: Family<ListenerLabels, Gauge>,
+    pub(super) authentication: AuthenticationMetrics,
     /// Open connections.
     pub connections: Gauge,
     /// Accepted connections.
@@ -107,6 +115,7 @@ impl Default for ListenerMetrics {
             closed: Family::default(),
             rejected: Family::default(),
             certificate_expiry: Family::default(),
+            authentication: AuthenticationMetrics::default(),
             connections: Gauge::default(),
             accepted: Counter::default(),
             received_bytes: Counter::<u64, AtomicU64>::default(),
@@ -150,6 +159,7 @@ impl ListenerMetrics {
             Unit::Seconds,
             self.certificate_expiry.clone(),
         );
+        self.authentication.register(registry);
         registry.register_with_unit(
             "received",
             "Bytes read from clients",

@@ -8,6 +8,7 @@
 
 mod acls;
 pub mod api;
+mod authentication;
 pub mod authorization;
 pub mod configs;
 mod connection;
@@ -119,6 +120,9 @@ pub async fn serve(
         .iter()
         .map(|it| Arc::clone(&it.handshake))
         .collect();
+    for handshake in &handshakes {
+        handshake.attach(&broker, &metrics);
+    }
     let reloads = handshakes
         .iter()
         .map(|it| Box::pin(it.reload_on_change(&metrics)));

@@ -1,6 +1,6 @@
 //! Threads for work that would block a network thread, and with it all connections on that thread:
-//! reads that wait for the disk, and the decompression of large batches. The number of concurrent
-//! jobs of each kind is limited.
+//! reads that wait for the disk, the decompression of large batches, and the hashing of passwords.
+//! The number of concurrent jobs of each kind is limited.
 
 use std::sync::Arc;
 
@@ -12,13 +12,15 @@ use crate::io::blocking;
 /// its memory before.
 const MAX_DISK_READS: usize = 8;
 
-/// One pool for each kind of work, so that neither delays the other.
+/// One pool for each kind of work, so that none delays another.
 #[derive(Debug)]
 pub struct OffloadPools {
     /// Reads that may wait for the disk.
     pub disk: OffloadPool,
     /// Long computations.
     pub cpu: OffloadPool,
+    /// The hashing of passwords. Any stranger can cause it, so it gets only half of the cores.
+    pub passwords: OffloadPool,
 }
 
 impl Default for OffloadPools {
@@ -27,6 +29,7 @@ impl Default for OffloadPools {
         Self {
             disk: OffloadPool::new(MAX_DISK_READS),
             cpu: OffloadPool::new(cores),
+            passwords: OffloadPool::new((cores / 2).max(1)),
         }
     }
 }

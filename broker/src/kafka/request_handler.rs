@@ -39,6 +39,8 @@ pub enum ApiResponse {
     NoOp,
     /// Close the connection. This is how Kafka reports an error when acks=0.
     CloseConnection,
+    /// Send this response to a re-authentication, then close the connection.
+    AuthenticationFailed(ResponseBody),
 }
 
 /// A response that is not ready yet.

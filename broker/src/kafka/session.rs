@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::authentication::Reauthentication;
 use super::authorization::DecisionCache;
 use super::throttling::ConnectionThrottle;
 use crate::metadata::ListenerId;
@@ -17,6 +18,8 @@ pub struct Session {
     /// The address of the client.
     pub peer: SocketAddr,
     pub principal: Principal,
+    /// `None` unless the session expires.
+    pub(super) reauthentication: Option<Reauthentication>,
     pub(super) decisions: DecisionCache,
     pub(super) throttle: ConnectionThrottle,
 }
@@ -27,6 +30,7 @@ impl Session {
             listener,
             peer,
             principal,
+            reauthentication: None,
             decisions: DecisionCache::default(),
             throttle: ConnectionThrottle::default(),
         }

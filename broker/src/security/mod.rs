@@ -7,6 +7,9 @@ pub mod principal;
 pub mod principal_mapper;
 
 // Passwords and tokens.
+pub mod jaas;
+pub mod jwt;
+pub mod sasl;
 pub mod scram;
 
 // What a client may do.

@@ -3,8 +3,8 @@
 use kafka_wire::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_wire::{ApiVersionsRequest, ApiVersionsResponse, KafkaRequest};
 
-use crate::kafka::RequestContext;
 use crate::kafka::features::{self, FeatureLevels};
+use crate::kafka::{Broker, RequestContext};
 use crate::message;
 use crate::metadata::Image;
 use crate::protocol::ErrorCode;
@@ -15,10 +15,14 @@ use super::{APIS, Api};
 pub const KEY: i16 = <ApiVersionsRequest as KafkaRequest>::API_KEY.value();
 
 pub async fn handle(context: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
-    let image = context.broker.metadata.image();
-    let node = context.broker.node.get();
-    match check(&request, context.version, image.cluster_id(), node) {
-        Ok(()) => listing(context.version, &image),
+    respond(&context.broker, &request, context.version)
+}
+
+/// Also answers clients that have not logged in.
+pub fn respond(broker: &Broker, request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse {
+    let image = broker.metadata.image();
+    match check(request, version, image.cluster_id(), broker.node.get()) {
+        Ok(()) => listing(version, &image),
         Err(error) => message!(ApiVersionsResponse {
             error_code: error.code()
         }),

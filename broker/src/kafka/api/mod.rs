@@ -19,6 +19,7 @@ pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
 pub mod alter_share_group_offsets;
+pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
@@ -40,6 +41,7 @@ pub mod describe_quorum;
 pub mod describe_share_group_offsets;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
+pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 pub mod end_txn;
 pub mod fetch;
@@ -60,6 +62,8 @@ pub mod offset_delete;
 pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 pub mod produce;
+pub mod sasl_authenticate;
+pub mod sasl_handshake;
 pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;
@@ -178,6 +182,7 @@ pub static APIS: &[Api] = &[
     api!(DescribeGroupsRequest, 0..=6, Serial(describe_groups::handle); checks(Group: Describe)),
     api!(ListGroupsRequest, 0..=5, Serial(list_groups::handle);
         checks(Cluster: Describe, Group: Describe)),
+    api!(SaslHandshakeRequest, 0..=1, Serial(sasl_handshake::handle); open),
     api!(ApiVersionsRequest, 0..=5, Serial(api_versions::handle); open),
     api!(CreateTopicsRequest, 2..=7, Serial(create_topics::handle);
         checks(Cluster: Create, Topic: Create, Topic: DescribeConfigs)),
@@ -216,6 +221,7 @@ pub static APIS: &[Api] = &[
         cluster(Alter, alter_replica_log_dirs::error_response)),
     api!(DescribeLogDirsRequest, 1..=5, Serial(describe_log_dirs::handle);
         cluster(Describe, describe_log_dirs::error_response)),
+    api!(SaslAuthenticateRequest, 0..=2, Serial(sasl_authenticate::handle); open),
     api!(CreatePartitionsRequest, 0..=3, Serial(create_partitions::handle); checks(Topic: Alter)),
     api!(DeleteGroupsRequest, 0..=3, Serial(delete_groups::handle); checks(Group: Delete)),
     api!(ElectLeadersRequest, 0..=2, Serial(elect_leaders::handle);
@@ -228,6 +234,11 @@ pub static APIS: &[Api] = &[
         cluster(Describe, list_partition_reassignments::error_response)),
     api!(OffsetDeleteRequest, 0..=0, Serial(offset_delete::handle);
         checks(Group: Delete, Topic: Read)),
+    api!(DescribeUserScramCredentialsRequest, 0..=0,
+        Serial(describe_user_scram_credentials::handle);
+        cluster(Describe, describe_user_scram_credentials::error_response)),
+    api!(AlterUserScramCredentialsRequest, 0..=0, Serial(alter_user_scram_credentials::handle);
+        cluster(Alter, alter_user_scram_credentials::error_response)),
     api!(DescribeQuorumRequest, 0..=2, Serial(describe_quorum::handle);
         cluster(Describe, describe_quorum::error_response)),
     api!(UpdateFeaturesRequest, 0..=2, Serial(update_features::handle);

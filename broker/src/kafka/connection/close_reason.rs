@@ -5,6 +5,7 @@ use std::io;
 use super::receive_buffer::InvalidFrameSize;
 use crate::io::net::tls::acceptor::HandshakeError;
 use crate::kafka::api::Api;
+use crate::kafka::authentication::AuthenticationError;
 use crate::kafka::listener_context::ListenerEvent;
 use crate::kafka::metrics::ReasonLabel;
 use crate::protocol::DecodeError;
@@ -20,6 +21,8 @@ pub(in crate::kafka) enum CloseReason {
     Tls(#[from] HandshakeError),
     #[error("no rule in ssl.principal.mapping.rules fits the client's certificate, {0:?}")]
     UnmappedSubject(String),
+    #[error(transparent)]
+    Sasl(#[from] AuthenticationError),
     #[error("the client had not authenticated when other connections needed room")]
     Evicted,
     /// See `connections.max.idle.ms`.
@@ -57,6 +60,7 @@ impl CloseReason {
         match self {
             Self::ClosedByClient | Self::Tls(HandshakeError::NoData) => ReasonLabel::Client,
             Self::Network(_) => ReasonLabel::Network,
+            Self::Sasl(error) => error.label(),
             Self::Idle => ReasonLabel::Idle,
             Self::SlowRequest
             | Self::SlowReader

@@ -28,9 +28,11 @@ use tokio::time::{Instant, Sleep};
 
 pub(super) use self::close_reason::CloseReason;
 use self::receive_buffer::ReceiveBuffer;
+pub(super) use self::receive_buffer::frame_len;
 use self::requests::MemoryRequest;
 use self::send_buffer::SendBuffer;
 use super::api::Api;
+use super::authentication::AuthenticationError;
 use super::listener_context::{CloseSignal, ListenerContext};
 use super::request_handler::{ApiRequestHandler, ApiResponse, ResponseFuture};
 use super::request_memory::RequestReservation;
@@ -253,6 +255,12 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
             .metrics
             .request_finished(request.api, self.last_activity - request.received_at);
         match response {
+            ApiResponse::AuthenticationFailed(body) => {
+                let header_version = request.api.response_header_version(request.version);
+                self.unsent
+                    .push_response(request.correlation_id, header_version, body);
+                self.closing = Some(AuthenticationError::Failed.into());
+            }
             ApiResponse::Send(body) => {
                 let header_version = request.api.response_header_version(request.version);
                 self.unsent

@@ -26,6 +26,14 @@ pub(in crate::kafka) struct InvalidFrameSize {
     max: usize,
 }
 
+/// The length of a frame with this size field.
+pub(in crate::kafka) fn frame_len(size: i32, max: usize) -> Result<usize, InvalidFrameSize> {
+    match usize::try_from(size) {
+        Ok(len) if len <= max => Ok(len),
+        _ => Err(InvalidFrameSize { size, max }),
+    }
+}
+
 /// A hint for the protocols that clients most often use by mistake. `start` has the first bytes that
 /// arrived.
 fn other_protocol(start: [u8; 4]) -> &'static str {
@@ -86,11 +94,7 @@ impl ReceiveBuffer {
         let Some((prefix, rest)) = self.buffer.split_first_chunk::<SIZE_BYTES>() else {
             return Ok(None);
         };
-        let size = i32::from_be_bytes(*prefix);
-        let len = match usize::try_from(size) {
-            Ok(len) if len <= max => len,
-            _ => return Err(InvalidFrameSize { size, max }),
-        };
+        let len = frame_len(i32::from_be_bytes(*prefix), max)?;
         let api_key = match rest.first_chunk::<2>() {
             _ if len < SIZE_AND_KEY_BYTES - SIZE_BYTES => None,
             Some(key) => Some(i16::from_be_bytes(*key)),

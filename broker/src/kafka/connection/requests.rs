@@ -152,6 +152,17 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
         let body = header
             .finish(frame, api.is_flexible(version))
             .map_err(CloseReason::InvalidHeader)?;
+        if let Some(reauthentication) = &self.session.reauthentication
+            && let Some(response) =
+                reauthentication.intercept(api, version, &body, request.received_at)?
+        {
+            self.serial = Some(SerialRequest {
+                response,
+                cancellable: false,
+                request,
+            });
+            return Ok(());
+        }
         let client_id = header.client_id.unwrap_or_default();
         if client_id != self.client_id.as_bytes() {
             self.client_id = StrBytes::try_from(Bytes::copy_from_slice(&client_id))

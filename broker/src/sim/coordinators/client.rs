@@ -315,6 +315,8 @@ async fn handle(node: &ServingNode, key: i16, version: i16, body: Bytes) -> Opti
     };
     match response {
         ApiResponse::Send(body) => Some(body),
-        ApiResponse::NoOp | ApiResponse::CloseConnection => None,
+        ApiResponse::NoOp | ApiResponse::CloseConnection | ApiResponse::AuthenticationFailed(_) => {
+            None
+        }
     }
 }

@@ -1,0 +1,183 @@
+//! Tests of signatures, key sets and claims.
+
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::testing::{TestIssuer, rules};
+use super::*;
+
+/// Public keys, and a signature of each algorithm that OpenSSL made with their private keys.
+const OPENSSL: &str = include_str!("testdata/openssl.json");
+
+fn openssl_tokens() -> (KeySet, Vec<String>) {
+    let document: Value = serde_json::from_str(OPENSSL).unwrap();
+    let token = |entry: &Value| {
+        let header = URL_SAFE_NO_PAD.encode(entry["header"].as_str().unwrap());
+        let claims = URL_SAFE_NO_PAD.encode(r#"{"sub":"alice"}"#);
+        format!("{header}.{claims}.{}", entry["signature"].as_str().unwrap())
+    };
+    let tokens = document["signatures"].as_array().unwrap().iter().map(token);
+    (KeySet::parse(OPENSSL.as_bytes()).unwrap(), tokens.collect())
+}
+
+fn key_set(keys: Value) -> KeySet {
+    KeySet::parse(json!({"keys": keys}).to_string().as_bytes()).unwrap()
+}
+
+#[test]
+fn the_signatures_of_all_algorithms_are_verified() {
+    let (keys, tokens) = openssl_tokens();
+    assert_eq!(tokens.len(), 8);
+    for token in tokens {
+        let jwt = Jwt::verify(&token, &keys).unwrap();
+        assert_eq!(jwt.subject(&rules()), Ok("alice"));
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_token_with_any_other_character_is_refused(
+        token in 0..8usize,
+        at in any::<prop::sample::Index>(),
+        other in "[A-Za-z0-9_.=-]",
+    ) {
+        let (keys, tokens) = openssl_tokens();
+        let mut changed = tokens[token].clone();
+        let at = at.index(changed.len());
+        changed.replace_range(at..=at, &other);
+        prop_assert_eq!(Jwt::verify(&changed, &keys).is_ok(), changed == tokens[token]);
+    }
+}
+
+#[test]
+fn the_header_cannot_choose_a_weak_algorithm_or_its_own_key() {
+    let (issuer, stranger) = (TestIssuer::new("k"), TestIssuer::new("k"));
+    for (signer, header, error) in [
+        (&issuer, json!({"alg": "none"}), "is not supported"),
+        (
+            &issuer,
+            json!({"alg": "HS256", "kid": "k"}),
+            "is not supported",
+        ),
+        (&issuer, json!({"alg": "RS256", "kid": "k"}), "unknown key"),
+        (&issuer, json!({"alg": "ES384", "kid": "k"}), "unknown key"),
+        (
+            &issuer,
+            json!({"alg": "ES256", "kid": "x\n"}),
+            r#"with the id "x\n""#,
+        ),
+        (
+            &issuer,
+            json!({"alg": "ES256", "crit": ["b64"]}),
+            "critical",
+        ),
+        (
+            &stranger,
+            json!({"alg": "ES256", "jwk": stranger.jwk()}),
+            "wrong signature",
+        ),
+    ] {
+        let token = signer.sign(&header, &json!({}));
+        let found = Jwt::verify(&token, &issuer.key_set()).unwrap_err();
+        assert!(found.to_string().contains(error), "{header}: {found}");
+    }
+}
+
+#[test]
+fn a_token_without_a_key_id_may_be_signed_with_any_key() {
+    let (first, second) = (TestIssuer::new("1"), TestIssuer::new("2"));
+    let token = second.sign(&json!({"alg": "ES256"}), &json!({}));
+    assert!(Jwt::verify(&token, &key_set(json!([first.jwk(), second.jwk()]))).is_ok());
+}
+
+#[test]
+fn a_key_is_only_used_as_its_parameters_allow() {
+    let issuer = TestIssuer::new("k");
+    let token = issuer.token("alice", 1, json!({}));
+    for (name, value, is_used) in [
+        ("use", json!("sig"), true),
+        ("use", json!("enc"), false),
+        ("key_ops", json!(["verify"]), true),
+        ("key_ops", json!(["encrypt"]), false),
+        ("alg", json!("ES256"), true),
+        ("alg", json!("ECDH-ES"), false),
+    ] {
+        let mut jwk = issuer.jwk();
+        jwk[name] = value;
+        assert_eq!(
+            Jwt::verify(&token, &key_set(json!([jwk]))).is_ok(),
+            is_used,
+            "{jwk}"
+        );
+    }
+}
+
+#[test]
+fn keys_that_cannot_be_used_are_skipped() {
+    let keys = key_set(json!([
+        {"kid": "short", "kty": "RSA", "n": "AQAB", "e": "AQAB"},
+        {"kid": "shared", "kty": "oct", "k": "AQAB"},
+        7,
+        TestIssuer::new("k").jwk(),
+    ]));
+    assert_eq!((keys.usable(), keys.skipped().len()), (1, 3));
+    assert_eq!(
+        keys.skipped()[0],
+        r#""short": an RSA key must have 2048 to 8192 bits"#
+    );
+    for document in ["", "<html>", "{}", r#"{"keys": 1}"#] {
+        assert!(KeySet::parse(document.as_bytes()).is_err(), "{document}");
+    }
+}
+
+#[test]
+fn claims_are_checked() {
+    let issuer = TestIssuer::new("k");
+    let invalid = |name: &str| Err(JwtError::InvalidClaim(name.to_owned()));
+    let check = |changes: Value, rules: &JwtRules| {
+        let jwt = Jwt::verify(&issuer.token("alice", 1100, changes), &issuer.key_set())?;
+        jwt.subject(rules)?;
+        jwt.check_claims(rules, 1_000_000)
+    };
+    for (changes, expected) in [
+        (json!({}), Ok(100_000)),
+        (json!({"exp": 1000.5}), Ok(500)),
+        (json!({"exp": 990}), Ok(20_000)),
+        (json!({"exp": 970}), Err(JwtError::Expired { seconds: 30 })),
+        (json!({"exp": null}), invalid("exp")),
+        (json!({"exp": "1100"}), invalid("exp")),
+        (json!({"iat": null}), invalid("iat")),
+        (json!({"sub": null}), invalid("sub")),
+        (json!({"sub": " "}), invalid("sub")),
+        (json!({"nbf": 1030}), Ok(100_000)),
+        (
+            json!({"nbf": 1031}),
+            Err(JwtError::NotYetValid { seconds: 31 }),
+        ),
+        (json!({"aud": ["web", "kafka"]}), Ok(100_000)),
+        (
+            json!({"aud": ["web"]}),
+            Err(JwtError::WrongAudience(r#"["web"]"#.into())),
+        ),
+        (
+            json!({"aud": null}),
+            Err(JwtError::WrongAudience("null".into())),
+        ),
+        (
+            json!({"iss": "other"}),
+            Err(JwtError::WrongIssuer(r#""other""#.into())),
+        ),
+        (
+            json!({"iss": null}),
+            Err(JwtError::WrongIssuer("null".into())),
+        ),
+    ] {
+        assert_eq!(check(changes.clone(), &rules()), expected, "{changes}");
+    }
+    let lenient = JwtRules {
+        subject_claim: "email".to_owned(),
+        ..JwtRules::default()
+    };
+    let changes = json!({"iss": null, "aud": "web", "sub": null, "email": "a"});
+    assert_eq!(check(changes, &lenient), Ok(100_000));
+}
