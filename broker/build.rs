@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
     tonic_prost_build::configure()
         .bytes(".")
+        .skip_debug([".chronik.admin.v1.SetUserPasswordRequest"])
         .compile_fds(files)?;
     Ok(())
 }

@@ -134,6 +134,11 @@ impl TopicId {
         (!id.is_nil()).then_some(Self(id))
     }
 
+    /// The id of a new topic. A random UUID is not zero, because its version bits are set.
+    pub fn random() -> Self {
+        Self(Uuid::new_v4())
+    }
+
     /// The id as a UUID, for files and messages that people read.
     pub fn uuid(self) -> Uuid {
         self.0

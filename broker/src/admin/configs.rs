@@ -14,7 +14,7 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Describes all broker settings, ordered by name.
 pub fn describe(image: &Image) -> DescribeConfigsResponse {
-    let current = cluster_configs(image);
+    let current = overrides(image, &ConfigResource::BrokerDefault);
     let config = |definition: &crate::config::ConfigDefinition| NodesConfig {
         name: definition.name.to_owned(),
         value: current
@@ -47,7 +47,7 @@ pub fn changes(
             "change settings: the request both sets and resets {name}; do only one"
         )));
     }
-    let current = cluster_configs(image);
+    let current = overrides(image, &ConfigResource::BrokerDefault);
     let mut wanted = current.clone();
     for name in &request.reset {
         // It can't be removed, so it gets the value of this node's static configuration.
@@ -71,6 +71,11 @@ pub fn changes(
     );
     check_broker(&settings.layers(image), &wanted, true)
         .map_err(|why| Status::invalid_argument(why.to_string()))?;
+    Ok(difference(&current, &wanted))
+}
+
+/// The changes that turn the current settings into the wanted ones.
+pub(super) fn difference(current: &ConfigOverrides, wanted: &ConfigOverrides) -> Vec<ConfigChange> {
     let removed = current
         .keys()
         .filter(|name| !wanted.contains_key(*name))
@@ -78,15 +83,15 @@ pub fn changes(
     let set = wanted
         .iter()
         .filter(|(name, value)| current.get(*name) != Some(*value));
-    Ok(removed
+    removed
         .chain(set.map(|(name, value)| (name.clone(), Some(value.clone()))))
-        .collect())
+        .collect()
 }
 
-/// The settings that are set for all nodes in the metadata.
-fn cluster_configs(image: &Image) -> ConfigOverrides {
-    let configs = image.configs(&ConfigResource::BrokerDefault);
-    configs
+/// The settings that are set for a resource in the metadata.
+pub(super) fn overrides(image: &Image, resource: &ConfigResource) -> ConfigOverrides {
+    image
+        .configs(resource)
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect()
 }

@@ -12,9 +12,12 @@
 //!   Most of this is pure functions of a metadata image.
 //! - [`partition_requests`] turns requests about partitions into metadata commands, [`configs`]
 //!   those about settings. `members` changes the Raft group, [`stops`] lets nodes stop.
+//! - `topics`, `users` and [`acls`] change topics, passwords, quotas and ACLs. [`replica_plan`] plans
+//!   another replication factor.
 //! - `proposals` proposes the commands, `refusal` explains errors to people.
 //! - [`nodes`], [`replica_sizes`] and [`quorum`] ask other nodes, `drain_watch` follows a drain.
 
+pub mod acls;
 mod caller;
 pub mod configs;
 pub mod describe;
@@ -28,11 +31,14 @@ mod proposals;
 pub mod proto;
 pub mod quorum;
 mod refusal;
+pub mod replica_plan;
 pub mod replica_sizes;
 pub mod service;
 pub mod stops;
 #[cfg(test)]
 mod tests;
+mod topics;
+mod users;
 
 pub use caller::{CallerAuthenticator, ClaimedIdentity};
 pub use nodes::{AdminServiceClient, GrpcNodes, OtherNodes, client};

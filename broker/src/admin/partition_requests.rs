@@ -17,7 +17,7 @@ use crate::metadata::{Command, ElectionKind, Image, Move, PartitionRegistration,
 
 /// The number of moves that one command begins. Each takes about 100 bytes of it, and its size is
 /// limited.
-const MAX_MOVES_PER_COMMAND: usize = 1000;
+pub(super) const MAX_MOVES_PER_COMMAND: usize = 1000;
 
 /// One partition of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]

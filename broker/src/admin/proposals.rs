@@ -1,5 +1,6 @@
 //! Proposes metadata commands for requests, under the operator's lease if the caller has one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tonic::Status;
@@ -80,14 +81,26 @@ impl AdminService {
         attempt: &str,
         operator_epoch: Option<u64>,
     ) -> Result<(), Status> {
-        let Some(epoch) = operator_epoch else {
-            return Ok(());
-        };
-        self.catch_up(attempt).await?;
-        match self.image().operator() {
-            Some(lease) if lease.epoch == epoch => Ok(()),
-            _ => Err(refusal(attempt, Refused::StaleOperatorLease)),
+        if operator_epoch.is_some() {
+            self.latest_image(attempt, operator_epoch).await?;
         }
+        Ok(())
+    }
+
+    /// An image that is as new as the cluster's was at the call, for a request that proposes only
+    /// what differs from it. It checks the lease, because there may be nothing to propose.
+    pub(super) async fn latest_image(
+        &self,
+        attempt: &str,
+        operator_epoch: Option<u64>,
+    ) -> Result<Arc<Image>, Status> {
+        self.catch_up(attempt).await?;
+        let image = self.image();
+        let current = image.operator().map(|lease| lease.epoch);
+        if operator_epoch.is_some() && operator_epoch != current {
+            return Err(refusal(attempt, Refused::StaleOperatorLease));
+        }
+        Ok(image)
     }
 
     /// Waits until a change of the Raft group, which its leader makes after a command, is in this

@@ -4,6 +4,8 @@
 //! Advice with a command has the form "see: chronik cluster nodes". The command line appends
 //! the address of the cluster.
 
+use std::fmt::Display;
+
 use tonic::{Code, Status};
 
 use super::describe::widest_topic;
@@ -23,6 +25,11 @@ pub(super) fn proposal_error(attempt: &str, why: &ProposeError) -> Status {
         ProposeError::Stopping => (Code::Unavailable, "send the request to another node"),
     };
     Status::new(code, format!("{attempt}: {why}; {advice}"))
+}
+
+/// Explains why a request is invalid.
+pub(super) fn invalid(attempt: &str, why: impl Display) -> Status {
+    Status::invalid_argument(format!("{attempt}: {why}"))
 }
 
 /// Explains why a command was refused.
@@ -81,7 +88,7 @@ pub(super) fn refusal(attempt: &str, why: Refused) -> Status {
         ),
         Refused::ClusterVersionTooOld => (
             Code::FailedPrecondition,
-            "raise the cluster's version first",
+            "raise the cluster's version first; see: chronik cluster upgrade",
         ),
         Refused::UnsupportedClusterVersion => (
             Code::FailedPrecondition,

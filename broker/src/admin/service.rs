@@ -343,6 +343,55 @@ impl Admin for AdminService {
         answer(proto::SetConfigsResponse { changed })
     }
 
+    async fn list_users(
+        &self,
+        _request: Request<proto::ListUsersRequest>,
+    ) -> Answer<proto::ListUsersResponse> {
+        answer(self.users().await?)
+    }
+
+    async fn set_user_password(
+        &self,
+        request: Request<proto::SetUserPasswordRequest>,
+    ) -> Answer<proto::SetUserPasswordResponse> {
+        answer(self.set_password(request.into_inner()).await?)
+    }
+
+    async fn describe_acls(
+        &self,
+        request: Request<proto::DescribeAclsRequest>,
+    ) -> Answer<proto::DescribeAclsResponse> {
+        answer(self.matching_acls(request.into_inner()).await?)
+    }
+
+    async fn alter_acls(
+        &self,
+        request: Request<proto::AlterAclsRequest>,
+    ) -> Answer<proto::AlterAclsResponse> {
+        answer(self.change_acls(request.into_inner()).await?)
+    }
+
+    async fn set_user_quotas(
+        &self,
+        request: Request<proto::SetUserQuotasRequest>,
+    ) -> Answer<proto::SetUserQuotasResponse> {
+        answer(self.set_quotas(request.into_inner()).await?)
+    }
+
+    async fn apply_topic(
+        &self,
+        request: Request<proto::ApplyTopicRequest>,
+    ) -> Answer<proto::ApplyTopicResponse> {
+        answer(self.create_or_change_topic(request.into_inner()).await?)
+    }
+
+    async fn delete_topic(
+        &self,
+        request: Request<proto::DeleteTopicRequest>,
+    ) -> Answer<proto::DeleteTopicResponse> {
+        answer(self.delete_topic_if_present(request.into_inner()).await?)
+    }
+
     async fn set_cluster_version(
         &self,
         request: Request<proto::SetClusterVersionRequest>,

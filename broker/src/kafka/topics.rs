@@ -2,34 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use uuid::Uuid;
-
 use super::controller_client::{ControllerClient, RequestDeadline};
 use super::errors::ApiError;
 use crate::config::check::check_topic;
-use crate::coordinator::share::SHARE_STATE_TOPIC;
-use crate::coordinator::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::ids::{NodeId, TopicId};
 use crate::metadata::ClusterVersion;
+pub(super) use crate::metadata::placement::MAX_NEW_PARTITIONS;
 use crate::metadata::placement::place;
+pub use crate::metadata::topic_names::is_internal;
+use crate::metadata::topic_names::{
+    self, CLUSTER_METADATA, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicNameError,
+};
 use crate::metadata::{Command, Image, NewTopic};
 use crate::protocol::ErrorCode;
-
-/// Topics that are reported as internal. Only admin tools can write to them.
-const INTERNAL: &[&str] = &[OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
-/// Names that would conflict with other folders in the data folder: the metadata log and the
-/// journal.
-const RESERVED: &[&str] = &["__meta", "__commit"];
-/// The topic name of Kafka's metadata log.
-const CLUSTER_METADATA: &str = "__cluster_metadata";
-/// A folder name has at most 255 characters, including the partition number.
-const MAX_NAME_LENGTH: usize = 249;
-/// The most partitions that one request can create.
-pub(super) const MAX_NEW_PARTITIONS: i64 = 10_000;
-
-pub fn is_internal(name: &str) -> bool {
-    INTERNAL.contains(&name)
-}
 
 /// Fails for a topic that must neither be deleted nor get more partitions (txn rule 15).
 pub(super) fn check_partitions_may_change(image: &Image, name: &str) -> Result<(), ApiError> {
@@ -46,63 +31,15 @@ pub(super) fn check_partitions_may_change(image: &Image, name: &str) -> Result<(
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
-    let invalid = |why: String| {
-        Err(ApiError::new(
-            ErrorCode::InvalidTopicException,
-            format!("Topic name is invalid: {why}"),
-        ))
-    };
-    if name.is_empty() {
-        return invalid("it is empty".to_owned());
-    }
-    if name == "." || name == ".." || RESERVED.contains(&name) {
-        return invalid(format!("{name:?} is not allowed"));
-    }
-    if name.len() > MAX_NAME_LENGTH {
-        return invalid(format!(
-            "it has {} characters, more than {MAX_NAME_LENGTH}",
-            name.len()
-        ));
-    }
-    if !name
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-    {
-        return invalid(format!(
-            "{name:?} has other characters than ASCII letters, digits, '.', '_' and '-'"
-        ));
-    }
-    Ok(())
+    topic_names::check_name(name).map_err(|error| invalid_topic(&error))
 }
 
-/// Rejects a name that only differs from an existing one in '.' and '_'. Metrics replace '.' by
-/// '_', so both topics would have the same metrics.
 fn check_collision(image: &Image, name: &str) -> Result<(), ApiError> {
-    if !name.contains(['.', '_']) {
-        return Ok(());
-    }
-    let collides = |other: &str| {
-        other.len() == name.len()
-            && other
-                .bytes()
-                .zip(name.bytes())
-                .all(|(a, b)| a == b || (b"._".contains(&a) && b"._".contains(&b)))
-    };
-    // Colliding names are equal up to the first `.` or `_`, so they share this prefix.
-    let prefix = name.split(['.', '_']).next().unwrap_or_default();
-    let candidates = image
-        .topics_from(prefix)
-        .take_while(|topic| topic.name.starts_with(prefix));
-    match candidates
-        .map(|topic| &*topic.name)
-        .find(|other| collides(other))
-    {
-        Some(other) => {
-            let message = format!("Topic '{name}' collides with existing topic: {other}");
-            Err(ApiError::new(ErrorCode::InvalidTopicException, message))
-        }
-        None => Ok(()),
-    }
+    topic_names::check_collision(image, name).map_err(|error| invalid_topic(&error))
+}
+
+fn invalid_topic(error: &TopicNameError) -> ApiError {
+    ApiError::new(ErrorCode::InvalidTopicException, error.to_string())
 }
 
 /// A topic that a client wants to create.
@@ -158,11 +95,9 @@ impl RequestedTopic {
         } else {
             self.requested_assignment(image)?
         };
-        let id = TopicId::from_uuid(Uuid::new_v4())
-            .expect("a random UUID is not zero because its version bits are set");
         Ok(NewTopic {
             name: self.name.clone(),
-            id,
+            id: TopicId::random(),
             assignment,
             configs,
         })

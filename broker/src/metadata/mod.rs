@@ -3,6 +3,7 @@
 //!
 //! In reading order:
 //! - [`topology`]: the nodes, topics and partitions of a cluster
+//! - [`topic_names`]: the names that topics may have
 //! - [`command`] and [`outcome`]: the changes that can be proposed, and their results
 //! - `propose`: proposes a command and waits for its outcome
 //! - [`state`]: the state machine that applies commands
@@ -45,6 +46,7 @@ pub mod state;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+pub mod topic_names;
 pub mod topology;
 
 pub use command::{AlterPartition, Command, ConfigChange, ElectionKind, Move, NewTopic};

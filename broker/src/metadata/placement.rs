@@ -10,6 +10,9 @@ use super::heartbeat::FullDisks;
 use super::topology::Node;
 use crate::ids::NodeId;
 
+/// The most partitions that one request can create.
+pub const MAX_NEW_PARTITIONS: i64 = 10_000;
+
 /// The reason for which replicas can't be placed. The messages are the same as Apache Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {

@@ -174,6 +174,15 @@ impl Cluster {
         self.plane.propose(command).await.expect("applied at once")
     }
 
+    /// Gives the lease to another operator. Returns its epoch.
+    pub(super) async fn lease(&self) -> u64 {
+        let holder = "operator".to_owned();
+        match self.apply(Command::AcquireOperatorLease { holder }).await {
+            Outcome::Leased(epoch) => epoch,
+            other => panic!("{other:?}"),
+        }
+    }
+
     /// Creates topic `t`. `assignment` has the replicas of each partition, `bytes` is the size of
     /// each replica.
     pub(super) async fn topic(&self, assignment: &[&[i32]], bytes: u64) {

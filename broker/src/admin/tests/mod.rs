@@ -1,5 +1,6 @@
 //! Tests of the admin service. The modules are named like those that they test.
 
+mod acls;
 mod configs;
 mod describe;
 mod drains;
@@ -9,3 +10,5 @@ mod nodes;
 mod partition_requests;
 mod replica_sizes;
 mod stops;
+mod topics;
+mod users;

@@ -10,6 +10,7 @@ use kafka_wire::DescribeClusterResponse;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use crate::admin::replica_plan::{CandidateNode, plan_replicas};
 use crate::cli::Failure;
 use crate::cli::args::GlobalArgs;
 use crate::cli::output::{ActionResult, count_of, join_ids};
@@ -43,13 +44,6 @@ pub(in crate::cli) struct ReassignArgs {
     detach: bool,
 }
 
-/// A node that may hold replicas.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct CandidateNode {
-    node: i32,
-    rack: Option<String>,
-}
-
 #[derive(Serialize)]
 struct PlannedMove {
     partition: i32,
@@ -73,7 +67,8 @@ pub(super) async fn run(args: ReassignArgs, global: &GlobalArgs) -> Result<(), F
         .iter()
         .map(|partition| partition.replicas.clone())
         .collect();
-    let planned = plan_replicas(&current, &candidates, replication_factor)?;
+    let planned = plan_replicas(&current, &candidates, replication_factor)
+        .map_err(|why| Failure::Usage(why.to_string()))?;
     let moves = planned_moves(&topic.partitions, planned);
     warn_of_fenced_targets(
         moves.iter().flat_map(|it| it.to.iter().copied()),
@@ -154,6 +149,7 @@ fn candidate_nodes(
             let candidate = CandidateNode {
                 node: it.broker_id,
                 rack: it.rack.as_ref().map(ToString::to_string),
+                last_resort: false,
             };
             (it.broker_id, (candidate, it.is_fenced))
         })
@@ -199,92 +195,6 @@ fn planned_moves(partitions: &[PartitionMetadata], planned: Vec<Vec<i32>>) -> Ve
         to,
     });
     moves.filter(|it| it.from != it.to).collect()
-}
-
-/// Assigns the replicas of each partition to the candidates:
-///
-/// - A replica that is already on a candidate stays there.
-/// - A missing replica goes to the rack with the fewest replicas of the partition, and there to the
-///   candidate with the fewest replicas.
-/// - A surplus replica is removed from the candidate with the most replicas.
-/// - The preferred leader stays the first replica if it stays at all. Otherwise the first replica
-///   is the one that is the preferred leader of the fewest partitions.
-fn plan_replicas(
-    current: &[Vec<i32>],
-    candidates: &[CandidateNode],
-    replication_factor: Option<usize>,
-) -> Result<Vec<Vec<i32>>, Failure> {
-    let rack = |node: i32| {
-        candidates
-            .iter()
-            .find(|candidate| candidate.node == node)
-            .and_then(|candidate| candidate.rack.as_deref())
-    };
-    // The number of this topic's replicas on each candidate.
-    let mut load: BTreeMap<i32, usize> = candidates
-        .iter()
-        .map(|candidate| (candidate.node, 0))
-        .collect();
-    let mut kept: Vec<Vec<i32>> = current.to_vec();
-    for replicas in &mut kept {
-        replicas.retain(|node| load.contains_key(node));
-        for node in replicas {
-            *load.entry(*node).or_default() += 1;
-        }
-    }
-    for (replicas_now, kept) in current.iter().zip(&mut kept) {
-        let wanted = replication_factor.unwrap_or(replicas_now.len());
-        if wanted > load.len() {
-            return Err(Failure::Usage(format!(
-                "{wanted} replicas need {wanted} nodes, but there are only {}",
-                load.len()
-            )));
-        }
-        while kept.len() > wanted {
-            // The first is skipped, because it is the preferred leader.
-            let Some((at, node)) = kept
-                .iter()
-                .copied()
-                .enumerate()
-                .skip(1)
-                .max_by_key(|(_, node)| load[node])
-            else {
-                break;
-            };
-            kept.remove(at);
-            *load.entry(node).or_default() -= 1;
-        }
-        while kept.len() < wanted {
-            let replicas_in_rack = |node: i32| {
-                kept.iter()
-                    .filter(|&&held| rack(held) == rack(node))
-                    .count()
-            };
-            let free = load.iter().filter(|(node, _)| !kept.contains(node));
-            let best = free
-                .min_by_key(|&(&node, &count)| (replicas_in_rack(node), count, node))
-                .map(|(&node, _)| node);
-            let node =
-                best.expect("a candidate is free, because `kept` is shorter than `wanted`, and `wanted` is at most the number of candidates");
-            kept.push(node);
-            *load.entry(node).or_default() += 1;
-        }
-    }
-    let mut preferred_leaders: BTreeMap<i32, usize> = BTreeMap::new();
-    for (replicas_now, kept) in current.iter().zip(&mut kept) {
-        if kept.first() != replicas_now.first() {
-            let least = kept
-                .iter()
-                .enumerate()
-                .min_by_key(|(_, node)| preferred_leaders.get(node).copied().unwrap_or(0));
-            let at = least.map_or(0, |(at, _)| at);
-            kept.swap(0, at);
-        }
-        if let Some(first) = kept.first() {
-            *preferred_leaders.entry(*first).or_default() += 1;
-        }
-    }
-    Ok(kept)
 }
 
 /// Waits until no moves are in progress. `poll` returns their number and what blocks them. Brokers
@@ -354,34 +264,7 @@ fn blocked_reason(
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-
-    fn without_racks(nodes: &[i32]) -> Vec<CandidateNode> {
-        nodes
-            .iter()
-            .map(|&node| CandidateNode { node, rack: None })
-            .collect()
-    }
-
-    #[test]
-    fn replicas_stay_if_possible_and_others_go_to_the_least_loaded_node() {
-        let current = [vec![0, 1], vec![1, 2], vec![2, 0]];
-        assert_eq!(
-            plan_replicas(&current, &without_racks(&[0, 1, 2]), None).expect("enough"),
-            current
-        );
-        assert_eq!(
-            plan_replicas(&current, &without_racks(&[1, 2]), None).expect("enough"),
-            [vec![1, 2], vec![1, 2], vec![2, 1]]
-        );
-        let more = plan_replicas(&current, &without_racks(&[0, 1, 2]), Some(3)).expect("enough");
-        assert_eq!(more, [vec![0, 1, 2], vec![1, 2, 0], vec![2, 0, 1]]);
-        let fewer = plan_replicas(&current, &without_racks(&[0, 1, 2]), Some(1)).expect("enough");
-        assert_eq!(fewer, [vec![0], vec![1], vec![2]]);
-        assert!(plan_replicas(&current, &without_racks(&[0]), None).is_err());
-    }
 
     #[test]
     fn a_move_that_replaces_another_one_keeps_the_number_of_replicas() {
@@ -400,7 +283,11 @@ mod tests {
         remove_leaving_replicas(&mut partitions, &moving);
         let current = partitions.map(|partition| partition.replicas);
         assert_eq!(current, [vec![4, 0], vec![4]]);
-        let planned = plan_replicas(&current, &without_racks(&[5, 6]), None).expect("enough");
+        let candidates = [5, 6].map(|node| CandidateNode {
+            node,
+            ..CandidateNode::default()
+        });
+        let planned = plan_replicas(&current, &candidates, None).expect("enough");
         let counts: Vec<usize> = planned.iter().map(Vec::len).collect();
         assert_eq!(counts, [2, 1]);
     }
@@ -454,40 +341,5 @@ mod tests {
             blocked_reason(&partitions, &[moving(1)], &four),
             "; not alive: node 4"
         );
-    }
-
-    #[test]
-    fn other_racks_are_preferred() {
-        let candidate = |node, rack: &str| CandidateNode {
-            node,
-            rack: Some(rack.to_owned()),
-        };
-        let candidates = [candidate(0, "a"), candidate(1, "a"), candidate(2, "b")];
-        assert_eq!(
-            plan_replicas(&[vec![0]], &candidates, Some(2)).expect("enough"),
-            [vec![0, 2]]
-        );
-    }
-
-    proptest! {
-        #[test]
-        fn replicas_are_distinct_and_only_on_candidates(
-            current in prop::collection::vec(prop::collection::btree_set(0..8_i32, 1..4), 1..20),
-            nodes in prop::collection::btree_set(0..8_i32, 3..8),
-            wanted in prop::option::of(1_usize..4),
-        ) {
-            let current: Vec<Vec<i32>> = current.into_iter().map(|it| it.into_iter().collect()).collect();
-            let nodes: Vec<i32> = nodes.into_iter().collect();
-            let planned = plan_replicas(&current, &without_racks(&nodes), wanted).expect("three nodes are enough for three replicas");
-            for (before, after) in current.iter().zip(&planned) {
-                let distinct: std::collections::BTreeSet<_> = after.iter().collect();
-                prop_assert_eq!(distinct.len(), wanted.unwrap_or(before.len()));
-                prop_assert_eq!(distinct.len(), after.len());
-                prop_assert!(after.iter().all(|node| nodes.contains(node)));
-                if nodes.contains(&before[0]) {
-                    prop_assert_eq!(before[0], after[0], "the preferred leader stays");
-                }
-            }
-        }
     }
 }

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use crate::config::Settings;
 use crate::coordinator::internal_topic::InternalTopic;
-
-/// The topic that stores the state of all groups.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub use crate::metadata::topic_names::OFFSETS_TOPIC;
 
 /// Kafka has the same constant.
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);

@@ -28,10 +28,9 @@ use super::runtime::CoordinatorRuntime;
 use crate::config::Settings;
 use crate::ids::{LeaderEpoch, NodeId, TopicPartition};
 use crate::metadata::ClusterVersion;
+pub use crate::metadata::topic_names::SHARE_STATE_TOPIC;
 use crate::protocol::ErrorCode;
 use crate::stream::Partition;
-
-pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// How long an operation is repeated while its coordinator moves. Clients wait 30 s.
 const RETRY_TIME: Duration = Duration::from_secs(10);

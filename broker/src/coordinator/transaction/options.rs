@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use crate::config::Settings;
 use crate::coordinator::internal_topic::InternalTopic;
-
-/// The topic that stores the state of all transactional ids.
-pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+pub use crate::metadata::topic_names::TRANSACTION_STATE_TOPIC;
 
 /// How long a request waits until its record or its markers are committed.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
