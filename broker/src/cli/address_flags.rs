@@ -1,6 +1,8 @@
 //! The address flags that a suggested command needs to reach the same cluster as the command that
 //! suggests it.
 
+use std::path::Path;
+
 use super::cluster::DEFAULT_ADMIN_ADDRESS;
 use crate::client::DEFAULT_BOOTSTRAP;
 
@@ -8,7 +10,7 @@ use crate::client::DEFAULT_BOOTSTRAP;
 /// without it.
 #[derive(Debug, Default)]
 pub(super) struct AddressFlags {
-    /// ` --bootstrap HOST:PORT`
+    /// ` --bootstrap HOST:PORT --command-config FILE`
     pub(super) bootstrap: String,
     /// ` --admin HOST:PORT`
     pub(super) admin: String,
@@ -21,6 +23,11 @@ pub(super) fn bootstrap_flag(address: &str) -> String {
         DEFAULT_BOOTSTRAP,
         "CHRONIK_BOOTSTRAP",
     )
+}
+
+pub(super) fn command_config_flag(path: Option<&Path>) -> String {
+    let path = path.map(Path::to_string_lossy).unwrap_or_default();
+    flag("--command-config", &path, "", "CHRONIK_COMMAND_CONFIG")
 }
 
 pub(super) fn admin_flag(address: &str) -> String {

@@ -1,13 +1,16 @@
 //! Arguments that several commands share.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
 
-use super::address_flags::bootstrap_flag;
+use super::address_flags::{bootstrap_flag, command_config_flag};
 use super::output::{Output, OutputFormat};
 use super::{Failure, exit};
-use crate::client::{ClientError, DEFAULT_BOOTSTRAP, NetworkClient};
+use crate::client::{
+    ClientError, ClientSecurity, DEFAULT_BOOTSTRAP, NetworkClient, Properties, PropertyError,
+};
 use crate::config::HostPort;
 use crate::record::Compression;
 
@@ -25,6 +28,18 @@ pub(super) struct GlobalArgs {
         value_parser = parse_addresses
     )]
     bootstrap: String,
+    /// Whether neither the flag nor its variable is set.
+    #[arg(skip)]
+    pub(super) has_default_bootstrap: bool,
+    /// Properties file with the client's settings for TLS and SASL, as for Kafka's tools
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "CHRONIK_COMMAND_CONFIG",
+        hide_env = true
+    )]
+    command_config: Option<PathBuf>,
     /// Output format
     #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t = OutputFormat::Table)]
     pub(super) output: OutputFormat,
@@ -34,7 +49,28 @@ impl GlobalArgs {
     /// Connects to the cluster at `--bootstrap`.
     pub(super) async fn connect(&self) -> Result<Arc<NetworkClient>, Failure> {
         let report_retry = |why: &ClientError| exit::note(&format!("still trying: {why}"));
-        Ok(NetworkClient::connect_with_callback(&self.bootstrap, Arc::new(report_retry)).await?)
+        let (bootstrap, security) = match &self.command_config {
+            None => (self.bootstrap.clone(), ClientSecurity::default()),
+            Some(path) => self.read_command_config(path).map_err(|why| {
+                Failure::Usage(format!("--command-config {}: {why}", path.display()))
+            })?,
+        };
+        Ok(NetworkClient::connect_with(&bootstrap, security, Arc::new(report_retry)).await?)
+    }
+
+    /// Returns the addresses to connect to, and how. The file's addresses come before the default,
+    /// so that its credentials are not sent to a broker that happens to run on this machine.
+    fn read_command_config(&self, path: &Path) -> Result<(String, ClientSecurity), String> {
+        let text = |why: PropertyError| why.to_string();
+        let bytes = std::fs::read(path).map_err(|why| why.to_string())?;
+        let properties = Properties::parse(&bytes).map_err(text)?;
+        let bootstrap = match properties.get("bootstrap.servers") {
+            Some(servers) if self.has_default_bootstrap => {
+                parse_addresses(servers).map_err(|why| format!("bootstrap.servers {why}"))?
+            }
+            _ => self.bootstrap.clone(),
+        };
+        Ok((bootstrap, ClientSecurity::new(&properties).map_err(text)?))
     }
 
     /// Standard output in the format of `--output`.
@@ -42,14 +78,15 @@ impl GlobalArgs {
         Output::stdout(self.output)
     }
 
-    /// The `--bootstrap` flag that a suggested command needs to reach the same cluster.
+    /// The flags `--bootstrap` and `--command-config` that a suggested command needs
+    /// to reach the same cluster.
     pub(super) fn bootstrap_flag(&self) -> String {
-        bootstrap_flag(&self.bootstrap)
+        bootstrap_flag(&self.bootstrap) + &command_config_flag(self.command_config.as_deref())
     }
 }
 
 /// Checks the syntax of a comma-separated list of addresses.
-fn parse_addresses(text: &str) -> Result<String, String> {
+pub(super) fn parse_addresses(text: &str) -> Result<String, String> {
     let items = || {
         text.split(',')
             .map(str::trim)

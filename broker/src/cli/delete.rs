@@ -1,18 +1,20 @@
-//! Deletes several topics or groups with one command.
+//! Deletes several topics, groups or users with one command.
+
+use tonic::Code;
 
 use super::Failure;
 use super::output::{ActionResult, Output};
 use crate::client::ClientError;
 
-/// Deletes topics or groups one by one, and prints those that were deleted. `kind` is `topic` or `group`.
+/// Deletes objects one by one, and prints those that were deleted. `kind` is `topic`, `group` or `user`.
 ///
 /// If the cluster refuses a deletion, for example because the topic does not exist, the next one is tried.
 /// Any other error ends the command: the cluster may be unreachable, and each attempt takes half a minute.
-pub(super) async fn delete_each(
+pub(super) async fn delete_each<E: Into<Failure>>(
     kind: &'static str,
     names: Vec<String>,
     stdout: Output,
-    delete: impl AsyncFn(&str) -> Result<(), ClientError>,
+    delete: impl AsyncFn(&str) -> Result<(), E>,
 ) -> Result<(), Failure> {
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
     let mut names = names.into_iter();
@@ -20,8 +22,13 @@ pub(super) async fn delete_each(
         match delete(&name).await {
             Ok(()) => deleted.push(ActionResult::new("deleted", kind, name)),
             Err(error) => {
-                let is_refused = matches!(error, ClientError::Refused { .. });
-                errors.push(error.into());
+                let error: Failure = error.into();
+                let is_refused = match &error {
+                    Failure::Broker(why) => matches!(why, ClientError::Refused { .. }),
+                    Failure::Admin(status) => status.code() == Code::NotFound,
+                    _ => false,
+                };
+                errors.push(error);
                 if !is_refused {
                     break;
                 }

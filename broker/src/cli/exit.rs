@@ -71,6 +71,8 @@ impl Failure {
                     "group"
                 } else if why.is(ErrorCode::TransactionalIdNotFound) {
                     "transaction"
+                } else if why.is(ErrorCode::ResourceNotFound) {
+                    "user"
                 } else {
                     return why.to_string();
                 };

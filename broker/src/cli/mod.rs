@@ -1,6 +1,8 @@
 //! The command line: one module per command, and what the commands share: global flags, output
 //! formats and exit codes.
 
+mod access;
+mod acl;
 mod address_flags;
 mod args;
 mod bench;
@@ -24,11 +26,13 @@ mod replica_moves;
 mod start;
 mod topic;
 mod transaction;
+mod user;
 mod version;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use address_flags::AddressFlags;
@@ -71,6 +75,10 @@ enum Command {
     /// List, describe and abort transactions, and find those that hang
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
+    /// List, create and delete users, and change their passwords
+    User(user::UserArgs),
+    /// List, add and remove ACLs, which say what each user may do
+    Acl(acl::AclArgs),
     /// Show the cluster's status and administer its nodes
     Cluster(cluster::ClusterArgs),
     /// Print the contents of segment, index and journal files
@@ -96,14 +104,18 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let parsed = command()
         .try_get_matches_from(arguments)
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
-    let (cli, matches) = match parsed {
+    let (mut cli, matches) = match parsed {
         Ok(parsed) => parsed,
         Err(usage) => return exit::print_usage(&usage),
     };
+    cli.global.has_default_bootstrap =
+        matches.value_source("bootstrap") == Some(ValueSource::DefaultValue);
     let flags = AddressFlags {
         bootstrap: cli.global.bootstrap_flag(),
         admin: match &cli.command {
             Command::Cluster(args) => args.admin_flag(),
+            Command::User(args) => args.access.admin_flag(),
+            Command::Acl(args) => args.access.admin_flag(),
             _ => String::new(),
         },
     };
@@ -126,6 +138,8 @@ fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
         Command::Consume(args) => block_on(consume::run(args, &global)),
         Command::Group(command) => block_on(group::run(command, &global)),
         Command::Transaction(command) => block_on(transaction::run(command, &global)),
+        Command::User(args) => block_on(user::run(args, &global)),
+        Command::Acl(args) => block_on(acl::run(args, &global)),
         Command::Cluster(args) => block_on(cluster::run(args, &global)),
         Command::Dump(args) => dump::run(&args, &global),
         Command::Certificate(args) => block_on(certificate::run(args)),

@@ -21,6 +21,18 @@ pub enum ClientError {
     /// An open connection failed.
     #[error("the connection to {address} failed: {why}")]
     Connection { address: String, why: String },
+    /// The client or the broker does not accept the other's certificate or TLS versions.
+    #[error("TLS with {address} failed: {why}")]
+    Tls { address: String, why: String },
+    /// The listener has another security protocol than the client.
+    #[error("the listener at {address} {why}")]
+    WrongProtocol { address: String, why: String },
+    #[error("can't log in at {address} with {mechanism}: {why}")]
+    Authentication {
+        address: String,
+        mechanism: &'static str,
+        why: String,
+    },
     /// The response takes long. The request has not failed yet.
     #[error("{address} has not answered {request} yet")]
     Unanswered {
@@ -57,8 +69,9 @@ pub enum ClientError {
 impl ClientError {
     /// An error code of a broker. If the broker sent no message, the code is explained here.
     pub fn refused(attempt: impl Into<String>, code: i16, message: Option<&str>) -> Self {
-        let message = match message {
-            Some(message) if !message.is_empty() => message.to_owned(),
+        let message = match (access_advice(code), message) {
+            (Some(advice), _) => advice.to_owned(),
+            (None, Some(message)) if !message.is_empty() => message.to_owned(),
             _ => explain(code),
         };
         Self::Refused {
@@ -123,7 +136,11 @@ impl ClientError {
             Self::Refused { code, .. } => {
                 RETRIABLE.iter().any(|retriable| retriable.code() == *code)
             }
-            Self::Unsupported { .. } | Self::Records { .. } => false,
+            Self::Unsupported { .. }
+            | Self::Records { .. }
+            | Self::Tls { .. }
+            | Self::WrongProtocol { .. }
+            | Self::Authentication { .. } => false,
         }
     }
 }
@@ -151,6 +168,34 @@ const RETRIABLE: [ErrorCode; 17] = [
 
 const NO_TOPIC: &str = "there is no such topic";
 const NO_GROUP: &str = "there is no such group";
+
+/// Explains the errors about ACLs. The messages of brokers do not say what to do about them.
+fn access_advice(code: i16) -> Option<&'static str> {
+    const ADVICE: [(ErrorCode, &str); 5] = [
+        (
+            ErrorCode::TopicAuthorizationFailed,
+            "not authorized for the topic; an administrator can allow it with: chronik acl add --topic",
+        ),
+        (
+            ErrorCode::GroupAuthorizationFailed,
+            "not authorized for the group; an administrator can allow it with: chronik acl add --group",
+        ),
+        (
+            ErrorCode::ClusterAuthorizationFailed,
+            "not authorized for the cluster; an administrator can allow it with: chronik acl add --cluster",
+        ),
+        (
+            ErrorCode::TransactionalIdAuthorizationFailed,
+            "not authorized for the transactional id; an administrator can allow it with: chronik acl add --transactional-id",
+        ),
+        (
+            ErrorCode::SecurityDisabled,
+            "the broker has no authorizer; set authorizer.class.name, or prepare ACLs with --admin",
+        ),
+    ];
+    let known = ADVICE.iter().find(|(known, _)| known.code() == code);
+    known.map(|(_, advice)| *advice)
+}
 
 /// Says what an error code means, and what to do if that is not clear. Codes that users rarely meet
 /// keep their number.

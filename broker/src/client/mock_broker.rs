@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use kafka_wire::api_versions_response::ApiVersion as ApiVersionRange;
 use kafka_wire::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -11,12 +11,13 @@ use kafka_wire::metadata_response::{
 use kafka_wire::{
     ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, FetchRequest, KafkaRequest,
     ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest, RequestResponsePair,
-    response_header_version_for,
+    SaslAuthenticateRequest, SaslHandshakeRequest, response_header_version_for,
 };
-use kafka_wire_core::{ApiKey, ApiVersion, KafkaEncode, StrBytes};
-use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use kafka_wire_core::{ApiKey, ApiVersion, DecodeLimits, KafkaDecode, KafkaEncode, StrBytes};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
 
 use super::frame::read_frame;
 use crate::message;
@@ -29,6 +30,8 @@ pub(super) struct MockRequest {
     pub(super) api: ApiKey,
     version: ApiVersion,
     correlation_id: i32,
+    /// The rest of the frame.
+    rest: Bytes,
     /// The broker's address.
     address: SocketAddr,
 }
@@ -43,6 +46,17 @@ pub(super) enum Reaction {
 }
 
 impl MockRequest {
+    /// The SASL message of a SaslAuthenticate request.
+    pub(super) fn auth_bytes(&self) -> Bytes {
+        let mut rest = self.rest.clone();
+        // The client id, and the number of tagged fields.
+        let client_id = rest.get_u16();
+        rest.advance(usize::from(client_id) + 1);
+        let request =
+            SaslAuthenticateRequest::decode_from_bytes(rest, self.version, DecodeLimits::default());
+        request.expect("the request is valid").auth_bytes
+    }
+
     pub(super) fn respond<R: RequestResponsePair>(&self, response: &R::Response) -> Reaction {
         let header_version = response_header_version_for::<R>(self.version);
         let body = response.encode_to_bytes(self.version);
@@ -79,7 +93,7 @@ impl MockRequest {
         }))
     }
 
-    fn respond_with_api_versions(&self) -> Reaction {
+    fn respond_with_api_versions(&self, has_sasl: bool) -> Reaction {
         fn range<R: KafkaRequest>() -> ApiVersionRange {
             message!(ApiVersionRange {
                 api_key: R::API_KEY.value(),
@@ -87,15 +101,20 @@ impl MockRequest {
                 max_version: R::SUPPORTED_VERSIONS.max().value(),
             })
         }
-        self.respond::<ApiVersionsRequest>(&message!(ApiVersionsResponse {
-            api_keys: vec![
-                range::<MetadataRequest>(),
-                range::<DescribeConfigsRequest>(),
-                range::<ProduceRequest>(),
-                range::<FetchRequest>(),
-                range::<ListOffsetsRequest>(),
-            ],
-        }))
+        let mut api_keys = vec![
+            range::<MetadataRequest>(),
+            range::<DescribeConfigsRequest>(),
+            range::<ProduceRequest>(),
+            range::<FetchRequest>(),
+            range::<ListOffsetsRequest>(),
+        ];
+        if has_sasl {
+            api_keys.extend([
+                range::<SaslHandshakeRequest>(),
+                range::<SaslAuthenticateRequest>(),
+            ]);
+        }
+        self.respond::<ApiVersionsRequest>(&message!(ApiVersionsResponse { api_keys }))
     }
 }
 
@@ -111,6 +130,22 @@ impl MockBroker {
     pub(super) async fn start(
         react: impl Fn(&MockRequest) -> Reaction + Send + Sync + 'static,
     ) -> Self {
+        Self::start_with(None, false, react).await
+    }
+
+    /// Like `start`. With `has_sasl` the broker advertises the APIs of SASL.
+    pub(super) async fn start_with(
+        tls: Option<TlsAcceptor>,
+        has_sasl: bool,
+        react: impl Fn(&MockRequest) -> Reaction + Send + Sync + 'static,
+    ) -> Self {
+        let react = move |request: &MockRequest| {
+            if request.api == ApiVersionsRequest::API_KEY {
+                request.respond_with_api_versions(has_sasl)
+            } else {
+                react(request)
+            }
+        };
         let listener = TcpListener::bind("127.0.0.1:0").await;
         let listener = listener.expect("there is a free port");
         let address = listener.local_addr().expect("the listener is bound");
@@ -119,7 +154,15 @@ impl MockBroker {
             let react = Arc::new(react);
             let mut accepted = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                accepted.spawn(serve(stream, address, react.clone()));
+                let (tls, react) = (tls.clone(), react.clone());
+                accepted.spawn(async move {
+                    let Some(tls) = tls else {
+                        return serve(stream, address, react).await;
+                    };
+                    if let Ok(stream) = tls.accept(stream).await {
+                        serve(stream, address, react).await;
+                    }
+                });
             }
         });
         Self {
@@ -135,7 +178,7 @@ impl MockBroker {
 
 /// Serves a connection until either side closes it.
 async fn serve(
-    mut stream: TcpStream,
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
     address: SocketAddr,
     react: Arc<impl Fn(&MockRequest) -> Reaction>,
 ) {
@@ -144,14 +187,10 @@ async fn serve(
             api: ApiKey::new(frame.get_i16()),
             version: ApiVersion::new(frame.get_i16()),
             correlation_id: frame.get_i32(),
+            rest: frame,
             address,
         };
-        let reaction = if request.api == ApiVersionsRequest::API_KEY {
-            request.respond_with_api_versions()
-        } else {
-            react(&request)
-        };
-        match reaction {
+        match react(&request) {
             Reaction::Respond(response) => {
                 if stream.write_all(&response).await.is_err() {
                     return;

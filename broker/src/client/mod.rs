@@ -4,7 +4,7 @@
 //!
 //! Reading order: [`NetworkClient`] finds the brokers and keeps a [`BrokerConnection`] to each.
 //! [`producer`], [`consumer`], [`group`] and [`admin`] build on it, and have the names of Apache
-//! Kafka's clients.
+//! Kafka's clients. [`ClientSecurity`] has the settings for TLS and SASL.
 
 pub mod admin;
 pub mod assignor;
@@ -20,11 +20,13 @@ pub mod offsets;
 pub mod producer;
 pub mod records;
 mod retry;
+mod security;
 
 pub use connection::BrokerConnection;
 pub use error::ClientError;
 pub use network_client::{NetworkClient, PartitionMetadata, TopicMetadata};
 pub use retry::DelayCallback;
+pub use security::{ClientSecurity, Properties, PropertyError};
 
 /// The default of `--bootstrap`: a broker on this machine with the default port.
 pub const DEFAULT_BOOTSTRAP: &str = "localhost:9092";

@@ -4,6 +4,7 @@
 //! - [`group`]: groups and their committed offsets
 //! - [`transaction`]: transactional ids and their transactions
 //! - [`share`]: what share groups have done with their records; [`ShareGroups`] joins it to `group`
+//! - [`high_watermarks`]: the ends of the partitions that other nodes lead, for the lag of groups
 //! - [`producer_ids`]: ids for producers, which come from the metadata plane
 //!
 //! They are built on:
@@ -14,6 +15,7 @@
 
 mod context;
 pub mod group;
+pub mod high_watermarks;
 pub(crate) mod internal_topic;
 pub(crate) mod name_pattern;
 pub mod peers;

@@ -22,7 +22,9 @@ use crate::admin::{
 };
 use crate::config::Settings;
 use crate::coordinator::Coordinators;
+use crate::coordinator::high_watermarks::HighWatermarks;
 use crate::coordinator::peers::PeerAuthenticator;
+use crate::coordinator::peers::proto::partition_leaders_server::PartitionLeadersServer;
 use crate::coordinator::peers::proto::share_groups_server::ShareGroupsServer;
 use crate::coordinator::peers::proto::transactions_server::TransactionsServer;
 use crate::coordinator::share::ShareCoordinator;
@@ -50,6 +52,7 @@ pub(super) struct GrpcServer {
     admin: DeferredService<AuthenticatedAdmin>,
     transactions: PeerService<TransactionsServer<TransactionService>>,
     share_groups: PeerService<ShareGroupsServer<ShareCoordinator>>,
+    partition_leaders: PeerService<PartitionLeadersServer<HighWatermarks>>,
     /// Ends all running requests.
     stop_requests: CancellationToken,
 }
@@ -68,15 +71,18 @@ impl GrpcServer {
         let admin = DeferredService::new(stop_requests.clone());
         let transactions = DeferredService::new(stop_requests.clone());
         let share_groups = DeferredService::new(stop_requests.clone());
+        let partition_leaders = DeferredService::new(stop_requests.clone());
         let routes = Routes::new(PeersService::server(peers.clone()))
             .add_service(admin.clone())
             .add_service(transactions.clone())
-            .add_service(share_groups.clone());
+            .add_service(share_groups.clone())
+            .add_service(partition_leaders.clone());
         let server = Self {
             peers,
             admin,
             transactions,
             share_groups,
+            partition_leaders,
             stop_requests: stop_requests.clone(),
         };
         tasks.spawn("serve gRPC requests", |stop| async move {
@@ -107,6 +113,9 @@ impl GrpcServer {
             ShareGroupsServer::from_arc(coordinators.share_groups.coordinator.clone());
         self.share_groups
             .set(InterceptedService::new(share_groups, authenticator.clone()));
+        let leaders = PartitionLeadersServer::from_arc(coordinators.groups.high_watermarks.clone());
+        self.partition_leaders
+            .set(InterceptedService::new(leaders, authenticator.clone()));
         let transactions = TransactionService::new(coordinators.transactions.clone());
         self.transactions.set(TransactionsServer::with_interceptor(
             transactions,

@@ -59,20 +59,17 @@ pub(in crate::cli) struct AdminArgs {
 }
 
 impl AdminArgs {
-    pub(super) fn without_tls(admin: String) -> Self {
-        Self {
-            admin,
-            tls_dir: None,
-        }
+    pub(in crate::cli) fn new(admin: String, tls_dir: Option<PathBuf>) -> Self {
+        Self { admin, tls_dir }
     }
 
     /// The `--admin` flag that a suggested command needs to reach the same cluster.
-    pub(super) fn admin_flag(&self) -> String {
+    pub(in crate::cli) fn admin_flag(&self) -> String {
         admin_flag(&self.admin)
     }
 
     /// Connects to the first address that answers.
-    pub(super) async fn connect(&self) -> Result<AdminConnection, Failure> {
+    pub(in crate::cli) async fn connect(&self) -> Result<AdminConnection, Failure> {
         let credentials = self.credentials().await?;
         let mut failures = Vec::new();
         for address in self
@@ -151,8 +148,8 @@ fn claim(certificate: &PeerIdentity, configured: Option<NodeId>) -> ClaimedIdent
 }
 
 /// An admin service that has answered.
-pub(super) struct AdminConnection {
-    pub(super) client: AdminServiceClient,
+pub(in crate::cli) struct AdminConnection {
+    pub(in crate::cli) client: AdminServiceClient,
     args: AdminArgs,
 }
 
@@ -183,7 +180,7 @@ impl AdminConnection {
 
 /// Waits for the response to a command. It can take half a minute: a new voter has to catch up first, or there
 /// is no metadata leader. A message then says where to look.
-pub(super) async fn send_command<T>(
+pub(in crate::cli) async fn send_command<T>(
     response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Failure> {
     let mut response = std::pin::pin!(response);

@@ -16,8 +16,7 @@ use super::Failure;
 use super::args::GlobalArgs;
 use super::output::Output;
 use crate::admin::proto::PartitionResult;
-use connect::AdminArgs;
-pub(super) use connect::DEFAULT_ADMIN_ADDRESS;
+pub(super) use connect::{AdminArgs, DEFAULT_ADMIN_ADDRESS, send_command};
 pub(super) use upgrade::upgrade_cluster;
 
 #[derive(Debug, Args)]
@@ -66,10 +65,20 @@ enum ClusterCommand {
 /// Refuses `--bootstrap` with the address of another machine, unless there is `--admin`. The command would
 /// go to the admin service on this machine, which may belong to another cluster.
 pub(super) fn check_address(matches: &ArgMatches) -> Result<(), Failure> {
-    let Some(("cluster", arguments)) = matches.subcommand() else {
+    let Some((command @ ("cluster" | "user" | "acl"), arguments)) = matches.subcommand() else {
         return Ok(());
     };
     let source = |name: &str| arguments.value_source(name);
+    let (subject, has_default_admin) = if command == "cluster" {
+        (
+            "chronik cluster",
+            source("admin").is_none_or(|it| it == ValueSource::DefaultValue),
+        )
+    } else {
+        let has_no_address = arguments.get_one::<String>("admin").is_none()
+            && std::env::var_os("CHRONIK_ADMIN").is_none();
+        ("--admin", source("admin").is_some() && has_no_address)
+    };
     let is_remote = |addresses: &String| {
         let mut addresses = addresses.split(',').map(str::trim);
         addresses.any(|it| {
@@ -79,13 +88,12 @@ pub(super) fn check_address(matches: &ArgMatches) -> Result<(), Failure> {
         })
     };
     if source("bootstrap") == Some(ValueSource::CommandLine)
-        && source("admin").is_none_or(|it| it == ValueSource::DefaultValue)
+        && has_default_admin
         && arguments.get_one("bootstrap").is_some_and(is_remote)
     {
-        return Err(Failure::Usage(
-            "chronik cluster does not use --bootstrap: give the address of an admin service, --admin HOST:9391"
-                .to_owned(),
-        ));
+        return Err(Failure::Usage(format!(
+            "{subject} does not use --bootstrap: give the address of an admin service, --admin HOST:9391"
+        )));
     }
     Ok(())
 }
@@ -219,6 +227,11 @@ mod tests {
         ));
         assert!(check("chronik --bootstrap localhost:9092 cluster status"));
         assert!(check("chronik cluster status"));
+        assert!(!check("chronik user list --bootstrap prod:9092 --admin"));
+        assert!(check("chronik user list --bootstrap prod:9092"));
+        assert!(check(
+            "chronik acl list --bootstrap prod:9092 --admin prod:9391"
+        ));
         assert!(check("chronik topic list --bootstrap prod:9092"));
     }
 }

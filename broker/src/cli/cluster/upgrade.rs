@@ -27,7 +27,7 @@ pub(super) async fn run(connection: &AdminConnection, out: Output) -> Result<(),
 
 /// Raises the version of the cluster with these admin addresses, without any output.
 pub(in crate::cli) async fn upgrade_cluster(addresses: String) -> Result<(), Failure> {
-    let connection = AdminArgs::without_tls(addresses).connect().await?;
+    let connection = AdminArgs::new(addresses, None).connect().await?;
     raise_version(&connection).await.map(drop)
 }
 

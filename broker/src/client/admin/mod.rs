@@ -1,7 +1,8 @@
 //! Kafka's requests for administrators: topics, settings, reassignments, consumer groups and their
-//! offsets, transactions. `chronik topic`, `group` and `transaction` send them. `chronik cluster` uses
-//! the gRPC service in `crate::admin` instead.
+//! offsets, transactions, users and ACLs. `chronik topic`, `group`, `transaction`, `user` and `acl` send
+//! them. `chronik cluster` uses the gRPC service in `crate::admin` instead.
 
+mod acls;
 mod group_description;
 mod groups;
 mod hanging_transactions;
@@ -9,6 +10,7 @@ mod share_groups;
 mod streams_group;
 mod topics;
 mod transactions;
+mod users;
 
 use std::sync::Arc;
 
@@ -19,6 +21,7 @@ use super::{ClientError, NetworkClient};
 use crate::message;
 use crate::protocol::ErrorCode;
 
+pub use acls::{create_acls, delete_acls, list_acls};
 pub use group_description::{GroupDescription, MemberDescription, describe_group};
 pub use groups::{commit_offsets, committed_offsets, delete_group, list_groups};
 pub use hanging_transactions::{
@@ -30,6 +33,7 @@ pub use topics::{
     delete_topic, list_reassignments, topic_configs,
 };
 pub use transactions::{OPEN_STATES, describe_transaction, fence_producer, list_transactions};
+pub use users::{ScramUser, delete_credential, list_users, set_credential};
 
 /// Describes the cluster: its id, controller and nodes.
 pub async fn describe_cluster(

@@ -1,15 +1,57 @@
-//! Opens a TCP connection to a host, which may have several IP addresses.
+//! Opens a connection to a host, which may have several IP addresses, with or without TLS.
 
 use std::io;
 use std::net::SocketAddr;
 
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::PROMPT_TIMEOUT;
+use crate::client::ClientError;
+use crate::client::security::tls::{self, TlsConfig};
+
+pub(super) type Reader = Box<dyn AsyncRead + Send + Unpin>;
+pub(super) type Writer = Box<dyn AsyncWrite + Send + Unpin>;
+
+/// Connects to `HOST:PORT`, and makes the TLS handshake.
+pub(super) async fn open(
+    address: &str,
+    tls: Option<&TlsConfig>,
+) -> Result<(Reader, Writer), ClientError> {
+    let connect_error = |why: io::Error| ClientError::Connect {
+        address: address.to_owned(),
+        why: why.to_string(),
+    };
+    let stream = connect(address).await.map_err(connect_error)?;
+    stream.set_nodelay(true).map_err(connect_error)?;
+    let Some(config) = tls else {
+        let (reader, writer) = stream.into_split();
+        return Ok((Box::new(reader), Box::new(writer)));
+    };
+    let handshake = timeout(PROMPT_TIMEOUT, Box::pin(config.handshake(address, stream))).await;
+    let address = address.to_owned();
+    match handshake {
+        Ok(Ok(stream)) => {
+            let (reader, writer) = tokio::io::split(stream);
+            Ok((Box::new(reader), Box::new(writer)))
+        }
+        Ok(Err(error)) => Err(match tls::refusal(&error) {
+            Some(why) => ClientError::Tls { address, why },
+            None => ClientError::Connection {
+                address,
+                why: format!("no TLS handshake: {error}"),
+            },
+        }),
+        Err(_) => Err(ClientError::TimedOut {
+            request: "the TLS handshake",
+            address,
+        }),
+    }
+}
 
 /// Connects to `HOST:PORT`, at the first of its IP addresses that answers.
-pub(super) async fn connect(address: &str) -> io::Result<TcpStream> {
+async fn connect(address: &str) -> io::Result<TcpStream> {
     let addresses = timeout(PROMPT_TIMEOUT, lookup_host(address)).await??;
     first_that_answers(addresses, TcpStream::connect).await
 }

@@ -1,117 +1,76 @@
-//! One connection to a broker. Requests are pipelined; the broker answers them in order.
+//! One connection to a broker.
+//!
+//! `connect` opens it, with or without TLS. `pipeline` carries its requests, and `authentication`
+//! logs in. If the broker closes a new connection, `diagnosis` finds out whether its listener has
+//! another security protocol.
 
+mod authentication;
 mod connect;
+mod diagnosis;
+mod pipeline;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
-use kafka_wire::{
-    ApiVersionsRequest, FindCoordinatorRequest, JoinGroupRequest, KafkaRequest, MetadataRequest,
-    OutboundFrameLimits, RequestResponsePair, SyncGroupRequest, encode_request,
-    response_header_version_for,
-};
-use kafka_wire_core::{ApiVersion, DecodeLimits, KafkaDecode, KafkaEncode, StrBytes};
-use parking_lot::Mutex;
-use tokio::io::AsyncWriteExt;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
+use kafka_wire::{KafkaRequest, RequestResponsePair};
+use kafka_wire_core::KafkaEncode;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::Instant;
 
-use super::ClientError;
-use super::frame::{MAX_FRAME_BYTES, read_frame, skip_tagged_fields};
-use super::retry::{DelayCallback, REPORT_THRESHOLD};
-use crate::message;
+use super::retry::DelayCallback;
+use super::{ClientError, ClientSecurity};
+use authentication::authenticate;
+use pipeline::RequestPipeline;
 
-/// The timeout of a TCP connect to one IP address, and of requests that a broker answers from
-/// memory. It is short, so that the client soon leaves a broker that hangs and tries the next.
+/// The timeout of a TCP connect to one IP address, of a TLS handshake, and of requests that a broker
+/// answers from memory. It is short, so that the client soon leaves a broker that hangs and tries
+/// the next.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of all other requests. It exceeds the time that the requests themselves allow a
-/// broker to wait, which is 30 s.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
-/// A rebalance that takes longer is reported. That of a new group takes at least 3 s, because the
-/// coordinator waits for more members.
-const REBALANCE_REPORT_THRESHOLD: Duration = Duration::from_secs(10);
-/// The name of this client in the broker's logs.
-const CLIENT_ID: &str = "chronik-cli";
-/// The capacity of the write queue, in requests.
-const WRITE_QUEUE: usize = 16;
 
-type SharedInFlightRequests = Arc<Mutex<InFlightRequests>>;
-
-/// A request in the write queue.
-struct QueuedRequest {
-    frame: BytesMut,
-    /// Notified when the frame is written. Requests with a response do not need this.
-    written: Option<oneshot::Sender<()>>,
-}
-
-/// Requests without a response yet.
-#[derive(Default)]
-struct InFlightRequests {
-    /// The correlation id of each request, and where its response goes. The oldest is first.
-    requests: VecDeque<(i32, oneshot::Sender<Bytes>)>,
-    /// Why the connection ended. After that there are no requests.
-    closed: Option<String>,
-}
-
-/// An open connection, with the API versions that the broker supports.
+/// An open connection, on which the client has logged in if it has credentials.
 pub struct BrokerConnection {
-    address: String,
-    write_queue: mpsc::Sender<QueuedRequest>,
-    in_flight: SharedInFlightRequests,
-    next_correlation_id: AtomicI32,
-    /// The oldest and the newest version of each API, by API key.
-    api_versions: HashMap<i16, (i16, i16)>,
-    on_delay: DelayCallback,
-    /// Whether `on_delay` was called because a response takes long. It is called again only after
-    /// another response has come in time.
-    delay_reported: AtomicBool,
-    /// The reading and the writing task. Dropping the connection ends them.
-    _tasks: JoinSet<()>,
+    pipeline: Arc<RequestPipeline>,
+    security: Arc<ClientSecurity>,
+    /// When to log in again (KIP-368), if the session ends at all. A request holds the lock while
+    /// it is queued, so that it never gets between the messages of a login.
+    renewal: Option<Arc<Mutex<Option<Instant>>>>,
+    /// Whether the broker has accepted a login, or answered a request that may need one.
+    is_accepted: AtomicBool,
 }
 
 impl BrokerConnection {
-    /// Connects to `HOST:PORT` and fetches the API versions.
-    pub async fn open(address: &str, on_delay: DelayCallback) -> Result<Self, ClientError> {
-        let connect_error = |why: std::io::Error| ClientError::Connect {
-            address: address.to_owned(),
-            why: why.to_string(),
+    /// Connects to `HOST:PORT`, fetches the API versions, and logs in.
+    pub async fn open(
+        address: &str,
+        security: Arc<ClientSecurity>,
+        on_delay: DelayCallback,
+    ) -> Result<Self, ClientError> {
+        let pipeline = match RequestPipeline::open(address, security.tls.as_ref(), on_delay).await {
+            Ok(pipeline) => Arc::new(pipeline),
+            Err(error) => {
+                return Err(diagnosis::explain_failed_open(address, &security, error).await);
+            }
         };
-        let stream = connect::connect(address).await.map_err(connect_error)?;
-        stream.set_nodelay(true).map_err(connect_error)?;
-        let (reader, writer) = stream.into_split();
-        let (write_queue, queued) = mpsc::channel(WRITE_QUEUE);
-        let in_flight = SharedInFlightRequests::default();
-        let mut tasks = JoinSet::new();
-        tasks.spawn(read_responses(reader, in_flight.clone()));
-        tasks.spawn(write_requests(writer, queued, in_flight.clone()));
-        let mut connection = Self {
-            address: address.to_owned(),
-            write_queue,
-            in_flight,
-            next_correlation_id: AtomicI32::new(0),
-            api_versions: HashMap::new(),
-            on_delay,
-            delay_reported: AtomicBool::new(false),
-            _tasks: tasks,
-        };
-        connection.api_versions = connection.fetch_api_versions().await?;
-        Ok(connection)
+        let renewal = authenticate(&pipeline, &security).await?;
+        Ok(Self {
+            pipeline,
+            renewal: renewal.map(|at| Arc::new(Mutex::new(Some(at)))),
+            is_accepted: AtomicBool::new(security.sasl.is_some()),
+            security,
+        })
     }
 
     /// The address that the connection was opened to.
     pub fn address(&self) -> &str {
-        &self.address
+        self.pipeline.address()
     }
 
     /// Whether the connection has ended.
     pub fn is_closed(&self) -> bool {
-        self.in_flight.lock().closed.is_some()
+        self.pipeline.is_closed()
     }
 
     /// Sends a request at the newest version that both sides support, and waits for the response.
@@ -129,9 +88,23 @@ impl BrokerConnection {
         newest: i16,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        let version = self.version_for::<R>(newest)?;
-        let response = self.enqueue(request, version).await?;
-        self.receive::<R>(response, version).await
+        let version = self.pipeline.version_for::<R>(newest)?;
+        let session = self.valid_session().await?;
+        let response = self.pipeline.enqueue(request, version).await?;
+        drop(session);
+        match self.pipeline.receive::<R>(response, version).await {
+            Ok(response) => {
+                self.is_accepted.store(true, Ordering::Relaxed);
+                Ok(response)
+            }
+            Err(error) if self.is_accepted.load(Ordering::Relaxed) => Err(error),
+            Err(error) => {
+                let explained =
+                    diagnosis::explain_first_request(&self.pipeline, &self.security, error);
+                // Boxed, so that the future of every request does not have its size.
+                Err(Box::pin(explained).await)
+            }
+        }
     }
 
     /// Sends a request that has no response, which is Produce with acks=0. Waits until it is
@@ -141,243 +114,29 @@ impl BrokerConnection {
         newest: i16,
         request: &R,
     ) -> Result<(), ClientError> {
-        let version = self.version_for::<R>(newest)?;
-        let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
-        let frame = self.encode(request, version, correlation_id)?;
-        // The system accepts bytes for a connection that the broker has closed, and drops them.
-        if self.is_closed() {
-            return Err(self.closed_error());
-        }
-        let (sender, written) = oneshot::channel();
-        let queued = QueuedRequest {
-            frame,
-            written: Some(sender),
-        };
-        self.write_queue
-            .send(queued)
-            .await
-            .map_err(|_| self.closed_error())?;
-        self.wait_in_time::<R, ()>(written).await
+        let _session = self.valid_session().await?;
+        self.pipeline.send_without_response(newest, request).await
     }
 
-    async fn fetch_api_versions(&self) -> Result<HashMap<i16, (i16, i16)>, ClientError> {
-        let request = message!(ApiVersionsRequest {
-            client_software_name: StrBytes::from("chronik"),
-            client_software_version: StrBytes::from(env!("CARGO_PKG_VERSION")),
+    /// Logs in again if the session is about to end. Returns the lock for queueing a request.
+    async fn valid_session(&self) -> Result<Option<OwnedMutexGuard<Option<Instant>>>, ClientError> {
+        let Some(renewal) = &self.renewal else {
+            return Ok(None);
+        };
+        let mut renewal = Arc::clone(renewal).lock_owned().await;
+        if renewal.is_none_or(|at| Instant::now() < at) {
+            return Ok(Some(renewal));
+        }
+        let (pipeline, security) = (Arc::clone(&self.pipeline), Arc::clone(&self.security));
+        // A task of its own, so that a caller that drops its request does not leave half a login.
+        let login = tokio::spawn(async move {
+            let next = authenticate(&pipeline, &security).await;
+            *renewal = next.inspect_err(|why| pipeline.close(&why.to_string()))?;
+            Ok(Some(renewal))
         });
-        let version = ApiVersion::new(3);
-        let response = self.enqueue(&request, version).await?;
-        let response = self
-            .receive::<ApiVersionsRequest>(response, version)
-            .await?;
-        Ok(response
-            .api_keys
-            .iter()
-            .map(|api| (api.api_key, (api.min_version, api.max_version)))
-            .collect())
+        login.await.map_err(|why| {
+            self.pipeline
+                .connection_error(&format!("the login has ended: {why}"))
+        })?
     }
-
-    /// The newest version that both sides support and that is not newer than `newest`.
-    fn version_for<R: KafkaRequest>(&self, newest: i16) -> Result<ApiVersion, ClientError> {
-        let supported = R::SUPPORTED_VERSIONS;
-        let unsupported = || ClientError::Unsupported {
-            api: R::NAME,
-            address: self.address.clone(),
-        };
-        let (broker_min, broker_max) = self
-            .api_versions
-            .get(&R::API_KEY.value())
-            .copied()
-            .ok_or_else(unsupported)?;
-        let version = broker_max.min(supported.max().value()).min(newest);
-        if version < broker_min || version < supported.min().value() {
-            return Err(unsupported());
-        }
-        Ok(ApiVersion::new(version))
-    }
-
-    fn encode<R: KafkaRequest + KafkaEncode>(
-        &self,
-        request: &R,
-        version: ApiVersion,
-        correlation_id: i32,
-    ) -> Result<BytesMut, ClientError> {
-        let mut frame = BytesMut::new();
-        let limits = OutboundFrameLimits::new(MAX_FRAME_BYTES);
-        encode_request(
-            &mut frame,
-            correlation_id,
-            Some(StrBytes::from(CLIENT_ID)),
-            request,
-            version,
-            limits,
-        )
-        .map_err(|why| self.connection_error(&format!("can't encode {}: {why}", R::NAME)))?;
-        Ok(frame)
-    }
-
-    /// Queues a request to be written. Returns the receiver of its response.
-    async fn enqueue<R: KafkaRequest + KafkaEncode>(
-        &self,
-        request: &R,
-        version: ApiVersion,
-    ) -> Result<oneshot::Receiver<Bytes>, ClientError> {
-        let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
-        let frame = self.encode(request, version, correlation_id)?;
-        let (sender, receiver) = oneshot::channel();
-        // The request enters both queues without an await in between. So both have the same order,
-        // even if this future is dropped.
-        let permit = self
-            .write_queue
-            .reserve()
-            .await
-            .map_err(|_| self.closed_error())?;
-        let mut in_flight = self.in_flight.lock();
-        if let Some(why) = &in_flight.closed {
-            return Err(self.connection_error(why));
-        }
-        in_flight.requests.push_back((correlation_id, sender));
-        permit.send(QueuedRequest {
-            frame,
-            written: None,
-        });
-        Ok(receiver)
-    }
-
-    async fn receive<R: RequestResponsePair>(
-        &self,
-        response: oneshot::Receiver<Bytes>,
-        version: ApiVersion,
-    ) -> Result<R::Response, ClientError> {
-        let mut frame = self.wait_in_time::<R, Bytes>(response).await?;
-        let header = response_header_version_for::<R>(version)
-            .map_err(|why| self.connection_error(&why.to_string()))?;
-        if header >= 1 {
-            skip_tagged_fields(&mut frame)
-                .ok_or_else(|| self.connection_error("it sent a malformed response header"))?;
-        }
-        R::Response::decode_from_bytes(frame, version, DecodeLimits::default()).map_err(|why| {
-            self.connection_error(&format!("can't decode the response to {}: {why}", R::NAME))
-        })
-    }
-
-    /// Waits for the response to a request, or until it is written, but not longer than the
-    /// request's timeout. A timeout closes the connection, so that no further request is sent to a
-    /// broker that hangs.
-    async fn wait_in_time<R: KafkaRequest, T>(
-        &self,
-        mut event: oneshot::Receiver<T>,
-    ) -> Result<T, ClientError> {
-        let timeout = if is_answered_from_memory::<R>() {
-            PROMPT_TIMEOUT
-        } else {
-            REQUEST_TIMEOUT
-        };
-        let threshold = if waits_for_members::<R>() {
-            REBALANCE_REPORT_THRESHOLD
-        } else {
-            REPORT_THRESHOLD
-        };
-        if let Ok(received) = tokio::time::timeout(threshold, &mut event).await {
-            self.delay_reported.store(false, Ordering::Relaxed);
-            return received.map_err(|_| self.closed_error());
-        }
-        if !self.delay_reported.swap(true, Ordering::Relaxed) {
-            (self.on_delay)(&ClientError::Unanswered {
-                request: R::NAME,
-                address: self.address.clone(),
-            });
-        }
-        let remaining = timeout.saturating_sub(threshold);
-        if let Ok(received) = tokio::time::timeout(remaining, event).await {
-            return received.map_err(|_| self.closed_error());
-        }
-        let error = ClientError::TimedOut {
-            request: R::NAME,
-            address: self.address.clone(),
-        };
-        close(&self.in_flight, &error.to_string());
-        Err(error)
-    }
-
-    fn closed_error(&self) -> ClientError {
-        let why = self.in_flight.lock().closed.clone();
-        self.connection_error(why.as_deref().unwrap_or("closed"))
-    }
-
-    fn connection_error(&self, why: &str) -> ClientError {
-        ClientError::Connection {
-            address: self.address.clone(),
-            why: why.to_owned(),
-        }
-    }
-}
-
-/// Whether a broker answers this request from memory, without a disk or another node.
-fn is_answered_from_memory<R: KafkaRequest>() -> bool {
-    [
-        ApiVersionsRequest::API_KEY,
-        MetadataRequest::API_KEY,
-        FindCoordinatorRequest::API_KEY,
-    ]
-    .contains(&R::API_KEY)
-}
-
-/// Whether a broker answers this request only when the other members of the group have sent theirs.
-fn waits_for_members<R: KafkaRequest>() -> bool {
-    [JoinGroupRequest::API_KEY, SyncGroupRequest::API_KEY].contains(&R::API_KEY)
-}
-
-/// Marks the connection as closed. Dropping the senders fails all requests in flight.
-fn close(in_flight: &SharedInFlightRequests, why: &str) {
-    let mut in_flight = in_flight.lock();
-    in_flight.closed.get_or_insert_with(|| why.to_owned());
-    in_flight.requests.clear();
-}
-
-/// Writes queued requests. This is a task of its own, so that a caller can drop its request without
-/// leaving half a frame on the connection.
-async fn write_requests(
-    mut stream: OwnedWriteHalf,
-    mut queued: mpsc::Receiver<QueuedRequest>,
-    in_flight: SharedInFlightRequests,
-) {
-    while let Some(QueuedRequest { frame, written }) = queued.recv().await {
-        if let Err(why) = stream.write_all(&frame).await {
-            close(&in_flight, &why.to_string());
-            return;
-        }
-        if let Some(written) = written {
-            // This fails if the caller has dropped its request, which is no error.
-            let _ = written.send(());
-        }
-    }
-}
-
-/// Passes each response to the oldest request in flight, until the connection ends.
-async fn read_responses(mut stream: OwnedReadHalf, in_flight: SharedInFlightRequests) {
-    let why = loop {
-        let mut frame = match read_frame(&mut stream).await {
-            Ok(frame) => frame,
-            Err(why) if why.kind() == std::io::ErrorKind::UnexpectedEof => {
-                break "closed by the broker".to_owned();
-            }
-            Err(why) => break why.to_string(),
-        };
-        if frame.len() < 4 {
-            break "it sent a response without a header".to_owned();
-        }
-        let correlation_id = frame.get_i32();
-        let oldest = in_flight.lock().requests.pop_front();
-        match oldest {
-            // If the caller has dropped its request, the response is dropped too.
-            Some((expected, response)) if expected == correlation_id => drop(response.send(frame)),
-            _ => {
-                break format!(
-                    "it answered a request that was not sent (correlation id {correlation_id})"
-                );
-            }
-        }
-    };
-    close(&in_flight, &why);
 }

@@ -11,7 +11,8 @@ const PRODUCE_VERSION: i16 = 12;
 #[tokio::test]
 async fn a_request_without_a_response_is_sent_only_when_it_is_written() {
     let broker = MockBroker::start(|_| Reaction::Hang).await;
-    let connection = BrokerConnection::open(&broker.address(), Arc::new(|_| ())).await;
+    let connection =
+        BrokerConnection::open(&broker.address(), Arc::default(), Arc::new(|_| ())).await;
     let connection = connection.expect("the mock broker accepts connections");
     let request = ProduceRequest::default();
     let mut sending = Box::pin(connection.send_without_response(PRODUCE_VERSION, &request));

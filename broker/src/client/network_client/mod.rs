@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::error::{check, check_topic};
 use super::retry::{DelayCallback, RetryMonitor, retry, retry_while};
-use super::{BrokerConnection, ClientError};
+use super::{BrokerConnection, ClientError, ClientSecurity};
 use crate::message;
 use crate::protocol::ErrorCode;
 
@@ -60,6 +60,7 @@ enum Purpose {
 pub struct NetworkClient {
     /// `HOST:PORT[,HOST:PORT…]`
     bootstrap_servers: String,
+    security: Arc<ClientSecurity>,
     /// The address of each broker, from the last Metadata response.
     brokers: Mutex<HashMap<i32, String>>,
     /// The last connection to each address for each purpose. It may be closed.
@@ -69,24 +70,31 @@ pub struct NetworkClient {
 }
 
 impl NetworkClient {
-    /// Connects to the first bootstrap server that answers.
+    /// Connects to the first bootstrap server that answers, in plaintext and without a login.
     pub async fn connect(bootstrap_servers: &str) -> Result<Arc<Self>, ClientError> {
-        Self::connect_with_callback(bootstrap_servers, Arc::new(|_| ())).await
+        Self::connect_with(
+            bootstrap_servers,
+            ClientSecurity::default(),
+            Arc::new(|_| ()),
+        )
+        .await
     }
 
-    /// Like `connect`. `on_delay` is called when retries or responses take long.
-    pub async fn connect_with_callback(
+    /// Like `connect`, with TLS and SASL. `on_delay` is called when retries or responses take long.
+    pub async fn connect_with(
         bootstrap_servers: &str,
+        security: ClientSecurity,
         on_delay: DelayCallback,
     ) -> Result<Arc<Self>, ClientError> {
-        let client = Arc::new(Self::new(bootstrap_servers, on_delay));
+        let client = Arc::new(Self::new(bootstrap_servers, security, on_delay));
         client.any_broker().await?;
         Ok(client)
     }
 
-    fn new(bootstrap_servers: &str, on_delay: DelayCallback) -> Self {
+    fn new(bootstrap_servers: &str, security: ClientSecurity, on_delay: DelayCallback) -> Self {
         Self {
             bootstrap_servers: bootstrap_servers.to_owned(),
+            security: Arc::new(security),
             brokers: Mutex::default(),
             connections: Mutex::default(),
             retry_monitor: Mutex::default(),
@@ -97,7 +105,7 @@ impl NetworkClient {
     /// A client without bootstrap servers.
     #[cfg(test)]
     pub(super) fn unconnected() -> Arc<Self> {
-        Arc::new(Self::new("", Arc::new(|_| ())))
+        Arc::new(Self::new("", ClientSecurity::default(), Arc::new(|_| ())))
     }
 
     /// Notes that a request is retried because of this error. Calls `on_delay` if retries take
@@ -126,7 +134,9 @@ impl NetworkClient {
         for address in addresses {
             match self.connection(address, Purpose::Control).await {
                 Ok(connection) => return Ok(connection),
-                Err(why) => last_error = Some(why),
+                Err(why) if why.is_retriable() => last_error = Some(why),
+                // The other servers would refuse the same credentials.
+                Err(why) => return Err(why),
             }
         }
         Err(last_error.unwrap_or_else(|| ClientError::Connect {
@@ -164,7 +174,9 @@ impl NetworkClient {
         if let Some(connection) = self.open_connection(address, purpose) {
             return Ok(connection);
         }
-        let opened = Arc::new(BrokerConnection::open(address, self.on_delay.clone()).await?);
+        let open = BrokerConnection::open(address, self.security.clone(), self.on_delay.clone());
+        // Boxed, because the future is large, and rarely needed.
+        let opened = Arc::new(Box::pin(open).await?);
         let mut connections = self.connections.lock();
         // Another task may have opened a connection in the meantime. Then all tasks use that one,
         // because a producer takes another connection for a new leader.

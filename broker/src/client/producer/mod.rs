@@ -238,7 +238,11 @@ async fn max_message_bytes(
     client: &Arc<NetworkClient>,
     topic: &str,
 ) -> Result<Option<usize>, ClientError> {
-    let configs = retry(client, || topic_configs(client, topic)).await?;
+    let configs = match retry(client, || topic_configs(client, topic)).await {
+        // The right to write does not include the right to see the settings.
+        Err(why) if why.is(ErrorCode::TopicAuthorizationFailed) => return Ok(None),
+        configs => configs?,
+    };
     let config = configs
         .iter()
         .find(|config| config.name.as_str() == "max.message.bytes");
@@ -255,7 +259,14 @@ async fn init_producer_id(
     });
     retry(client, || async {
         let response = client.any_broker().await?.send(&request).await?;
-        check(|| "get a producer id".to_owned(), response.error_code, None)?;
+        // A client that may write to no topic gets this error, although it needs an ACL for one.
+        let code = match response.error_code {
+            code if code == ErrorCode::ClusterAuthorizationFailed.code() => {
+                ErrorCode::TopicAuthorizationFailed.code()
+            }
+            code => code,
+        };
+        check(|| "get a producer id".to_owned(), code, None)?;
         let invalid = |why: InvalidId| {
             ClientError::refused(
                 "get a producer id",

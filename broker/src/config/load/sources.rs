@@ -142,7 +142,14 @@ fn value_text(value: &serde_yaml::Value) -> Option<String> {
 }
 
 /// Variables, without `CHRONIK_`, that set flags of the command line and are no settings of a node.
-const FLAG_VARIABLES: &[&str] = &["CONFIG", "LOG", "LOG_FORMAT", "BOOTSTRAP", "ADMIN"];
+const FLAG_VARIABLES: &[&str] = &[
+    "CONFIG",
+    "LOG",
+    "LOG_FORMAT",
+    "BOOTSTRAP",
+    "ADMIN",
+    "COMMAND_CONFIG",
+];
 
 /// Variables, without `CHRONIK_`, that the first release ignored. Somebody may still set them.
 const IGNORED_VARIABLES: &[&str] = &[

@@ -49,6 +49,7 @@ pub(crate) use self::shard::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
     ShareGroupRequest, StableOffsets,
 };
+use super::high_watermarks::HighWatermarks;
 use crate::coordinator::context::CoordinatorContext;
 use crate::coordinator::runtime::{CoordinatorRuntime, Reply};
 use crate::protocol::ErrorCode;
@@ -57,6 +58,8 @@ use crate::protocol::ErrorCode;
 pub struct GroupCoordinator {
     options: Arc<GroupOptions>,
     pub(crate) runtime: Arc<CoordinatorRuntime<GroupCoordinatorShard>>,
+    /// For the lag of groups.
+    pub high_watermarks: Arc<HighWatermarks>,
     /// Cancelled by [`Self::release`].
     releasing: CancellationToken,
 }
@@ -78,6 +81,7 @@ impl GroupCoordinator {
         Arc::new(Self {
             options,
             runtime,
+            high_watermarks: HighWatermarks::new(context),
             releasing: CancellationToken::new(),
         })
     }

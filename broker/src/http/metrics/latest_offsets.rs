@@ -1,7 +1,8 @@
 //! The latest offsets of the partitions that groups consume, for the lag of the groups.
 //!
 //! The coordinator of a group leads only some of these partitions. It asks the leaders of the others
-//! with ListOffsets, as a Kafka client does, because nodes of all versions answer that.
+//! at their gRPC port. Nodes of earlier releases lack that call, and have only a plaintext listener.
+//! They get ListOffsets, as from a Kafka client.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,10 +12,12 @@ use futures::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
+use crate::client::BrokerConnection;
 use crate::client::offsets::list_latest_offsets_of_leader;
-use crate::client::{BrokerConnection, ClientError};
+use crate::ids::NodeId;
 use crate::io::flood::RateLimitedLog;
 use crate::kafka::Broker;
+use crate::metadata::{ClusterVersion, Image, Node};
 
 /// Maximum time that a request for metrics waits for other nodes.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,8 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the last known offset of a partition is used while its leader does not return a new one.
 const MAX_AGE: Duration = Duration::from_mins(1);
-/// Maximum number of partitions in a ListOffsets request. The leader answers other clients between
-/// two of them.
+/// Maximum number of partitions in a request. The leader does other work between two of them.
 const MAX_PARTITIONS: usize = 1000;
 
 /// A partition by the name of its topic and its index.
@@ -55,7 +57,8 @@ impl LatestOffsets {
     ) -> HashMap<TopicPartition, i64> {
         let mut known = self.0.lock().await;
         known.offsets.retain(|id, _| partitions.contains(id));
-        let led_by_others = known.update_from_replicas(broker, partitions);
+        let image = broker.metadata.image();
+        let led_by_others = known.update_from_replicas(broker, &image, partitions);
         let now = Instant::now();
         if known
             .asked_at
@@ -64,7 +67,10 @@ impl LatestOffsets {
         {
             let requests = led_by_others
                 .iter()
-                .map(|(address, partitions)| ask_leader(address, partitions, now + TIMEOUT));
+                .filter_map(|(leader, partitions)| Some((image.node(*leader)?, partitions)))
+                .map(|(leader, partitions)| {
+                    ask_leader(broker, &image, leader, partitions, now + TIMEOUT)
+                });
             for (id, offset) in join_all(requests).await.into_iter().flatten() {
                 known.set(id, offset);
             }
@@ -87,15 +93,14 @@ impl KnownOffsets {
         self.offsets.insert(id, KnownOffset { offset, known_at });
     }
 
-    /// Updates the offsets of partitions that this node leads. Returns the others by the address of
-    /// their leader.
+    /// Updates the offsets of partitions that this node leads. Returns the others by their leader.
     fn update_from_replicas(
         &mut self,
         broker: &Broker,
+        image: &Image,
         partitions: BTreeSet<TopicPartition>,
-    ) -> BTreeMap<String, Vec<TopicPartition>> {
-        let image = broker.metadata.image();
-        let mut led_by_others: BTreeMap<String, Vec<TopicPartition>> = BTreeMap::new();
+    ) -> BTreeMap<NodeId, Vec<TopicPartition>> {
+        let mut led_by_others: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
         for id in partitions {
             let (topic, index) = &id;
             let replica = broker.partitions.by_name(topic, *index);
@@ -109,10 +114,7 @@ impl KnownOffsets {
             let leader = registration.and_then(|registration| registration.leader);
             match leader {
                 Some(leader) if leader != broker.node => {
-                    if let Some(node) = image.node(leader) {
-                        let address = format!("{}:{}", node.host, node.port);
-                        led_by_others.entry(address).or_default().push(id);
-                    }
+                    led_by_others.entry(leader).or_default().push(id);
                 }
                 Some(_) => {}
                 // Without a leader there are no new records, so the offset is still the latest.
@@ -131,45 +133,78 @@ impl KnownOffsets {
 static UNKNOWN_LAG: RateLimitedLog =
     RateLimitedLog::new("unanswered requests for the latest offsets");
 
-/// Logs that a leader did not answer. Nodes ask each other at their addresses for clients. So the
-/// usual cause is such an address that only clients can reach.
-fn log_unknown_lag(address: &str, why: &str) {
-    if let Some(line) = UNKNOWN_LAG.line() {
-        let left_out = line.left_out();
-        tracing::warn!(address, why, left_out, "the lag of some groups is unknown");
-    }
-}
+type Offsets = Vec<(TopicPartition, i64)>;
 
 /// Asks a leader for the latest offsets. Returns those that it has sent before the deadline.
 async fn ask_leader(
-    address: &str,
+    broker: &Broker,
+    image: &Image,
+    leader: &Node,
     partitions: &[TopicPartition],
     deadline: Instant,
-) -> Vec<(TopicPartition, i64)> {
+) -> Offsets {
     let mut offsets = Vec::with_capacity(partitions.len());
     let ask = async {
-        let leader = BrokerConnection::open(address, Arc::new(|_| ())).await?;
-        for partitions in partitions.chunks(MAX_PARTITIONS) {
-            let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-            for (topic, index) in partitions {
-                by_topic.entry(topic).or_default().push(*index);
-            }
-            let listed = list_latest_offsets_of_leader(&leader, &by_topic).await?;
-            let listed = listed.into_iter();
-            offsets.extend(listed.map(|((topic, index), offset)| ((topic.into(), index), offset)));
+        if leader.newest_version >= ClusterVersion::SECURITY {
+            ask_as_node(broker, image, leader.id, partitions, &mut offsets).await
+        } else {
+            ask_as_client(leader, partitions, &mut offsets).await
         }
-        Ok::<(), ClientError>(())
     };
-    match timeout_at(deadline, ask).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => {
-            log_unknown_lag(address, &error.to_string());
-        }
-        Err(_) => {
-            log_unknown_lag(address, "no answer in time");
-        }
+    let outcome = timeout_at(deadline, ask).await;
+    if let Err(why) = outcome.unwrap_or_else(|_| Err("no answer in time".to_owned()))
+        && let Some(line) = UNKNOWN_LAG.line()
+    {
+        let (leader, left_out) = (leader.id.get(), line.left_out());
+        tracing::warn!(leader, why, left_out, "the lag of some groups is unknown");
     }
     offsets
+}
+
+async fn ask_as_node(
+    broker: &Broker,
+    image: &Image,
+    leader: NodeId,
+    partitions: &[TopicPartition],
+    offsets: &mut Offsets,
+) -> Result<(), String> {
+    let with_id = |(name, index): &TopicPartition| {
+        let id = crate::ids::TopicPartition {
+            topic: image.topic(name)?.id,
+            partition: (*index).try_into().ok()?,
+        };
+        Some(((Arc::clone(name), *index), id))
+    };
+    for partitions in partitions.chunks(MAX_PARTITIONS) {
+        let (names, ids): (Vec<_>, Vec<_>) = partitions.iter().filter_map(with_id).unzip();
+        let listed = broker.groups.high_watermarks.ask(leader, &ids).await;
+        let listed = names
+            .into_iter()
+            .zip(listed.map_err(|status| status.message().to_owned())?);
+        offsets.extend(listed.filter_map(|(name, offset)| Some((name, offset?))));
+    }
+    Ok(())
+}
+
+/// The usual cause of an error is an advertised address that only clients can reach.
+async fn ask_as_client(
+    leader: &Node,
+    partitions: &[TopicPartition],
+    offsets: &mut Offsets,
+) -> Result<(), String> {
+    let address = format!("{}:{}", leader.host, leader.port);
+    let leader = BrokerConnection::open(&address, Arc::default(), Arc::new(|_| ())).await;
+    let leader = leader.map_err(|why| why.to_string())?;
+    for partitions in partitions.chunks(MAX_PARTITIONS) {
+        let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for (topic, index) in partitions {
+            by_topic.entry(topic).or_default().push(*index);
+        }
+        let listed = list_latest_offsets_of_leader(&leader, &by_topic).await;
+        let listed = listed.map_err(|why| why.to_string())?.into_iter();
+        offsets.extend(listed.map(|((topic, index), offset)| ((topic.into(), index), offset)));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -180,7 +215,7 @@ mod tests {
     use super::*;
     use crate::kafka::testing::TestBroker;
     use crate::metadata::testing::{Cluster, ids, node};
-    use crate::metadata::{Command, NewTopic, Node};
+    use crate::metadata::{Command, NewTopic};
     use crate::stream::Acks;
     use crate::stream::testing::{append, batch};
 
@@ -194,12 +229,21 @@ mod tests {
         connections.count()
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_leader_that_does_not_answer_is_asked_once_a_second_and_delays_nothing_for_longer() {
+    /// A port that accepts connections and never answers.
+    fn silent_port() -> TcpListener {
         let silent = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
         silent.set_nonblocking(true).expect("it is a socket");
-        let address = silent.local_addr().expect("it listens");
-        let broker = TestBroker::start();
+        silent
+    }
+
+    /// A broker that leads topic `here`. Topic `there` is led by a node with these ports.
+    fn broker_with_peer(
+        newest_version: ClusterVersion,
+        kafka: &TcpListener,
+        grpc: &TcpListener,
+    ) -> TestBroker {
+        let address = kafka.local_addr().expect("it listens");
+        let broker = TestBroker::at_first_version();
         let partition = broker.node.partition("here");
         append(&partition, batch(3), Acks::Leader).expect("it is taken");
         broker.node.flush();
@@ -207,9 +251,16 @@ mod tests {
             node: Node {
                 host: address.ip().to_string(),
                 port: address.port(),
+                newest_version,
                 ..node(1)
             },
             acked_may_be_lost: false,
+        });
+        broker.node.command(Command::AdmitMember {
+            node: node(1).id,
+            directory: node(1).directory,
+            address: grpc.local_addr().expect("it listens").to_string(),
+            vote: false,
         });
         broker.node.command(Command::CreateTopic(NewTopic {
             name: "there".to_owned(),
@@ -217,6 +268,24 @@ mod tests {
             assignment: vec![ids(&[1])],
             configs: vec![],
         }));
+        broker
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_of_this_release_is_not_asked_at_its_listener_for_clients() {
+        let (kafka, grpc) = (silent_port(), silent_port());
+        let broker = broker_with_peer(ClusterVersion::SECURITY, &kafka, &grpc);
+        let (offsets, start) = (LatestOffsets::default(), Instant::now());
+        let consumed = BTreeSet::from([("there".into(), 0)]);
+        assert!(offsets.list(&broker.broker, consumed).await.is_empty());
+        assert!(start.elapsed() <= TIMEOUT + Duration::from_millis(10));
+        assert_eq!((accept_all(&kafka), accept_all(&grpc)), (0, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_does_not_answer_is_asked_once_a_second_and_delays_nothing_for_longer() {
+        let silent = silent_port();
+        let broker = broker_with_peer(ClusterVersion::FIRST, &silent, &silent_port());
         let here: TopicPartition = ("here".into(), 0);
         let consumed = BTreeSet::from([here.clone(), ("there".into(), 0)]);
         let offsets = LatestOffsets::default();
