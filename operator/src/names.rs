@@ -38,6 +38,11 @@ pub const FORMER_SIZE: &str = "chronik.io/former-size";
 pub const TEMPLATE_HASH: &str = "chronik.io/template-hash";
 /// Annotation of a pod: its rack, which is the zone of its Kubernetes node. A space if it has none.
 pub const RACK: &str = "chronik.io/rack";
+/// Annotation of a pod: the addresses of its external listeners, as `NAME://HOST:PORT,…`.
+pub const ADVERTISED_LISTENERS: &str = "chronik.io/advertised-listeners";
+/// Annotation of a pod: the hash of the listeners' certificates. A kubelet updates the files of a Secret
+/// at once when the pod changes, and otherwise within two minutes.
+pub const LISTENER_CERTIFICATES: &str = "chronik.io/listener-certificates";
 /// Annotation of a PodDisruptionBudget: the number of pods without the label [`IN_SYNC`].
 pub const UNSYNCED_PODS: &str = "chronik.io/unsynced-pods";
 /// Annotation of a volume claim: the id of the cluster whose data it holds.
@@ -97,6 +102,23 @@ pub fn unsynced_policy(cluster: &str) -> String {
 /// The Service that Kafka clients connect to first.
 pub fn bootstrap_service(cluster: &str) -> String {
     format!("{cluster}-bootstrap")
+}
+
+/// The Service of a node for an external listener, or with `None` the listener's bootstrap Service.
+pub fn listener_service(cluster: &str, listener: &str, node: Option<i32>) -> String {
+    match node {
+        Some(id) => format!("{cluster}-{listener}-{id}"),
+        None => format!("{cluster}-{listener}-bootstrap"),
+    }
+}
+
+pub fn ingress(cluster: &str, listener: &str) -> String {
+    format!("{cluster}-{listener}")
+}
+
+/// Label of a pod: how one of its listeners is reached and protected.
+pub fn listener_label(listener: &str) -> String {
+    format!("chronik.io/listener-{listener}")
 }
 
 pub fn stateful_set(cluster: &str, pool: &str) -> String {

@@ -14,7 +14,7 @@ use crate::kubectl::{Kubectl, selector};
 /// The number of lines that are collected of each log.
 const MAX_LOG_LINES: &str = "20000";
 /// The kinds of objects that are collected. Secrets must not be among them.
-const OBJECT_KINDS: &str = "statefulsets,pods,persistentvolumeclaims,services,endpointslices,configmaps,poddisruptionbudgets,networkpolicies";
+const OBJECT_KINDS: &str = "statefulsets,pods,persistentvolumeclaims,services,ingresses,endpointslices,configmaps,poddisruptionbudgets,networkpolicies";
 
 /// Files in the archive, and the arguments of `chronik` whose output they contain.
 const BROKER_COMMANDS: [(&str, &[&str]); 4] = [

@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde_json::{Value, json};
 
+use super::listener_settings::{self, CERTIFICATES_PATH};
 use super::{DesiredCluster, DesiredPool, config};
 use crate::crd::PoolTemplate;
 use crate::names;
@@ -13,8 +14,12 @@ pub(super) const TLS_VOLUME: &str = "tls";
 /// The volume with the certificates and keys of all nodes in the pool. Only the container that copies
 /// one of them has access to it.
 pub(super) const POOL_TLS_VOLUME: &str = "pool-tls";
-/// The volume with the file that contains the pod's rack.
+/// The volume with the files that contain the pod's rack and its external addresses.
 pub(super) const POD_INFO_VOLUME: &str = "pod";
+/// The file in that volume with the addresses.
+pub(super) const ADDRESSES_FILE: &str = "advertised-listeners";
+/// The volume with the certificates of the listeners.
+pub(super) const LISTENERS_VOLUME: &str = "chronik-listeners";
 
 /// All addresses of the machine, IPv6 and IPv4.
 const ANY_ADDRESS: &str = "[::]";
@@ -93,18 +98,32 @@ pub(super) fn broker(
         json!({ "name": TLS_VOLUME, "mountPath": TLS_PATH, "readOnly": true }),
         json!({ "name": POD_INFO_VOLUME, "mountPath": POD_INFO_PATH, "readOnly": true }),
     ];
+    let listeners = desired.listeners();
+    if listeners.has_tls() {
+        mounts.push(
+            json!({ "name": LISTENERS_VOLUME, "mountPath": CERTIFICATES_PATH, "readOnly": true }),
+        );
+    }
+    for listener in listeners.all.iter().filter(|it| it.jwks_ca().is_some()) {
+        let (name, path) = listener_settings::jwks_volume(listener);
+        mounts.push(json!({ "name": name, "mountPath": path, "readOnly": true }));
+    }
     mounts.extend(overrides.volume_mounts.iter().map(|it| json!(it)));
+    let ports = listeners.all.iter().map(|it| (it.name.as_str(), it.port));
+    let ports: Vec<Value> = ports
+        .chain([
+            ("wal", names::WAL_PORT),
+            ("grpc", names::GRPC_PORT),
+            ("http", names::HTTP_PORT),
+        ])
+        .map(|(name, number)| json!({ "name": name, "containerPort": number, "protocol": "TCP" }))
+        .collect();
     json!({
         "name": names::BROKER_CONTAINER,
         "image": desired.image,
         "args": ["start", "--config", format!("{}/{}", config::MOUNT_PATH, config::FILE_NAME)],
         "env": environment,
-        "ports": [
-            { "name": desired.spec.kafka_port_name(), "containerPort": desired.spec.kafka_port(), "protocol": "TCP" },
-            { "name": "wal", "containerPort": names::WAL_PORT, "protocol": "TCP" },
-            { "name": "grpc", "containerPort": names::GRPC_PORT, "protocol": "TCP" },
-            { "name": "http", "containerPort": names::HTTP_PORT, "protocol": "TCP" },
-        ],
+        "ports": ports,
         "resources": resources,
         // The last lines of a failed broker's log are shown in the cluster's `Stalled` condition.
         "terminationMessagePolicy": "FallbackToLogsOnError",
@@ -135,15 +154,16 @@ fn environment(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
     let host = names::pod_host(&desired.name, &desired.namespace, "$(POD_NAME)");
     let index = format!("metadata.labels['{}']", names::POD_INDEX);
     // Brokers of earlier versions can't listen on `[::]` on machines without IPv6. So the address
-    // changes only together with the image.
-    let any_address = if desired.existing.listens_on_ipv4_only(&desired.image) {
+    // changes only together with the image, or with named listeners, which those brokers lack.
+    let listeners = desired.listeners();
+    let any_address = if !listeners.named && desired.existing.listens_on_ipv4_only(&desired.image) {
         ANY_IPV4
     } else {
         ANY_ADDRESS
     };
     let value = |name: &str, value: String| json!({ "name": name, "value": value });
     let listen = |name: &str, port: i32| value(name, format!("{any_address}:{port}"));
-    vec![
+    let mut variables = vec![
         pod_name_variable(),
         value(
             "CHRONIK_POOL_FIRST_NODE_ID",
@@ -153,11 +173,11 @@ fn environment(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
         value("CHRONIK_CLUSTER_ID", desired.cluster_id.clone()),
         value("CHRONIK_INITIAL_VOTERS", desired.initial_voters()),
         value("CHRONIK_SEEDS", desired.seeds()),
-        listen("CHRONIK_KAFKA_ADDR", desired.spec.kafka_port()),
-        value(
-            "CHRONIK_ADVERTISED_ADDR",
-            format!("{host}:{}", desired.spec.kafka_port()),
-        ),
+    ];
+    let file = format!("{POD_INFO_PATH}/{ADDRESSES_FILE}");
+    let settings = listener_settings::variables(&listeners, &host, any_address, file);
+    variables.extend(settings.into_iter().map(|(name, it)| value(&name, it)));
+    variables.extend([
         value(
             "CHRONIK_GRPC_ADVERTISED_ADDR",
             format!("{host}:{}", names::GRPC_PORT),
@@ -168,5 +188,6 @@ fn environment(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
         listen("CHRONIK_GRPC_ADDR", names::GRPC_PORT),
         listen("CHRONIK_HTTP_ADDR", names::HTTP_PORT),
         listen("CHRONIK_WAL_RECEIVER_ADDR", names::WAL_PORT),
-    ]
+    ]);
+    variables
 }

@@ -57,7 +57,8 @@ fn with_former_fields(mut template: Value, desired: &DesiredCluster, pool: &Desi
     variables.retain(|it| !DEFAULT_ADDRESSES.iter().any(|name| it["name"] == *name));
     for variable in variables {
         if variable["name"] == "CHRONIK_KAFKA_ADDR" {
-            variable["value"] = json!(format!("{ANY_IPV4}:{}", desired.spec.kafka_port()));
+            let port = desired.listeners().all[0].port;
+            variable["value"] = json!(format!("{ANY_IPV4}:{port}"));
         }
     }
     template

@@ -8,9 +8,12 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
+use serde_json::Value;
 
 use super::Kind;
 use super::containers::{ANY_IPV4, broker_container};
+use super::layout::{Layout, ListenerPort};
+use crate::certificates::listeners::CLIENTS_CA;
 use crate::names;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,8 +23,10 @@ pub struct ExistingObjects {
     bare_names: BTreeSet<Kind>,
     /// The hashes of the pod templates of StatefulSets and pods.
     template_hashes: BTreeSet<String>,
-    /// The ports on which brokers accept Kafka clients.
-    kafka_ports: BTreeSet<i32>,
+    /// The different listeners of StatefulSets, and then those of pods.
+    layouts: Vec<Layout>,
+    /// The rules of the NetworkPolicy.
+    ingress_rules: Vec<Value>,
     /// The images of brokers that listen on IPv4 addresses only.
     ipv4_images: BTreeSet<String>,
     /// The number of pods.
@@ -60,6 +65,14 @@ impl ExistingObjects {
         existing
     }
 
+    /// Adds the cluster's NetworkPolicy.
+    #[must_use]
+    pub fn with_network_policy(mut self, policy: Option<&Value>) -> Self {
+        let rules = policy.and_then(|it| it["spec"]["ingress"].as_array());
+        self.ingress_rules = rules.cloned().unwrap_or_default();
+        self
+    }
+
     fn add_template(
         &mut self,
         cluster: &str,
@@ -77,13 +90,10 @@ impl ExistingObjects {
         let Some(broker) = broker_container(spec) else {
             return;
         };
-        let ports = broker
-            .ports
-            .iter()
-            .flatten()
-            .map(|port| port.container_port);
-        self.kafka_ports
-            .extend(ports.filter(|port| !names::INTERNAL_PORTS.contains(port)));
+        let layout = Layout::read(metadata, broker);
+        if !self.layouts.contains(&layout) {
+            self.layouts.push(layout);
+        }
         let mut variables = broker.env.iter().flatten();
         let is_ipv4 = variables.any(|variable| {
             let address = variable.value.as_deref().unwrap_or_default();
@@ -103,8 +113,37 @@ impl ExistingObjects {
         self.template_hashes.contains(hash)
     }
 
-    pub(super) fn kafka_ports(&self) -> &BTreeSet<i32> {
-        &self.kafka_ports
+    pub(super) fn layouts(&self) -> &[Layout] {
+        &self.layouts
+    }
+
+    /// The ports on which brokers accept Kafka clients.
+    pub(super) fn kafka_ports(&self) -> impl Iterator<Item = &ListenerPort> {
+        self.layouts.iter().flat_map(|layout| &layout.ports)
+    }
+
+    pub fn has_tls(&self) -> bool {
+        self.kafka_ports().any(ListenerPort::has_tls)
+    }
+
+    /// Whether brokers read the certificate of a listener, or with [`CLIENTS_CA`] the clients' authority.
+    pub fn needs_certificate(&self, listener: &str) -> bool {
+        self.kafka_ports().any(|port| match listener {
+            CLIENTS_CA => port.needs_client_certificate(),
+            _ => port.name == listener && port.has_tls(),
+        })
+    }
+
+    /// The peers that the NetworkPolicy allows on a port; `null` for all. `None` if it has no rule for it.
+    pub(super) fn allowed_peers(&self, port: i32) -> Option<&Value> {
+        let has_port = |rule: &&Value| {
+            let mut ports = rule["ports"].as_array().into_iter().flatten();
+            ports.any(|it| it["port"] == port)
+        };
+        self.ingress_rules
+            .iter()
+            .find(has_port)
+            .map(|rule| &rule["from"])
     }
 
     pub(super) fn pods(&self) -> i32 {

@@ -5,7 +5,10 @@ pub mod config;
 mod containers;
 mod earlier;
 mod existing;
+mod external;
 mod hash;
+mod layout;
+mod listener_settings;
 mod objects;
 mod pod;
 mod policy;
@@ -25,6 +28,8 @@ use crate::names;
 pub use containers::broker_container;
 pub use existing::ExistingObjects;
 pub use hash::{hash, template_hash};
+pub use layout::{DesiredListeners, SECURITY_VERSION, profile};
+pub use listener_settings::broker_name;
 pub use objects::{Kind, Object};
 pub use policy::disruption_budgets;
 pub use stateful_set::pool_spec;
@@ -41,6 +46,8 @@ pub struct DesiredCluster {
     /// The container image of the brokers.
     pub image: String,
     pub cluster_id: String,
+    /// The last known cluster version. `None` until the cluster has had a Raft leader.
+    pub cluster_version: Option<i32>,
     /// The nodes that form the cluster.
     pub initial_voters: Vec<InitialVoter>,
     /// The pools in the spec, and those that were removed from it and are still being drained.
@@ -82,6 +89,21 @@ pub struct DesiredPool {
 }
 
 impl DesiredCluster {
+    /// The id and the pod's name of each node, also while the cluster is suspended.
+    pub fn nodes(&self) -> Vec<(i32, String)> {
+        let mut nodes = Vec::new();
+        for it in &self.pools {
+            let node = |ordinal| {
+                (
+                    it.pool.node_id(ordinal),
+                    names::pod(&self.name, &it.pool.name, ordinal),
+                )
+            };
+            nodes.extend((0..it.former_size.unwrap_or(it.replicas)).map(node));
+        }
+        nodes
+    }
+
     fn owner_references(&self) -> Value {
         serde_json::json!([{
             "apiVersion": "chronik.io/v1alpha1",
@@ -166,6 +188,8 @@ pub fn build(desired: &DesiredCluster) -> Vec<Object> {
             .iter()
             .map(|pool| stateful_set::stateful_set(desired, pool)),
     );
+    // These come last, because the nodes can run even if a quota or a webhook refuses one.
+    objects.extend(external::objects(desired));
     objects
 }
 

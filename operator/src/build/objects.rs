@@ -13,17 +13,19 @@ pub enum Kind {
     ConfigMap,
     Secret,
     Service,
+    Ingress,
     PodDisruptionBudget,
     StatefulSet,
 }
 
 impl Kind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::ServiceAccount,
         Self::NetworkPolicy,
         Self::ConfigMap,
         Self::Secret,
         Self::Service,
+        Self::Ingress,
         Self::PodDisruptionBudget,
         Self::StatefulSet,
     ];
@@ -46,6 +48,7 @@ impl Kind {
             Self::ConfigMap => ("", "v1", "ConfigMap", "configmaps"),
             Self::Secret => ("", "v1", "Secret", "secrets"),
             Self::Service => ("", "v1", "Service", "services"),
+            Self::Ingress => ("networking.k8s.io", "v1", "Ingress", "ingresses"),
             Self::PodDisruptionBudget => (
                 "policy",
                 "v1",

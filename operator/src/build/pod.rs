@@ -2,9 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::containers::{POD_INFO_VOLUME, POOL_TLS_VOLUME, TLS_VOLUME, broker, certificate};
-use super::{DesiredCluster, DesiredPool, config, earlier, hash, template_hash};
-use crate::crd::PoolTemplate;
+use super::containers::{
+    ADDRESSES_FILE, LISTENERS_VOLUME, POD_INFO_VOLUME, POOL_TLS_VOLUME, TLS_VOLUME, broker,
+    certificate,
+};
+use super::listener_settings::jwks_volume;
+use super::{DesiredCluster, DesiredPool, config, earlier, hash, profile, template_hash};
+use crate::certificates::CA;
+use crate::crd::{PoolTemplate, SecretRef};
 use crate::names;
 
 /// The user id and group id of the containers.
@@ -34,6 +39,11 @@ fn current_template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
     let overrides = pool.pool.template.clone().unwrap_or_default();
     let mut labels = overrides.labels.clone();
     labels.extend(names::pool_labels(&desired.name, &pool.pool.name));
+    let listeners = desired.listeners();
+    if listeners.named {
+        let all = listeners.all.iter();
+        labels.extend(all.map(|it| (names::listener_label(&it.name), profile(it))));
+    }
     let mut annotations = overrides.annotations.clone();
     let config_hash = config_hash(config::config_file(desired));
     annotations.insert(CONFIG_HASH.to_owned(), config_hash);
@@ -44,18 +54,10 @@ fn current_template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
 }
 
 fn spec(desired: &DesiredCluster, pool: &DesiredPool, overrides: &PoolTemplate) -> Value {
-    let rack = format!("metadata.annotations['{}']", names::RACK);
     let grace_seconds = overrides.termination_grace_period_seconds;
     let mut containers = vec![broker(desired, pool, overrides)];
     containers.extend(overrides.containers.iter().map(|it| json!(it)));
-    let mut volumes = vec![
-        json!({ "name": "config", "configMap": { "name": names::config_map(&desired.name) } }),
-        json!({ "name": POOL_TLS_VOLUME, "secret": { "secretName": names::pool_secret(&desired.name, &pool.pool.name) } }),
-        json!({ "name": TLS_VOLUME, "emptyDir": { "medium": "Memory", "sizeLimit": "1Mi" } }),
-        json!({ "name": POD_INFO_VOLUME, "downwardAPI": { "items": [
-            { "path": "rack", "fieldRef": { "apiVersion": "v1", "fieldPath": rack } },
-        ] } }),
-    ];
+    let mut volumes = own_volumes(desired, pool);
     volumes.extend(overrides.volumes.iter().map(|it| json!(it)));
     let mut spec = json!({
         "serviceAccountName": desired.policy_name(super::Kind::ServiceAccount),
@@ -91,6 +93,35 @@ fn spec(desired: &DesiredCluster, pool: &DesiredPool, overrides: &PoolTemplate) 
     set("dnsPolicy", unless_empty(&overrides.dns_policy));
     set("dnsConfig", unless_empty(&overrides.dns_config));
     spec
+}
+
+fn own_volumes(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
+    let listeners = desired.listeners();
+    let file = |path: &str, annotation: &str| {
+        let field = format!("metadata.annotations['{annotation}']");
+        json!({ "path": path, "fieldRef": { "apiVersion": "v1", "fieldPath": field } })
+    };
+    let mut files = vec![file("rack", names::RACK)];
+    if listeners.external().next().is_some() {
+        files.push(file(ADDRESSES_FILE, names::ADVERTISED_LISTENERS));
+    }
+    let mut volumes = vec![
+        json!({ "name": "config", "configMap": { "name": names::config_map(&desired.name) } }),
+        json!({ "name": POOL_TLS_VOLUME, "secret": { "secretName": names::pool_secret(&desired.name, &pool.pool.name) } }),
+        json!({ "name": TLS_VOLUME, "emptyDir": { "medium": "Memory", "sizeLimit": "1Mi" } }),
+        json!({ "name": POD_INFO_VOLUME, "downwardAPI": { "items": files } }),
+    ];
+    if listeners.has_tls() {
+        let secret = names::listeners_secret(&desired.name);
+        volumes.push(json!({ "name": LISTENERS_VOLUME, "secret": { "secretName": secret } }));
+    }
+    for listener in &listeners.all {
+        let (name, _) = jwks_volume(listener);
+        // The Secret may also have the server's key, which brokers must not see.
+        let volume = |it: &SecretRef| json!({ "name": name, "secret": { "secretName": it.secret_name, "items": [{ "key": CA, "path": CA }] } });
+        volumes.extend(listener.jwks_ca().map(volume));
+    }
+    volumes
 }
 
 /// The value as JSON; `None` if it is missing, or an empty list or map.

@@ -1,5 +1,7 @@
 //! The ServiceAccount, the NetworkPolicy and the PodDisruptionBudgets of a cluster.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::{DesiredCluster, Kind, Object};
@@ -15,13 +17,25 @@ pub(super) fn service_account(desired: &DesiredCluster) -> Object {
     Object::new(Kind::ServiceAccount, value)
 }
 
-/// Allows the listener's peers to connect to it, metric collectors from everywhere, connections between
+/// Allows each listener's peers to connect to it, metric collectors from everywhere, connections between
 /// the nodes, and operators to reach the admin service. The ports for nodes and operators also require
 /// a certificate; the policy keeps other pods from connecting at all.
 ///
 /// The ports are numbers, because some networks take a named port for all ports.
 pub(super) fn network_policy(desired: &DesiredCluster) -> Object {
     let nodes = json!({ "podSelector": { "matchLabels": names::selector(&desired.name) } });
+    let mut rules = kafka_rules(desired, &nodes);
+    rules.extend([
+        json!({ "ports": [port(names::HTTP_PORT)] }),
+        json!({ "from": [nodes], "ports": [port(names::WAL_PORT), port(names::GRPC_PORT)] }),
+        json!({
+            "from": [{
+                "namespaceSelector": {},
+                "podSelector": { "matchLabels": { "app.kubernetes.io/name": names::MANAGER } },
+            }],
+            "ports": [port(names::GRPC_PORT)],
+        }),
+    ]);
     let value = json!({
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
@@ -29,39 +43,60 @@ pub(super) fn network_policy(desired: &DesiredCluster) -> Object {
         "spec": {
             "podSelector": { "matchLabels": names::selector(&desired.name) },
             "policyTypes": ["Ingress"],
-            "ingress": [
-                kafka_rule(desired, &nodes),
-                { "ports": [port(names::HTTP_PORT)] },
-                { "from": [nodes], "ports": [port(names::WAL_PORT), port(names::GRPC_PORT)] },
-                {
-                    "from": [{
-                        "namespaceSelector": {},
-                        "podSelector": { "matchLabels": { "app.kubernetes.io/name": names::MANAGER } },
-                    }],
-                    "ports": [port(names::GRPC_PORT)],
-                },
-            ],
+            "ingress": rules,
         },
     });
     Object::new(Kind::NetworkPolicy, value)
 }
 
-/// Allows connections to the listener, also on a former port that pods still serve.
-fn kafka_rule(desired: &DesiredCluster, nodes: &Value) -> Value {
-    let mut numbers = desired.existing.kafka_ports().clone();
-    numbers.insert(desired.spec.kafka_port());
-    let ports: Vec<Value> = numbers.into_iter().map(port).collect();
-    let mut peers: Vec<Value> = desired
-        .spec
-        .allowed_peers()
-        .iter()
-        .map(|peer| json!(peer))
-        .collect();
-    if peers.is_empty() {
-        return json!({ "ports": ports });
+/// Allows connections to the listeners, also on former ports that pods still serve. Ports with the same
+/// peers share a rule.
+fn kafka_rules(desired: &DesiredCluster, nodes: &Value) -> Vec<Value> {
+    let mut numbers: BTreeSet<i32> = desired.existing.kafka_ports().map(|it| it.number).collect();
+    numbers.extend(desired.listeners().all.iter().map(|it| it.port));
+    let mut groups: Vec<(Value, Vec<Value>)> = Vec::new();
+    for number in numbers {
+        let peers = allowed_peers(desired, number, nodes);
+        match groups.iter_mut().find(|(it, _)| *it == peers) {
+            Some((_, ports)) => ports.push(port(number)),
+            None => groups.push((peers, vec![port(number)])),
+        }
     }
-    peers.push(nodes.clone());
-    json!({ "from": peers, "ports": ports })
+    let rule = |(peers, ports): (Value, Vec<Value>)| match peers {
+        Value::Null => json!({ "ports": ports }),
+        peers => json!({ "from": peers, "ports": ports }),
+    };
+    groups.into_iter().map(rule).collect()
+}
+
+/// The peers that may connect to a port; `null` for all. A port keeps its peers while a pod serves it in
+/// another way than the spec says, because the new peers may be meant for a listener with authentication.
+fn allowed_peers(desired: &DesiredCluster, number: i32, nodes: &Value) -> Value {
+    let listeners = &desired.spec.listeners;
+    let listener = listeners.iter().find(|it| it.port == number);
+    let mut served = desired
+        .existing
+        .kafka_ports()
+        .filter(|it| it.number == number);
+    let is_current = listener.is_some_and(|listener| served.all(|it| it.has_profile_of(listener)));
+    if let Some(former) = desired
+        .existing
+        .allowed_peers(number)
+        .filter(|_| !is_current)
+    {
+        return former.clone();
+    }
+    let peers = listener
+        .or(listeners.first())
+        .map_or(&[][..], |it| &it.allowed_peers);
+    if peers.is_empty() {
+        return Value::Null;
+    }
+    peers
+        .iter()
+        .map(|it| json!(it))
+        .chain([nodes.clone()])
+        .collect()
 }
 
 fn port(number: i32) -> Value {

@@ -1,5 +1,7 @@
-//! The Services: a headless one that gives every pod a DNS name, and one that Kafka clients connect
-//! to first.
+//! The Services: a headless one that gives every pod a DNS name, and one that Kafka clients inside
+//! Kubernetes connect to first.
+
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
@@ -42,15 +44,19 @@ pub(super) fn services(desired: &DesiredCluster) -> [Object; 2] {
     ]
 }
 
-/// The listener's port. After a change, the former port stays until no pod serves it any more.
+/// The ports of the internal listeners. After a change, a former port stays until no pod serves it any more.
 fn kafka_ports(desired: &DesiredCluster) -> Vec<Value> {
-    let current = desired.spec.kafka_port();
-    let mut ports = vec![port(desired.spec.kafka_port_name(), current, "tcp")];
-    let existing = desired.existing.kafka_ports().iter();
+    let mut listeners = desired.listeners().all;
+    listeners.retain(|it| !it.is_external());
+    let existing = desired.existing.kafka_ports().filter(|it| it.is_internal());
+    let mut former: BTreeSet<i32> = existing.map(|it| it.number).collect();
+    former.retain(|number| listeners.iter().all(|it| it.port != *number));
+    let current = listeners.iter().map(|it| port(&it.name, it.port, "tcp"));
     // No listener can have such a name, because it is longer than 15 characters.
-    let former = existing.filter(|port| **port != current);
-    ports.extend(former.map(|number| port(&format!("former-listener-{number}"), *number, "tcp")));
-    ports
+    let former = former
+        .into_iter()
+        .map(|number| port(&format!("former-listener-{number}"), number, "tcp"));
+    current.chain(former).collect()
 }
 
 /// The target is a number, because pods may have another name for the port until they are replaced.

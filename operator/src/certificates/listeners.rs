@@ -76,6 +76,12 @@ impl ListenerFiles {
         self.data.contains_key(&certificate_entry(listener))
     }
 
+    /// All certificates as PEM, without the keys.
+    pub fn certificates(&self) -> impl Iterator<Item = &[u8]> {
+        let entries = self.data.iter();
+        entries.filter_map(|(entry, pem)| entry.strip_suffix(".crt").map(|_| pem.as_slice()))
+    }
+
     /// The listeners that have a certificate, each with its source. With these the certificates are
     /// renewed without the spec.
     pub fn sources(&self) -> impl Iterator<Item = (String, Source)> {

@@ -3,8 +3,10 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::authority::{PROPAGATION_SECONDS, RotationPhase};
+use super::authority::{APPLICATION_SECONDS, PROPAGATION_SECONDS, RotationPhase};
 use super::certificate::parse;
+use super::clients::{ClientsCa, ClientsCaError, USER_CERTIFICATE};
+use super::listeners::ListenerFiles;
 use super::*;
 
 fn start() -> Timestamp {
@@ -168,4 +170,132 @@ fn an_authority_begins_its_succession_when_a_third_of_its_time_is_left() {
         ca(Some(current.data()), after(4 * 365 * DAY)).phase(),
         RotationPhase::NextTrusted
     );
+}
+
+fn ca_for(
+    purpose: CaPurpose,
+    before: Option<&ClusterCa>,
+    now: Timestamp,
+    rotate: bool,
+) -> ClusterCa {
+    ClusterCa::load_or_create(purpose, before.map(ClusterCa::data), "c1", now, rotate)
+        .expect("a CA")
+}
+
+/// Applications read their Secrets when they start, so a planned rotation waits for them.
+#[test]
+fn only_a_requested_rotation_does_not_wait_for_applications() {
+    let begin = 1220 * DAY;
+    let phase_ends = |purpose, rotate| {
+        let mut current = ca_for(purpose, None, start(), false);
+        current = ca_for(purpose, Some(&current), after(begin), rotate);
+        let mut ends = Vec::new();
+        let (short, long) = (PROPAGATION_SECONDS, APPLICATION_SECONDS);
+        for seconds in [short, 2 * short, long - 1, long + short, long + 2 * short] {
+            let next = ca_for(purpose, Some(&current), after(begin + seconds), false);
+            ends.extend((next.phase() != current.phase()).then_some(seconds));
+            current = next;
+        }
+        ends
+    };
+    let (short, long) = (PROPAGATION_SECONDS, APPLICATION_SECONDS);
+    assert_eq!(
+        phase_ends(CaPurpose::Listeners, false),
+        [long + short, long + 2 * short]
+    );
+    assert_eq!(phase_ends(CaPurpose::Clients, false), [short, long + short]);
+    for purpose in [CaPurpose::Listeners, CaPurpose::Clients] {
+        assert_eq!(phase_ends(purpose, true), [short, 2 * short]);
+    }
+}
+
+#[test]
+fn a_user_certificate_has_only_the_name_and_is_kept_until_it_is_due() {
+    let own = ca_for(CaPurpose::Clients, None, start(), false);
+    let authority = ClientsCa::read(own.data()).expect("a CA");
+    let issue = |name, current, days| authority.user_certificate(name, current, after(days * DAY));
+    let first = issue("orders", None, 0).expect("a certificate");
+    assert_eq!(
+        parse(&first[USER_CERTIFICATE]).expect("PEM").subject,
+        "CN=orders"
+    );
+    assert_eq!(first[CA], own.trust_bundle());
+    assert_eq!(
+        issue("orders", Some(&first), 200).expect("a certificate"),
+        first
+    );
+    assert_ne!(
+        issue("orders", Some(&first), 250).expect("a certificate"),
+        first
+    );
+    assert_ne!(
+        issue("other", Some(&first), 0).expect("a certificate"),
+        first
+    );
+    assert!(matches!(
+        issue(&"n".repeat(65), None, 0),
+        Err(ClientsCaError::NameTooLong)
+    ));
+
+    let same_name = ca_for(CaPurpose::Clients, None, start(), false);
+    let renewed = ClientsCa::read(same_name.data()).expect("a CA");
+    let second = renewed.user_certificate("orders", Some(&first), start());
+    assert_ne!(
+        second.expect("a certificate")[USER_CERTIFICATE],
+        first[USER_CERTIFICATE],
+        "the CA has another key"
+    );
+}
+
+#[test]
+fn a_clients_authority_is_read_as_cert_manager_writes_it() {
+    let own = ca_for(CaPurpose::Clients, None, start(), false);
+    let (certificate, key) = (&own.data()[CA][..], &own.data()["ca.key"][..]);
+    let read = |entries: &[(&str, &[u8])]| {
+        let data = entries
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), value.to_vec()));
+        ClientsCa::read(&data.collect())?.user_certificate("orders", None, start())
+    };
+    let issued =
+        read(&[(CA, certificate), (CERTIFICATE, certificate), (KEY, key)]).expect("a certificate");
+    assert_eq!(issued[CA], certificate);
+    assert!(matches!(
+        read(&[(CA, certificate)]),
+        Err(ClientsCaError::NoKey)
+    ));
+    assert!(matches!(
+        read(&[(CERTIFICATE, certificate), (KEY, b"damaged")]),
+        Err(ClientsCaError::UnusableKey)
+    ));
+    assert!(matches!(
+        read(&[(CA, &issued[USER_CERTIFICATE])]),
+        Err(ClientsCaError::NoCertificate)
+    ));
+}
+
+#[test]
+fn a_listeners_certificate_is_issued_again_for_a_new_name_or_when_it_is_due() {
+    let authority = ca_for(CaPurpose::Listeners, None, start(), false);
+    let issue = |before: &ListenerFiles, hosts: &[&str], days| {
+        let (mut files, hosts) = (
+            before.clone(),
+            hosts.iter().map(|it| (*it).to_owned()).collect(),
+        );
+        files
+            .issue("tls", &authority, &hosts, after(days * DAY))
+            .expect("a certificate");
+        files
+    };
+    let first = issue(
+        &ListenerFiles::default(),
+        &["*.example.com", "2001:db8::1"],
+        0,
+    );
+    assert!(issue(&first, &["2001:db8::1"], 200) == first);
+    assert!(issue(&first, &["2001:db8::1"], 250) != first);
+    assert!(issue(&first, &["192.0.2.1"], 0) != first);
+    assert!(!first.is_valid_for("tls", "2001:db8::1", after(9)));
+    assert!(first.is_valid_for("tls", "2001:db8::1", after(10)));
+    assert!(!first.is_valid_for("tls", "192.0.2.1", after(10)));
 }

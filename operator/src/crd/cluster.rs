@@ -4,12 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::listener::{Authorization, Listener, SecretRef, default_kafka_port};
+use super::listener::{Authorization, Listener, SecretRef};
 use super::metadata::InheritedMetadata;
 use super::pool::Pool;
 use super::status::ChronikClusterStatus;
@@ -193,27 +192,6 @@ pub enum Rebalance {
 }
 
 impl ChronikClusterSpec {
-    /// The port for Kafka clients. The API server fills in a missing listener; a spec that did not
-    /// pass through it gets the same default here.
-    pub fn kafka_port(&self) -> i32 {
-        self.listeners
-            .first()
-            .map_or_else(default_kafka_port, |listener| listener.port)
-    }
-
-    /// The peers that may connect to the port for Kafka clients; all if empty.
-    pub fn allowed_peers(&self) -> &[NetworkPolicyPeer] {
-        self.listeners
-            .first()
-            .map_or(&[], |listener| &listener.allowed_peers)
-    }
-
-    pub fn kafka_port_name(&self) -> &str {
-        self.listeners
-            .first()
-            .map_or("kafka", |listener| &listener.name)
-    }
-
     /// The desired number of nodes in a pool of this spec.
     pub fn replicas_of(&self, pool: &Pool) -> i32 {
         // A resource in which both are missing is not read: see `ClusterObject`.

@@ -119,8 +119,8 @@ pub enum ListenerType {
 #[x_kube(
     validation = Rule::new("self.type != 'OAuthBearer' || (has(self.jwksUrl) && has(self.issuer) && has(self.audience))")
         .message("Authentication of type OAuthBearer needs jwksUrl, issuer and audience."),
-    validation = Rule::new("self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.issuer) || has(self.audience) || has(self.userNameClaim))")
-        .message("jwksUrl, issuer, audience and userNameClaim are for authentication of type OAuthBearer."),
+    validation = Rule::new("self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.userNameClaim))")
+        .message("jwksUrl, jwksCa, issuer, audience and userNameClaim are for authentication of type OAuthBearer."),
     validation = Rule::new("self.type != 'Tls' || !has(self.maxSessionSeconds)")
         .message("maxSessionSeconds is for authentication of type ScramSha512 or OAuthBearer."),
 )]
@@ -133,6 +133,10 @@ pub struct Authentication {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048), regex(pattern = "^(https?|file)://[!-~]+$"))]
     pub jwks_url: Option<String>,
+    /// Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. The
+    /// brokers' image has none of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jwks_ca: Option<SecretRef>,
     /// Issuer that tokens must name in the claim `iss`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
@@ -215,6 +219,11 @@ impl Listener {
         self.authentication.as_ref().map(|it| it.kind)
     }
 
+    /// The Secret with the authorities of the server that has the keys for tokens.
+    pub fn jwks_ca(&self) -> Option<&SecretRef> {
+        self.authentication.as_ref()?.jwks_ca.as_ref()
+    }
+
     /// The host name that the spec gives to a node, or with `None` to the bootstrap address.
     pub fn host(&self, node: Option<i32>) -> Option<String> {
         let bootstrap = self.bootstrap_host.clone().filter(|_| node.is_none());
@@ -235,6 +244,6 @@ fn fill_in(template: &str, node: Option<i32>) -> String {
     template.replace(NODE_ID, &id)
 }
 
-pub(super) fn default_kafka_port() -> i32 {
+fn default_kafka_port() -> i32 {
     9092
 }

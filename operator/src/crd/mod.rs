@@ -31,8 +31,8 @@ pub use metadata::InheritedMetadata;
 pub use object::{ClusterObject, UnreadableCluster};
 pub use pool::{Pool, Storage};
 pub use status::{
-    ChronikClusterStatus, DATA_SAFE, MetadataStatus, NodeStatus, OperationStatus, READY,
-    RECONCILING, STALLED,
+    ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, ListenerStatus, MetadataStatus, NodeStatus,
+    OperationStatus, READY, RECONCILING, STALLED,
 };
 pub use template::{AdditionalVolume, DnsPolicy, PoolTemplate};
 pub use topic::{ChronikTopic, ChronikTopicSpec, ChronikTopicStatus, TopicDeletionPolicy};

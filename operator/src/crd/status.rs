@@ -13,6 +13,8 @@ pub const RECONCILING: &str = "Reconciling";
 pub const STALLED: &str = "Stalled";
 /// Condition type: every partition has all its replicas in sync.
 pub const DATA_SAFE: &str = "DataSafe";
+/// Condition type: all nodes have the listeners and the authorization of the spec, with their addresses.
+pub const LISTENERS_READY: &str = "ListenersReady";
 
 /// Observed state of the cluster.
 // The API server adds the default to a new resource. Without it, kstatus takes the resource for
@@ -34,6 +36,7 @@ pub struct ChronikClusterStatus {
     /// Conditions of the cluster. `Ready`: it matches its spec and serves clients. `Reconciling`:
     /// the operator is changing it. `Stalled`: the operator can't continue until a person acts, and
     /// the message says what to do. `DataSafe`: every partition has all its replicas in sync.
+    /// `ListenersReady`: all nodes have the listeners and the authorization of the spec.
     pub conditions: Vec<Condition>,
     /// Number of ready nodes and of desired nodes, such as `3/3`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,9 +52,13 @@ pub struct ChronikClusterStatus {
     /// other clusters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// Address that Kafka clients connect to first, as `host:port`.
+    /// Address that Kafka clients connect to first, as `host:port`. It is that of the first
+    /// listener of type `Internal`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bootstrap_servers: Option<String>,
+    /// Listeners and their addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub listeners: Vec<ListenerStatus>,
     /// State of the Raft group that replicates the cluster's metadata.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metadata: Option<MetadataStatus>,
@@ -88,6 +95,17 @@ pub struct MetadataStatus {
     /// Version of the metadata and of the protocol between nodes. The operator raises it after all
     /// nodes were upgraded.
     pub cluster_version: i32,
+}
+
+/// Observed state of a listener.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ListenerStatus {
+    /// Name of the listener.
+    pub name: String,
+    /// Value of `bootstrap.servers` for its clients. Absent until Kubernetes has assigned an address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bootstrap_servers: Option<String>,
 }
 
 /// Observed state of a node.

@@ -5,8 +5,9 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
+use super::listener_status::ListenerReport;
 use super::status::ReconcileResults;
-use crate::crd::{ChronikClusterStatus, DATA_SAFE, READY, RECONCILING, STALLED};
+use crate::crd::{ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, READY, RECONCILING, STALLED};
 use crate::lifecycle::ClusterState;
 use crate::text::count;
 
@@ -106,11 +107,12 @@ pub(super) fn conditions(
     results: &ReconcileResults,
     ready: usize,
     desired: usize,
-) -> [NewCondition; 4] {
+) -> [NewCondition; 5] {
     let ReconcileResults {
         state,
         decision,
         recent_problem,
+        listeners,
         ..
     } = results;
     let ready = ready_condition(results, ready, desired);
@@ -129,7 +131,11 @@ pub(super) fn conditions(
         (None, None)
             if problem.is_none() && ready.status == "False" && ready.reason != SUSPENDED =>
         {
-            NewCondition::new(RECONCILING, true, STARTING, "The nodes are starting.")
+            let pending = listeners.as_ref().and_then(|it| it.pending.as_ref());
+            match pending.filter(|it| it.reason == ready.reason) {
+                Some(it) => NewCondition::new(RECONCILING, true, it.reason, it.message.clone()),
+                None => NewCondition::new(RECONCILING, true, STARTING, "The nodes are starting."),
+            }
         }
         (None, None) => {
             NewCondition::new(RECONCILING, false, "Settled", "No operation is under way.")
@@ -145,7 +151,23 @@ pub(super) fn conditions(
         ),
     };
     let data_safe = data_safe_condition(state.as_ref());
-    [ready, reconciling, stalled, data_safe]
+    let listeners = listeners_condition(listeners.as_ref());
+    [ready, reconciling, stalled, data_safe, listeners]
+}
+
+fn listeners_condition(report: Option<&ListenerReport>) -> NewCondition {
+    let Some(report) = report else {
+        return NewCondition::unknown(LISTENERS_READY, STARTING, "The cluster is not created yet.");
+    };
+    match &report.pending {
+        Some(it) => NewCondition::new(LISTENERS_READY, false, it.reason, it.message.clone()),
+        None => NewCondition::new(
+            LISTENERS_READY,
+            true,
+            "Configured",
+            "The listeners are as the spec says.",
+        ),
+    }
 }
 
 /// Its message fits in one line, and says why the cluster is not ready.
@@ -182,7 +204,11 @@ fn ready_condition(results: &ReconcileResults, ready: usize, desired: usize) -> 
     if let Some(operation) = &decision.operation {
         return NewCondition::new(READY, false, operation.kind, one_line(&operation.step));
     }
-    if let Some(problem) = problem {
+    let pending = results
+        .listeners
+        .as_ref()
+        .and_then(|it| it.pending.as_ref());
+    if let Some(problem) = problem.or(pending) {
         return NewCondition::new(READY, false, problem.reason, one_line(&problem.message));
     }
     let message = format!("{} ready.", count(desired, "node"));

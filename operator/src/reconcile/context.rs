@@ -70,6 +70,8 @@ pub(super) struct ClusterMemory {
     pub(super) failed_creations: HashMap<String, (Timestamp, Vec<String>)>,
     /// The rack annotations for the pods of Kubernetes nodes, and when the nodes were read.
     pub(super) racks: HashMap<String, (Timestamp, String)>,
+    /// The addresses of Kubernetes nodes, and when they were read.
+    pub(super) machine_addresses: HashMap<String, (Timestamp, String)>,
     /// Kubernetes nodes that are gone for good, as far as a volume waits for that.
     pub(super) lost_machines: BTreeSet<String>,
     /// Whether the volumes of a storage class can grow, and when that was read.

@@ -11,6 +11,8 @@
 //!
 //! Objects that are as they should be are not written, so a settled cluster causes no writes.
 
+mod addresses;
+mod advertised;
 mod apply;
 mod claims;
 mod cluster_state;
@@ -25,6 +27,8 @@ mod failure;
 mod grace_period;
 mod identity;
 mod in_sync;
+mod listener_secrets;
+mod listener_status;
 mod machines;
 mod next_step;
 mod nodes;

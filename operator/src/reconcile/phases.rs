@@ -9,15 +9,17 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 
+use super::addresses::Addresses;
 use super::conditions::first_conditions;
 use super::context::{ClusterMemory, Context};
-use super::dereference::{ObservedObjects, dereference};
+use super::dereference::{ObservedObjects, dereference, is_owned};
 use super::identity::{self, ClusterIdentity};
 use super::report::{report, write_status};
 use super::status::ReconcileResults;
 use super::{
-    ReconcileError, apply, claims, cluster_state, failure, in_sync, machines, next_step, orphans,
-    racks, restart, secrets, settings, validate,
+    ReconcileError, addresses, advertised, apply, claims, cluster_state, failure, in_sync,
+    listener_secrets, listener_status, machines, next_step, orphans, racks, restart, secrets,
+    settings, validate,
 };
 use crate::admin::{AdminResponses, BrokerConnections, Credentials};
 use crate::build::config::config_file;
@@ -104,6 +106,10 @@ async fn run_phases(
     if problems.is_empty() {
         problems = validate::unlabelled_volumes(context, &observed).await?;
     }
+    let undecided = desired(context, &observed, &identity, &Decision::default());
+    if problems.is_empty() {
+        problems = listener_secrets::missing_certificates(context, &observed, &undecided).await?;
+    }
     if !problems.is_empty() {
         problems.extend(rack_problem);
         return report_problems(context, &observed, identity, problems, memory, now).await;
@@ -112,7 +118,6 @@ async fn run_phases(
         return Ok(Action::requeue(Duration::ZERO));
     }
 
-    let undecided = desired(context, &observed, &identity, &Decision::default());
     let certificates = secrets::cluster_certificates(context, &observed, &undecided, now).await?;
     let credentials = Some(certificates.credentials.clone());
     let mut responses = ask_brokers(context, &observed, memory, credentials).await?;
@@ -139,25 +144,24 @@ async fn run_phases(
     desired.owned_settings =
         settings::to_record(&desired.spec.config, &owned, state.config_changes.as_ref());
     let settings_problem = claims::record_notes(context, &observed, &desired).await;
-    let mut objects = certificates.secrets;
-    let authorities = &certificates.authorities;
-    let pods = secrets::desired_pods(&desired);
-    objects.extend(
-        secrets::pool_secrets(context, &observed, &desired, &pods, authorities, now).await?,
-    );
-    objects.extend(build::build(&desired));
     // Pods read the configuration file whenever they start. While the brokers refuse a setting in the spec, they
     // keep the present file. If no broker answers, nothing new is known.
     if !responses.nodes.is_empty() {
         memory.keeps_config = state.pools.iter().any(|it| it.template_obstacle.is_some());
     }
-    let is_kept = |it: &build::Object| {
-        let is_present = observed.objects.contains_key(&(it.kind, it.name.clone()));
-        memory.keeps_config && it.kind == build::Kind::ConfigMap && is_present
-    };
-    let to_apply: Vec<&build::Object> = objects.iter().filter(|it| !is_kept(it)).collect();
-    let mut problems = apply::apply_all(context, &observed, to_apply).await?;
-    problems.extend(orphans::delete_orphans(context, &observed, &objects).await?);
+    let addresses = addresses::find(context, &observed, &desired, memory).await;
+    let problems = write_objects(
+        context,
+        &observed,
+        &desired,
+        certificates,
+        &addresses,
+        memory,
+        now,
+    )
+    .await?;
+    let address_problem =
+        advertised::annotate(context, &observed, &desired, &addresses, now).await?;
     let policy_problem =
         claims::apply_deletion_policy(context, &observed, &identity.cluster_id).await;
     next_step::take(
@@ -172,28 +176,63 @@ async fn run_phases(
     .await;
     // These problems come first, because they keep the operator from solving the others.
     decision.problems.splice(0..0, problems);
-    let patch_problems = [
+    let listeners = listener_status::report(&observed, &desired, &addresses);
+    let other_problems = [
         settings_problem,
         policy_problem,
         rack_problem,
         restart_problem,
         label_problem,
+        address_problem,
+        listeners.outdated_image(&state, &decision),
     ];
     decision
         .problems
-        .extend(patch_problems.into_iter().flatten());
+        .extend(other_problems.into_iter().flatten());
     let results = ReconcileResults {
         identity: Some(identity),
         state: Some(state),
         responses,
         decision,
+        listeners: Some(listeners),
         ..ReconcileResults::default()
     };
     report(context, &observed, results, memory, now).await
 }
 
+/// Applies the objects that differ, and deletes those that are no longer needed. Returns the problems that
+/// only a person can solve.
+async fn write_objects(
+    context: &Context,
+    observed: &ObservedObjects,
+    desired: &DesiredCluster,
+    certificates: secrets::ClusterCertificates,
+    addresses: &Addresses,
+    memory: &ClusterMemory,
+    now: Timestamp,
+) -> Result<Vec<Problem>, ReconcileError> {
+    let mut objects = certificates.secrets;
+    let authorities = &certificates.authorities;
+    let pods = secrets::desired_pods(desired);
+    objects
+        .extend(secrets::pool_secrets(context, observed, desired, &pods, authorities, now).await?);
+    let (of_listeners, certificate_problems) =
+        listener_secrets::listener_secrets(context, observed, desired, addresses, now).await?;
+    objects.extend(of_listeners);
+    objects.extend(build::build(desired));
+    let is_kept = |it: &build::Object| {
+        let is_present = observed.objects.contains_key(&(it.kind, it.name.clone()));
+        memory.keeps_config && it.kind == build::Kind::ConfigMap && is_present
+    };
+    let to_apply: Vec<&build::Object> = objects.iter().filter(|it| !is_kept(it)).collect();
+    let mut problems = apply::apply_all(context, observed, to_apply).await?;
+    problems.extend(orphans::delete_orphans(context, observed, &objects).await?);
+    problems.extend(certificate_problems);
+    Ok(problems)
+}
+
 /// Reports problems that keep the cluster from being created or changed. Only the status, renewed
-/// certificates and the disruption budget are written.
+/// certificates, the pods' addresses and the disruption budget are written.
 async fn report_problems(
     context: &Context,
     observed: &ObservedObjects,
@@ -203,7 +242,15 @@ async fn report_problems(
     now: Timestamp,
 ) -> Result<Action, ReconcileError> {
     let mut desired = desired(context, observed, &identity, &Decision::default());
-    problems.extend(secrets::renew(context, observed, &desired, now).await?);
+    // The StatefulSets keep their sizes.
+    for pool in &mut desired.pools {
+        let set = observed.stateful_sets.get(&pool.pool.name);
+        let replicas = set.and_then(|set| set.spec.as_ref()?.replicas);
+        pool.replicas = replicas.unwrap_or(0);
+    }
+    let addresses = addresses::find(context, observed, &desired, memory).await;
+    problems.extend(secrets::renew(context, observed, &desired, &addresses, now).await?);
+    problems.extend(advertised::annotate(context, observed, &desired, &addresses, now).await?);
     let credentials = secrets::present_credentials(observed, &identity.cluster_id);
     let responses = ask_brokers(context, observed, memory, credentials).await?;
     let (hashes, growth_obstacles) = (BTreeMap::new(), BTreeMap::new());
@@ -217,12 +264,6 @@ async fn report_problems(
     );
     // Machines are drained whatever is wrong with the spec.
     desired.max_unavailable = lifecycle::max_unavailable(&state);
-    // The StatefulSets keep their sizes.
-    for pool in &mut desired.pools {
-        let set = observed.stateful_sets.get(&pool.pool.name);
-        let replicas = set.and_then(|set| set.spec.as_ref()?.replicas);
-        pool.replicas = replicas.unwrap_or(0);
-    }
     problems.extend(in_sync::label_pods(context, observed, &state).await);
     let budgets = build::disruption_budgets(&desired);
     if observed
@@ -235,6 +276,7 @@ async fn report_problems(
         identity: Some(identity),
         state: Some(state),
         responses,
+        listeners: Some(listener_status::report(observed, &desired, &addresses)),
         decision: Decision {
             problems,
             ..Decision::default()
@@ -312,7 +354,13 @@ pub(super) fn desired(
                 .unwrap_or_else(|| pool.storage.size.clone()),
             pool,
         });
+    let status = observed.cluster.status.as_ref();
+    let mut objects = observed.objects.iter();
+    let policy = objects.find(|((kind, _), it)| {
+        *kind == build::Kind::NetworkPolicy && is_owned(it.as_ref(), &observed.uid)
+    });
     DesiredCluster {
+        cluster_version: status.and_then(|it| Some(it.metadata.as_ref()?.cluster_version)),
         pools: pools.collect(),
         name: observed.name.clone(),
         namespace: observed.namespace.clone(),
@@ -328,7 +376,8 @@ pub(super) fn desired(
             observed.objects.keys(),
             observed.stateful_sets.values(),
             &observed.pods,
-        ),
+        )
+        .with_network_policy(policy.map(|(_, it)| &it.data)),
         spec,
     }
 }

@@ -52,13 +52,10 @@ pub(super) async fn report(
     results.decision.problems.extend(unlabelled);
 
     let unavoidable = unavoidable_partitions(&results, memory).await;
-    let port = observed.cluster.spec.kafka_port();
-    let service = names::bootstrap_service(&observed.name);
     let status = status(&StatusInputs {
         cluster: &observed.cluster,
         results: &results,
         unavoidable,
-        bootstrap_servers: format!("{service}.{}.svc:{port}", observed.namespace),
         default_image: &context.settings.default_image,
         now,
     });

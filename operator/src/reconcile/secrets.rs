@@ -9,10 +9,12 @@ use kube::ResourceExt;
 use kube::api::Api;
 
 use super::ReconcileError;
+use super::addresses::Addresses;
 use super::apply::apply_all;
 use super::context::Context;
 use super::dereference::{ObservedObjects, belongs_to};
 use super::error::Attempt;
+use super::listener_secrets::listener_secrets;
 use crate::admin::Credentials;
 use crate::build::{self, DesiredCluster, DesiredPool, Kind, Object};
 use crate::certificates::{self, CaPurpose, ClusterCa, ROTATE_ANNOTATION, SecretData};
@@ -27,20 +29,31 @@ pub(super) struct ClusterCertificates {
     pub(super) secrets: Vec<Object>,
 }
 
+/// Reads a Secret from the cache.
+pub(super) fn cached(
+    observed: &ObservedObjects,
+    name: &str,
+) -> Result<Option<Secret>, ReconcileError> {
+    let Some(object) = observed.objects.get(&(Kind::Secret, name.to_owned())) else {
+        return Ok(None);
+    };
+    let unreadable = |source| ReconcileError::Unreadable {
+        object: format!("Secret {name}"),
+        source,
+    };
+    let value = serde_json::to_value(object.as_ref()).map_err(unreadable)?;
+    serde_json::from_value(value).map(Some).map_err(unreadable)
+}
+
 /// Reads a Secret from the cache. If it is not there, the API server is asked, because an outdated
 /// cache must not lead to a new authority.
-async fn read(
+pub(super) async fn read(
     context: &Context,
     observed: &ObservedObjects,
     name: &str,
 ) -> Result<Option<Secret>, ReconcileError> {
-    if let Some(object) = observed.objects.get(&(Kind::Secret, name.to_owned())) {
-        let unreadable = |source| ReconcileError::Unreadable {
-            object: format!("Secret {name}"),
-            source,
-        };
-        let value = serde_json::to_value(object.as_ref()).map_err(unreadable)?;
-        return serde_json::from_value(value).map(Some).map_err(unreadable);
+    if let Some(secret) = cached(observed, name)? {
+        return Ok(Some(secret));
     }
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &observed.namespace);
     let found = api
@@ -50,7 +63,7 @@ async fn read(
     Ok(found.filter(|secret| belongs_to(secret, &observed.name, &observed.uid)))
 }
 
-fn data(secret: Option<&Secret>) -> Option<SecretData> {
+pub(super) fn data(secret: Option<&Secret>) -> Option<SecretData> {
     let data = secret?.data.as_ref()?;
     Some(
         data.iter()
@@ -72,6 +85,35 @@ fn rotation_request(secret: &Secret, current: &SecretData) -> Option<String> {
 /// The key in the authority's Secret with the value of the last request that was followed.
 const ROTATED: &str = "rotated";
 
+/// Reads the authority in the Secret `name`. Creates it, or continues its rotation, where needed.
+pub(super) async fn authority(
+    context: &Context,
+    observed: &ObservedObjects,
+    purpose: CaPurpose,
+    name: &str,
+    cluster_id: &str,
+    now: Timestamp,
+) -> Result<ClusterCa, ReconcileError> {
+    let secret = read(context, observed, name).await?;
+    let current = data(secret.as_ref());
+    let rotation = secret
+        .as_ref()
+        .zip(current.as_ref())
+        .and_then(|(secret, current)| rotation_request(secret, current));
+    let mut ca = ClusterCa::load_or_create(
+        purpose,
+        current.as_ref(),
+        cluster_id,
+        now,
+        rotation.is_some(),
+    )?;
+    if let Some(requested) = rotation {
+        // A rotation that is already under way fulfils the request, too.
+        ca.note(ROTATED, requested.into_bytes());
+    }
+    Ok(ca)
+}
+
 /// Creates or renews the authority and the operator's certificate where needed.
 pub(super) async fn cluster_certificates(
     context: &Context,
@@ -80,23 +122,8 @@ pub(super) async fn cluster_certificates(
     now: Timestamp,
 ) -> Result<ClusterCertificates, ReconcileError> {
     let authority_name = names::authority_secret(&observed.name);
-    let secret = read(context, observed, &authority_name).await?;
-    let current = data(secret.as_ref());
-    let rotation = secret
-        .as_ref()
-        .zip(current.as_ref())
-        .and_then(|(secret, current)| rotation_request(secret, current));
-    let mut authorities = ClusterCa::load_or_create(
-        CaPurpose::Nodes,
-        current.as_ref(),
-        &desired.cluster_id,
-        now,
-        rotation.is_some(),
-    )?;
-    if let Some(requested) = rotation {
-        // A rotation that is already under way fulfils the request, too.
-        authorities.note(ROTATED, requested.into_bytes());
-    }
+    let (purpose, id) = (CaPurpose::Nodes, &desired.cluster_id);
+    let authorities = authority(context, observed, purpose, &authority_name, id, now).await?;
     let operator_name = names::operator_secret(&observed.name);
     let current = data(read(context, observed, &operator_name).await?.as_ref());
     let operator = certificates::operator_certificate(
@@ -182,6 +209,7 @@ pub(super) async fn renew(
     context: &Context,
     observed: &ObservedObjects,
     desired: &DesiredCluster,
+    addresses: &Addresses,
     now: Timestamp,
 ) -> Result<Vec<Problem>, ReconcileError> {
     let current = |name: &str| observed.objects.get(&(Kind::Secret, name.to_owned()));
@@ -195,10 +223,14 @@ pub(super) async fn renew(
     } = cluster_certificates(context, observed, desired, now).await?;
     let pods = present_pods(observed);
     secrets.extend(pool_secrets(context, observed, desired, &pods, &authorities, now).await?);
+    let (of_listeners, mut problems) =
+        listener_secrets(context, observed, desired, addresses, now).await?;
+    secrets.extend(of_listeners);
     secrets.retain(|secret| {
         current(&secret.name).is_none_or(|live| live.data["data"] != secret.value["data"])
     });
-    apply_all(context, observed, &secrets).await
+    problems.extend(apply_all(context, observed, &secrets).await?);
+    Ok(problems)
 }
 
 /// The Secrets of the pools, each with a certificate for every pod of the pool.

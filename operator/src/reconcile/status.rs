@@ -5,6 +5,7 @@ use kube::ResourceExt;
 
 use super::conditions::conditions;
 use super::identity::ClusterIdentity;
+use super::listener_status::ListenerReport;
 use crate::admin::{self, AdminResponses};
 use crate::crd::{
     ChronikCluster, ChronikClusterStatus, MetadataStatus, NodeStatus, OperationStatus,
@@ -22,6 +23,8 @@ pub(super) struct ReconcileResults {
     pub(super) state: Option<ClusterState>,
     pub(super) responses: AdminResponses,
     pub(super) decision: Decision,
+    /// `None` without an identity.
+    pub(super) listeners: Option<ListenerReport>,
     /// A problem that may pass by itself. It is not in the decision.
     pub(super) recent_problem: Option<Problem>,
 }
@@ -31,7 +34,6 @@ pub(super) struct StatusInputs<'a> {
     pub(super) results: &'a ReconcileResults,
     /// Partitions that become unavailable whatever the order of stops.
     pub(super) unavoidable: Vec<String>,
-    pub(super) bootstrap_servers: String,
     /// The image that this operator chooses for new clusters.
     pub(super) default_image: &'a str,
     pub(super) now: Timestamp,
@@ -43,6 +45,7 @@ pub(super) fn status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus {
         state,
         responses,
         decision,
+        listeners,
         ..
     } = inputs.results;
     let before = inputs.cluster.status.clone().unwrap_or_default();
@@ -76,7 +79,12 @@ pub(super) fn status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus {
             None => before.replicas,
         }),
         selector: scalable.map(|pool| selector(inputs.cluster, &pool.name)),
-        bootstrap_servers: Some(inputs.bootstrap_servers.clone()),
+        bootstrap_servers: listeners
+            .as_ref()
+            .map_or(before.bootstrap_servers, |it| it.bootstrap_servers.clone()),
+        listeners: listeners
+            .as_ref()
+            .map_or(before.listeners, |it| it.listeners.clone()),
         // Without an answer the last known metadata stay. Their presence means that the cluster was
         // formed.
         metadata: metadata_status(responses).or_else(|| {

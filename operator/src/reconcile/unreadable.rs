@@ -13,6 +13,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
+use super::addresses::Addresses;
 use super::conditions::failed_conditions;
 use super::context::{ClusterMemory, Context};
 use super::dereference::dereference;
@@ -89,7 +90,8 @@ async fn renew_certificates(
         initial_voters: Vec::new(),
     };
     let desired = phases::desired(context, &observed, &identity, &Decision::default());
-    for problem in secrets::renew(context, &observed, &desired, Timestamp::now()).await? {
+    let (addresses, now) = (Addresses::new(), Timestamp::now());
+    for problem in secrets::renew(context, &observed, &desired, &addresses, now).await? {
         tracing::warn!(
             cluster = observed.name,
             namespace = observed.namespace,

@@ -1,5 +1,6 @@
 //! The objects of a cluster.
 
+mod listeners;
 mod overrides;
 mod released;
 
@@ -34,6 +35,7 @@ fn desired(spec: Value) -> DesiredCluster {
         uid: "0b1c".to_owned(),
         image: "chronik:1".to_owned(),
         cluster_id: "c1".to_owned(),
+        cluster_version: None,
         initial_voters: (0..3)
             .map(|id| InitialVoter {
                 node_id: id,

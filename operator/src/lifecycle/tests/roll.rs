@@ -283,6 +283,19 @@ fn a_wrong_identity_stops_every_disruption_and_is_shown() {
 }
 
 #[test]
+fn clusters_of_all_earlier_versions_are_raised_in_one_step() {
+    for version in [1, 2] {
+        let mut state = settled(3);
+        state.metadata.as_mut().expect("a leader").cluster_version = version;
+        for id in 0..3 {
+            let report = state.pod_mut(id).report.as_mut();
+            report.expect("the broker reports").supported_version = 3;
+        }
+        assert_eq!(step(&state), Some(Step::SetClusterVersion(3)));
+    }
+}
+
+#[test]
 fn the_cluster_version_is_raised_once_every_node_runs_it() {
     let mut state = settled(3);
     for id in 0..2 {

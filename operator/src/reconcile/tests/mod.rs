@@ -3,6 +3,7 @@
 mod api_server;
 mod claims;
 mod identity;
+mod listeners;
 mod merge;
 mod nodes;
 mod paths;

@@ -53,7 +53,6 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         cluster: &serde_json::from_value(cluster).expect("a cluster"),
         results: &results,
         unavoidable: vec![],
-        bootstrap_servers: String::new(),
         default_image: "1",
         now: Timestamp::UNIX_EPOCH,
     })
@@ -97,7 +96,6 @@ fn reconciling_names_an_operation_that_is_stalled() {
         cluster: &cluster,
         results: &results,
         unavoidable: vec![],
-        bootstrap_servers: String::new(),
         default_image: "",
         now: Timestamp::UNIX_EPOCH,
     };
