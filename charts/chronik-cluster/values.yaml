@@ -25,11 +25,18 @@ config:
   default.replication.factor: "3"
   min.insync.replicas: "2"
 
-# Listener for Kafka clients inside the Kubernetes cluster. Exactly one is supported.
+# Listeners for Kafka clients. At least one is Internal. docs/kubernetes-listeners.md explains TLS, authentication and access
+# from outside.
 listeners:
   - name: kafka
     type: Internal
     port: 9092
+
+# Turns the authorizer on, such as {superUsers: [admin]}, or {} without super users. With null every client may do everything.
+authorization: null
+
+# Secret with the authority of client certificates, such as {secretName: clients-ca}. With null the operator creates one.
+clientsCa: null
 
 # Container image of the brokers. Defaults to the operator's default image at the time when the cluster is created.
 image: ""

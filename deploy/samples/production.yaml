@@ -1,4 +1,7 @@
 # Three brokers on three different Kubernetes nodes. Their volumes are kept when the cluster is deleted.
+#
+# Clients connect to events-bootstrap:9093 with TLS and a password, and may do only what their ChronikUser allows. They
+# trust ca.crt in the Secret events-cluster-ca-cert, and find their password in the Secret with the name of their user.
 apiVersion: chronik.io/v1alpha1
 kind: ChronikCluster
 metadata:
@@ -28,6 +31,15 @@ spec:
                     app.kubernetes.io/name: chronik
                     app.kubernetes.io/instance: events
   metadataVoters: 3
+  listeners:
+    - name: kafka
+      port: 9093
+      tls: true
+      authentication:
+        type: ScramSha512
+  # Turns the authorizer on. Users in superUsers may do everything.
+  authorization:
+    superUsers: []
   config:
     default.replication.factor: "3"
     min.insync.replicas: "2"
@@ -35,3 +47,27 @@ spec:
     auto.create.topics.enable: "false"
     log.retention.ms: "604800000"
   deletionPolicy: Retain
+---
+apiVersion: chronik.io/v1alpha1
+kind: ChronikTopic
+metadata:
+  name: orders
+spec:
+  cluster: events
+  partitions: 6
+  replicas: 3
+---
+apiVersion: chronik.io/v1alpha1
+kind: ChronikUser
+metadata:
+  name: shop
+spec:
+  cluster: events
+  authentication:
+    type: scram-sha-512
+  authorization:
+    acls:
+      - resource: {type: topic, name: orders}
+        operations: [Read, Write]
+      - resource: {type: group, name: shop-, patternType: prefix}
+        operations: [Read]

@@ -28,6 +28,14 @@ spec:
   listeners:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+  {{- if kindIs "map" .Values.authorization }}
+  authorization:
+    {{- toYaml .Values.authorization | nindent 4 }}
+  {{- end }}
+  {{- with .Values.clientsCa }}
+  clientsCa:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.image }}
   image: {{ . | quote }}
   {{- end }}

@@ -29,6 +29,15 @@ metadataVoters: 5
 config: {min.insync.replicas: "2", log.retention.ms: "86400000"}
 listeners:
   - {name: clients, type: Internal, port: 19092, allowedPeers: [{podSelector: {matchLabels: {kafka: client}}}]}
+  - name: outside
+    type: LoadBalancer
+    port: 19093
+    tls: true
+    authentication: {type: Tls}
+    certificate: {secretName: kafka-tls}
+    hostTemplate: kafka-{nodeId}.example.org
+authorization: {}
+clientsCa: {secretName: clients-ca}
 image: registry.example/chronik:1.2.3
 deletionPolicy: Delete
 rebalance: OnScale
