@@ -182,7 +182,7 @@ async fn a_node_port_has_the_address_of_the_pods_machine() {
             ("events-outside-bootstrap", 30999),
         ] {
             change(&server, "services", name, |it| {
-                it["spec"]["ports"][0]["nodePort"] = json!(port)
+                it["spec"]["ports"][0]["nodePort"] = json!(port);
             });
         }
         operator.settle().await;
@@ -234,7 +234,7 @@ async fn an_address_is_advertised_after_brokers_have_a_certificate_for_it() {
     );
     issued.expect("a certificate");
     change(&server, "secrets", "events-listeners", |it| {
-        it["data"] = encoded(older.data())
+        it["data"] = encoded(older.data());
     });
     operator.settle().await;
     assert_eq!(
@@ -365,7 +365,7 @@ async fn listeners_of_a_running_cluster_wait_for_the_cluster_version() {
     );
     let set_version = |version: i32| {
         change(&server, "chronikclusters", "events", |it| {
-            it["status"]["metadata"] = json!({ "clusterVersion": version })
+            it["status"]["metadata"] = json!({ "clusterVersion": version });
         });
     };
     set_version(2);
