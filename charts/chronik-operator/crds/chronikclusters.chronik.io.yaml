@@ -45,6 +45,38 @@ spec:
           spec:
             description: Desired state of the cluster.
             properties:
+              authorization:
+                description: |-
+                  Turns the authorizer on: clients may do only what an ACL allows. Without this field every
+                  client may do everything. A change restarts the nodes one after the other.
+                nullable: true
+                properties:
+                  superUsers:
+                    description: Users that may do everything, such as `admin`, or `CN=admin` for a user with a certificate.
+                    items:
+                      maxLength: 512
+                      minLength: 1
+                      pattern: ^[^;]+$
+                      type: string
+                    maxItems: 100
+                    type: array
+                type: object
+              clientsCa:
+                description: |-
+                  Secret with the authority of client certificates. Listeners trust the certificates in its
+                  `ca.crt` and `tls.crt`. With the private key, as PKCS#8 in `ca.key` or `tls.key`, the
+                  operator also issues the certificates of users. Defaults to an authority that the operator
+                  creates and rotates.
+                nullable: true
+                properties:
+                  secretName:
+                    description: Name of the Secret, which is in the cluster's namespace.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                required:
+                - secretName
+                type: object
               config:
                 additionalProperties:
                   type: string
@@ -115,8 +147,8 @@ spec:
                   port: 9092
                   type: Internal
                 description: |-
-                  Listener for Kafka clients. Exactly one is supported: without encryption, and reachable from
-                  inside the Kubernetes cluster. Defaults to a listener `kafka` on port 9092.
+                  Listeners for Kafka clients. At least one has the type `Internal`. Defaults to a listener
+                  `kafka` on port 9092, without TLS and without authentication.
                 items:
                   description: Listener for Kafka clients.
                   properties:
@@ -224,6 +256,132 @@ spec:
                         type: object
                       maxItems: 100
                       type: array
+                    annotations:
+                      additionalProperties:
+                        type: string
+                      description: |-
+                        Annotations of the listener's Services, or of its Ingress. In the values for Services,
+                        `{nodeId}` stands for the node's id, or for `bootstrap`.
+                      maxProperties: 50
+                      type: object
+                      x-kubernetes-validations:
+                      - message: Annotations that start with chronik.io/ are reserved for the operator. Use other names.
+                        rule: self.all(key, !key.startsWith('chronik.io/'))
+                      - message: A key may have letters, digits, '-', '_' and '.', at most 63 characters, and a domain with '/' before it.
+                        rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    authentication:
+                      description: How clients prove who they are. Without it, all clients are the user `ANONYMOUS`.
+                      nullable: true
+                      properties:
+                        audience:
+                          description: Audience that tokens must name in the claim `aud`. Separate alternatives with commas.
+                          maxLength: 2048
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        issuer:
+                          description: Issuer that tokens must name in the claim `iss`.
+                          maxLength: 2048
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        jwksCa:
+                          description: |-
+                            Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. The
+                            brokers' image has none of its own.
+                          nullable: true
+                          properties:
+                            secretName:
+                              description: Name of the Secret, which is in the cluster's namespace.
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                          required:
+                          - secretName
+                          type: object
+                        jwksUrl:
+                          description: URL of the keys that tokens are signed with (JWKS).
+                          maxLength: 2048
+                          nullable: true
+                          pattern: ^(https?|file)://[!-~]+$
+                          type: string
+                        maxSessionSeconds:
+                          description: |-
+                            Seconds after which a connection must authenticate again. It limits how long a deleted user
+                            stays connected. By default there is no limit.
+                          format: int32
+                          maximum: 2147483647.0
+                          minimum: 10.0
+                          nullable: true
+                          type: integer
+                        type:
+                          description: |-
+                            `Tls`: with a certificate of the clients' authority. `ScramSha512`: with a user name and a
+                            password. `OAuthBearer`: with a signed token (JWT).
+                          enum:
+                          - Tls
+                          - ScramSha512
+                          - OAuthBearer
+                          type: string
+                        userNameClaim:
+                          description: Claim of a token that has the user name. Defaults to `sub`.
+                          maxLength: 256
+                          minLength: 1
+                          nullable: true
+                          type: string
+                      required:
+                      - type
+                      type: object
+                      x-kubernetes-validations:
+                      - message: Authentication of type OAuthBearer needs jwksUrl, issuer and audience.
+                        rule: self.type != 'OAuthBearer' || (has(self.jwksUrl) && has(self.issuer) && has(self.audience))
+                      - message: jwksUrl, jwksCa, issuer, audience and userNameClaim are for authentication of type OAuthBearer.
+                        rule: self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.userNameClaim))
+                      - message: maxSessionSeconds is for authentication of type ScramSha512 or OAuthBearer.
+                        rule: self.type != 'Tls' || !has(self.maxSessionSeconds)
+                    bootstrapHost:
+                      description: |-
+                        Host name that clients connect to first. Defaults to `hostTemplate` with `bootstrap` for
+                        `{nodeId}`, or else to the address of the load balancer, or those of the Kubernetes nodes.
+                      maxLength: 253
+                      nullable: true
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      type: string
+                    bootstrapNodePort:
+                      description: Node port of the bootstrap Service. By default Kubernetes chooses one.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    certificate:
+                      description: |-
+                        Secret with the listener's certificate in `tls.crt` and its key in `tls.key`, as cert-manager
+                        writes them. Defaults to a certificate that the operator issues and renews.
+                      nullable: true
+                      properties:
+                        secretName:
+                          description: Name of the Secret, which is in the cluster's namespace.
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - secretName
+                      type: object
+                    class:
+                      description: The `loadBalancerClass` of the Services, or the `ingressClassName` of the Ingress.
+                      maxLength: 253
+                      minLength: 1
+                      nullable: true
+                      type: string
+                    hostTemplate:
+                      description: |-
+                        Host name of each node, such as `kafka-{nodeId}.example.com`. Defaults to the address of the
+                        node's load balancer, or of its Kubernetes node. Required for `Ingress`.
+                      maxLength: 240
+                      nullable: true
+                      pattern: ^([a-z0-9][-a-z0-9.]*)?\{nodeId\}([-a-z0-9.]*[a-z0-9])?$
+                      type: string
                     name:
                       description: Name of the listener, and of its port in the pods and Services.
                       maxLength: 15
@@ -233,9 +391,18 @@ spec:
                       x-kubernetes-validations:
                       - message: A listener can't be called wal, grpc or http, because the nodes have other ports of these names.
                         rule: '!(self in [''wal'', ''grpc'', ''http''])'
+                    nodePortBase:
+                      description: The node port of each node is this number plus its id. By default Kubernetes chooses them.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
                     port:
                       default: 9092
-                      description: Port that clients connect to. Defaults to 9092.
+                      description: |-
+                        Port of the listener in the pods and Services. Defaults to 9092. Clients of a `NodePort`
+                        listener connect to node ports instead, and those of an `Ingress` listener to port 443.
                       format: int32
                       maximum: 65535.0
                       minimum: 1024.0
@@ -243,23 +410,49 @@ spec:
                       x-kubernetes-validations:
                       - message: 'The ports 9291, 9391 and 9491 are taken: nodes use them for replication, metadata and health checks.'
                         rule: '!(self in [9291, 9391, 9491])'
+                    tls:
+                      description: Whether connections are encrypted with TLS.
+                      type: boolean
                     type:
                       default: Internal
                       description: |-
-                        From where the listener can be reached. `Internal`, the default and only type, is reachable
-                        from inside the Kubernetes cluster.
+                        From where the listener can be reached. `Internal`, the default, is reachable from inside
+                        the Kubernetes cluster. `LoadBalancer` and `NodePort` create a Service of that type for each
+                        node, and one for the bootstrap address. `Ingress` creates an Ingress that passes TLS
+                        through to the nodes.
                       enum:
                       - Internal
+                      - LoadBalancer
+                      - NodePort
+                      - Ingress
                       type: string
                   required:
                   - name
                   type: object
-                maxItems: 1
+                  x-kubernetes-validations:
+                  - message: 'A listener of type Ingress needs tls: true and a hostTemplate, because the Ingress controller finds the node by the host name in the TLS handshake.'
+                    rule: self.type != 'Ingress' || (self.?tls.orValue(false) && has(self.hostTemplate))
+                  - message: 'Authentication of type Tls needs tls: true.'
+                    rule: self.?tls.orValue(false) || !has(self.authentication) || self.authentication.type != 'Tls'
+                  - message: 'A certificate is only used with tls: true.'
+                    rule: self.?tls.orValue(false) || !has(self.certificate)
+                  - message: hostTemplate, bootstrapHost and annotations are for listeners of type LoadBalancer, NodePort or Ingress.
+                    rule: self.type != 'Internal' || !(has(self.hostTemplate) || has(self.bootstrapHost) || has(self.annotations))
+                  - message: class is for listeners of type LoadBalancer or Ingress.
+                    rule: self.type in ['LoadBalancer', 'Ingress'] || !has(self.class)
+                  - message: bootstrapNodePort and nodePortBase are for listeners of type NodePort.
+                    rule: self.type == 'NodePort' || !(has(self.bootstrapNodePort) || has(self.nodePortBase))
+                maxItems: 8
                 minItems: 1
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+                x-kubernetes-validations:
+                - message: At least one listener must have the type Internal, because a node needs an address when it starts. Use allowedPeers to restrict it.
+                  rule: self.exists(l, l.type == 'Internal')
+                - message: 'Two listeners have the same port. The default is 9092: give each listener its own.'
+                  rule: self.all(a, self.exists_one(b, a.port == b.port))
               metadataVoters:
                 default: 3
                 description: |-
@@ -3014,7 +3207,9 @@ spec:
             nullable: true
             properties:
               bootstrapServers:
-                description: Address that Kafka clients connect to first, as `host:port`.
+                description: |-
+                  Address that Kafka clients connect to first, as `host:port`. It is that of the first
+                  listener of type `Internal`.
                 nullable: true
                 type: string
               clusterId:
@@ -3029,6 +3224,7 @@ spec:
                   Conditions of the cluster. `Ready`: it matches its spec and serves clients. `Reconciling`:
                   the operator is changing it. `Stalled`: the operator can't continue until a person acts, and
                   the message says what to do. `DataSafe`: every partition has all its replicas in sync.
+                  `ListenersReady`: all nodes have the listeners and the authorization of the spec.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -3073,6 +3269,21 @@ spec:
                   maximum: 2147483647.0
                   minimum: -2147483648.0
                   type: integer
+                type: array
+              listeners:
+                description: Listeners and their addresses.
+                items:
+                  description: Observed state of a listener.
+                  properties:
+                    bootstrapServers:
+                      description: Value of `bootstrap.servers` for its clients. Absent until Kubernetes has assigned an address.
+                      nullable: true
+                      type: string
+                    name:
+                      default: ''
+                      description: Name of the listener.
+                      type: string
+                  type: object
                 type: array
               metadata:
                 description: State of the Raft group that replicates the cluster's metadata.
@@ -3222,6 +3433,8 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: The cluster's name and a pool's name together may have 51 characters, because they form the name of the pool's StatefulSet.
           rule: self.spec.pools.all(p, size(self.metadata.name) + size(p.name) + 1 <= 52)
+        - message: The cluster's name and the name of a listener that is not Internal together may have 51 characters, because they form the names of Services.
+          rule: self.spec.listeners.all(l, l.type == 'Internal' || size(self.metadata.name) + size(l.name) <= 51)
     served: true
     storage: true
     subresources:
