@@ -38,6 +38,10 @@ settings! {
             "Time after which an idle connection is closed, in ms.";
         controller_listener_names: Option<Vec<String>> = List "controller.listener.names", None, Any, ReadOnly,
             "Listeners that are not opened. Kafka's controllers use them; Chronik's nodes use `grpc_addr`.";
+        controller_quota_window_num: i32 = Int "controller.quota.window.num", Some("11"), AtLeast(1), ReadOnly,
+            "Number of samples of `controller_mutation_rate` that a client may use at once.";
+        controller_quota_window_size_seconds: i32 = Int "controller.quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly,
+            "Length of a sample of `controller_mutation_rate`, in seconds.";
         default_replication_factor: i32 = Int "default.replication.factor", Some("1"), Any, ReadOnly,
             "Replication factor of topics that are created automatically or without a replication factor.";
         delete_topic_enable: bool = Boolean "delete.topic.enable", Some("true"), Any, ReadOnly,
@@ -234,6 +238,10 @@ settings! {
             "Segment size of `__consumer_offsets`, in bytes.";
         producer_id_expiration_ms: i32 = Int "producer.id.expiration.ms", Some("86400000"), AtLeast(1), ClusterWide,
             "Time after which a partition forgets the state of an inactive idempotent producer, in ms.";
+        quota_window_num: i32 = Int "quota.window.num", Some("11"), AtLeast(1), ReadOnly,
+            "Number of samples over which the rates of client quotas are measured.";
+        quota_window_size_seconds: i32 = Int "quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly,
+            "Length of a sample of client quotas, in seconds.";
         replica_lag_time_max_ms: i64 = Long "replica.lag.time.max.ms", Some("30000"), Any, ReadOnly,
             "Time after which a follower that has not caught up with the leader's log leaves the ISR, in ms.";
         replica_selector_class: Option<String> = String "replica.selector.class", None, Any, ReadOnly,

@@ -26,8 +26,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Int "controller.quorum.request.timeout.ms", Some("2000"), AtLeast(0), ReadOnly;
     Int "controller.quorum.retry.backoff.ms", Some("20"), AtLeast(0), ReadOnly;
     List "controller.quorum.voters", Some(""), NonEmpty, ReadOnly;
-    Int "controller.quota.window.num", Some("11"), AtLeast(1), ReadOnly;
-    Int "controller.quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly;
     Int "controller.socket.timeout.ms", Some("30000"), Any, ReadOnly;
     List "cordoned.log.dirs", Some(""), Any, PerBroker;
     Class "create.topic.policy.class.name", None, Any, ReadOnly;
@@ -95,8 +93,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Int "producer.purgatory.purge.interval.requests", Some("1000"), Any, ReadOnly;
     Long "queued.max.request.bytes", Some("-1"), Any, ReadOnly;
     Int "queued.max.requests", Some("500"), AtLeast(1), ReadOnly;
-    Int "quota.window.num", Some("11"), AtLeast(1), ReadOnly;
-    Int "quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly;
     Int "remote.fetch.max.wait.ms", Some("500"), AtLeast(1), ClusterWide;
     Long "remote.list.offsets.request.timeout.ms", Some("30000"), AtLeast(1), ClusterWide;
     Long "remote.log.index.file.cache.total.size.bytes", Some("1073741824"), AtLeast(1), ClusterWide;

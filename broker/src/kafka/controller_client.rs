@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::Broker;
 use super::errors::ApiError;
+use super::throttling::RequestThrottle;
+use super::{Broker, RequestContext};
 use crate::config::Settings;
 use crate::metadata::propose;
 use crate::metadata::{Command, MetadataPlane, Outcome};
@@ -19,6 +20,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct ControllerClient<'a> {
     pub metadata: &'a dyn MetadataPlane,
     pub settings: &'a Settings,
+    /// The quotas that created and deleted partitions count against.
+    pub throttle: Option<&'a RequestThrottle>,
 }
 
 impl<'a> ControllerClient<'a> {
@@ -26,6 +29,15 @@ impl<'a> ControllerClient<'a> {
         Self {
             metadata: &*broker.metadata,
             settings: &broker.settings,
+            throttle: None,
+        }
+    }
+
+    /// A client for a request that changes topics, which `controller_mutation_rate` limits.
+    pub(super) fn with_quota(context: &'a RequestContext) -> Self {
+        Self {
+            throttle: Some(&context.throttle),
+            ..Self::new(&context.broker)
         }
     }
 
@@ -44,9 +56,26 @@ impl<'a> ControllerClient<'a> {
         command: Command,
         deadline: RequestDeadline,
     ) -> Result<Outcome, ApiError> {
+        if let Some(throttle) = self.throttle
+            && let Some(partitions) = self.mutated_partitions(&command)
+        {
+            throttle.admit_mutation(partitions)?;
+        }
         deadline
             .limit(propose::propose(self.metadata, command))
             .await
+    }
+
+    /// The number of partitions that a command creates or deletes, if it is one of those.
+    fn mutated_partitions(&self, command: &Command) -> Option<usize> {
+        match command {
+            Command::CreateTopic(topic) => Some(topic.assignment.len()),
+            Command::CreatePartitions { assignment, .. } => Some(assignment.len()),
+            Command::DeleteTopic(id) => {
+                Some(self.metadata.image().topic_by_id(*id)?.partitions.len())
+            }
+            _ => None,
+        }
     }
 
     /// Proposes a command on many partitions. Returns one outcome for each partition, in the order

@@ -39,7 +39,7 @@ pub(crate) mod test_controller;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
-mod throttling;
+pub mod throttling;
 pub mod topics;
 mod transaction_requests;
 
@@ -53,6 +53,7 @@ use self::limits::ConnectionLimits;
 use self::listener::Listener;
 use self::metrics::ListenerMetrics;
 use self::session::Session;
+use self::throttling::{RequestThrottle, Throttler};
 use crate::config::Settings;
 use crate::coordinator::producer_ids::ProducerIds;
 use crate::coordinator::{GroupCoordinator, ShareGroups, TransactionCoordinator};
@@ -101,6 +102,8 @@ pub struct Broker {
     pub offload: offload::OffloadPools,
     /// The memory for Fetch responses.
     pub response_memory: ResponseMemory,
+    /// Applies client quotas.
+    pub throttler: Arc<Throttler>,
     /// The node's clock.
     pub clock: Arc<dyn Clock>,
 }
@@ -155,4 +158,6 @@ pub struct RequestContext {
     pub client_id: StrBytes,
     /// The client.
     pub session: Arc<Session>,
+    /// The quotas of the client.
+    pub throttle: RequestThrottle,
 }

@@ -32,6 +32,7 @@ impl TestController {
         ControllerClient {
             metadata: &*self.metadata,
             settings: &self.settings,
+            throttle: None,
         }
     }
 

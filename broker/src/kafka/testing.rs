@@ -13,6 +13,7 @@ use super::authorization::AuditLog;
 use super::fetch_session::FetchSessionCache;
 use super::offload::OffloadPools;
 use super::session::Session;
+use super::throttling::{RequestThrottle, Throttler};
 use super::{Broker, RequestContext, api};
 use crate::config::{Settings, load};
 use crate::coordinator::peers::Peers;
@@ -25,6 +26,7 @@ use crate::metadata::testing::{InMemoryMetadata, TestMember};
 use crate::metadata::{ClusterVersion, Command, Image, MetadataPlane, Proposal, ProposeError};
 use crate::protocol::response_memory::ResponseMemory;
 use crate::protocol::{ResponseBody, StrBytes, Uuid};
+use crate::security::quota::{QuotaAlteration, QuotaEntity};
 use crate::share::SharePartitions;
 use crate::stream::testing::{NODE, TestNode};
 
@@ -98,6 +100,11 @@ impl TestBroker {
         };
         let coordinators = Coordinators::start(&context);
         let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
+        let throttler = Throttler::new(
+            &*metadata,
+            &settings.static_broker_config(),
+            Arc::clone(&clock),
+        );
         let broker = Broker {
             node: NODE,
             groups: Arc::clone(&coordinators.groups),
@@ -115,6 +122,7 @@ impl TestBroker {
             fetch_sessions: Arc::new(FetchSessionCache::new(10)),
             offload: OffloadPools::default(),
             response_memory,
+            throttler,
             clock,
         };
         Self {
@@ -122,6 +130,15 @@ impl TestBroker {
             broker: Arc::new(broker),
             coordinators,
         }
+    }
+
+    /// Sets or removes a quota. `entity` has its types and names.
+    pub(crate) fn set_quota(&self, entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) {
+        let alteration = QuotaEntity::from_parts(entity.iter().copied())
+            .and_then(|entity| QuotaAlteration::validate(entity, key, value))
+            .expect("the test's quota is valid");
+        self.node
+            .command(Command::AlterClientQuotas(vec![alteration]));
     }
 
     /// Handles a request that waits for its records to be flushed.
@@ -144,6 +161,7 @@ impl TestBroker {
             broker: Arc::clone(&self.broker),
             api: api::find(R::API_KEY.value()).expect("the API is served"),
             version,
+            throttle: RequestThrottle::default(),
             client_id: StrBytes::default(),
             session: Session::anonymous(SocketAddr::from((Ipv4Addr::LOCALHOST, 9))),
         }

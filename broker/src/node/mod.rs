@@ -48,6 +48,7 @@ use crate::kafka::Broker;
 use crate::kafka::authorization::AuditLog;
 use crate::kafka::fetch_session::FetchSessionCache;
 use crate::kafka::offload::OffloadPools;
+use crate::kafka::throttling::Throttler;
 use crate::log::LogManager;
 use crate::metadata::controller::{ControllerOptions, ControllerService};
 use crate::metadata::quorum::QuorumView;
@@ -313,6 +314,7 @@ impl Planes {
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
             offload: OffloadPools::default(),
             response_memory: ResponseMemory::default(),
+            throttler: Throttler::new(&*self.raft, &config, self.clock.clone()),
             settings: self.settings.clone(),
             clock: self.clock.clone(),
         })

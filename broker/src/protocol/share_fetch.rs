@@ -48,6 +48,7 @@ pub struct SharePartitionData {
 
 #[derive(Debug, Default)]
 pub struct ShareFetchResponse {
+    pub throttle_time_ms: i32,
     pub error: Option<ErrorCode>,
     pub acquisition_lock_timeout_ms: i32,
     pub partitions: BTreeMap<TopicIdPartition, SharePartitionData>,
@@ -56,13 +57,21 @@ pub struct ShareFetchResponse {
     pub reservation: Option<ResponseReservation>,
 }
 
+impl ShareFetchResponse {
+    /// The bytes of all records.
+    pub fn record_bytes(&self) -> usize {
+        let batches = self.partitions.values().flat_map(|data| &data.records);
+        batches.map(Bytes::len).sum()
+    }
+}
+
 impl EncodeResponse for ShareFetchResponse {
     fn encode(self, _version: i16) -> Result<ResponseBody, EncodeError> {
         let partitions: Vec<_> = self.partitions.iter().collect();
         let topics = || partitions.chunk_by(|one, other| one.0.topic == other.0.topic);
         let mut body = ResponseBody::with_capacity(32 + 72 * partitions.len());
         let to = body.fields();
-        to.put_i32(0); // throttle time
+        to.put_i32(self.throttle_time_ms);
         to.put_i16(self.error.map_or(0, ErrorCode::code));
         put_nullable_string(to, None, true); // error message
         to.put_i32(self.acquisition_lock_timeout_ms);

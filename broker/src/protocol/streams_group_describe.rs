@@ -10,6 +10,7 @@ use super::{EncodeError, EncodeResponse, ResponseBody};
 
 #[derive(Debug)]
 pub struct StreamsGroupDescribeResponse {
+    pub throttle_time_ms: i32,
     /// Each group, without tagged fields, and the name of its assignor.
     pub groups: Vec<(DescribedGroup, Option<&'static str>)>,
 }
@@ -18,7 +19,7 @@ impl EncodeResponse for StreamsGroupDescribeResponse {
     fn encode(self, version: i16) -> Result<ResponseBody, EncodeError> {
         let mut body = ResponseBody::default();
         let to = body.fields();
-        to.put_i32(0); // The throttle time.
+        to.put_i32(self.throttle_time_ms);
         put_array_len(to, self.groups.len(), true);
         for (group, assignor) in self.groups {
             group.encode_into(to, ApiVersion::new(version))?;
@@ -43,7 +44,11 @@ mod tests {
     fn version_1_ends_each_group_with_the_name_of_its_assignor() {
         let encoded = |version| {
             let groups = vec![(DescribedGroup::default(), Some("sticky"))];
-            let body = StreamsGroupDescribeResponse { groups }.encode(version);
+            let body = StreamsGroupDescribeResponse {
+                throttle_time_ms: 0,
+                groups,
+            }
+            .encode(version);
             body.expect("a valid response").fields().to_vec()
         };
         let common: &[u8] = b"\0\0\0\0\x02\0\0\0\x01\x01\0\0\0\0\0\0\0\0\xff\x01\x80\0\0\0";

@@ -45,6 +45,8 @@ impl NodeMetrics {
         broker
             .audit
             .register(registry.sub_registry_with_prefix("chronik"));
+        let throttling = &broker.throttler.metrics;
+        throttling.register(registry.sub_registry_with_prefix("chronik"));
         planes
             .link_metrics
             .register(registry.sub_registry_with_prefix("chronik"));

@@ -25,7 +25,7 @@ pub async fn handle(
 ) -> CreatePartitionsResponse {
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
     let response = respond(
-        ControllerClient::new(&context.broker),
+        ControllerClient::with_quota(context),
         context.access(),
         &request,
         deadline.clone(),

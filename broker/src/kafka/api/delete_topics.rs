@@ -28,7 +28,7 @@ pub async fn handle(
 ) -> DeleteTopicsResponse {
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
     let response = respond(
-        ControllerClient::new(&context.broker),
+        ControllerClient::with_quota(context),
         context.access(),
         &request,
         context.version,

@@ -35,7 +35,7 @@ const LISTENER_NOT_FOUND_VERSION: i16 = 6;
 
 /// Creates missing topics if that is enabled. As in Kafka, they only appear in the next response.
 pub async fn handle(context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
-    let controller = ControllerClient::new(&context.broker);
+    let controller = ControllerClient::with_quota(context);
     let image = controller.metadata.image();
     let (access, view) = (context.access(), ListenerView::new(context, &image));
     let response = respond(controller, access, view, &request, context.version);

@@ -4,7 +4,8 @@
 //!
 //! 1. Create a file with the name of the API, and declare its module below.
 //! 2. Write the handler in it: `pub async fn handle(context: &RequestContext, request: XRequest) ->
-//!    XResponse`. The messages are generated (crate `kafka-wire`).
+//!    XResponse`. The messages are generated (crate `kafka-wire`). List the response in
+//!    `kafka/throttling/responses.rs`.
 //! 3. Add the API to [`APIS`]. From then on `ApiVersions` advertises it, so every version of the
 //!    range must be complete. If older nodes can't take part in it, state its cluster version with
 //!    `Api::since`. The entry also states the operations that a client needs. Add them to
@@ -15,6 +16,7 @@
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
+pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
@@ -32,6 +34,7 @@ pub mod delete_records;
 pub mod delete_share_group_offsets;
 pub mod delete_topics;
 pub mod describe_acls;
+pub mod describe_client_quotas;
 pub mod describe_cluster;
 pub mod describe_configs;
 pub mod describe_groups;
@@ -88,6 +91,7 @@ use kafka_wire_core::{ApiKey, ApiVersion};
 use self::produce::DelayedProduce;
 use super::authorization::denial;
 use super::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
+use super::throttling::ThrottledResponse;
 use super::{Broker, RequestContext};
 use crate::io::flood::RateLimitedLog;
 use crate::metadata::{ClusterVersion, Image};
@@ -234,6 +238,10 @@ pub static APIS: &[Api] = &[
         cluster(Describe, list_partition_reassignments::error_response)),
     api!(OffsetDeleteRequest, 0..=0, Serial(offset_delete::handle);
         checks(Group: Delete, Topic: Read)),
+    api!(DescribeClientQuotasRequest, 0..=1, Serial(describe_client_quotas::handle);
+        cluster(DescribeConfigs, describe_client_quotas::error_response)),
+    api!(AlterClientQuotasRequest, 0..=1, Serial(alter_client_quotas::handle);
+        cluster(AlterConfigs, alter_client_quotas::error_response)),
     api!(DescribeUserScramCredentialsRequest, 0..=0,
         Serial(describe_user_scram_credentials::handle);
         cluster(Describe, describe_user_scram_credentials::error_response)),
@@ -436,9 +444,14 @@ static TOO_LONG_RESPONSES: RateLimitedLog = RateLimitedLog::new("responses that 
 /// The longest body that fits into a frame with its header.
 const MAX_RESPONSE_BYTES: usize = i32::MAX as usize - 16;
 
-/// Encodes the response of a handler. If it cannot be encoded, the connection is closed, because an
+/// Encodes the response of a handler, with its throttle time. If it cannot be encoded, the connection is closed, because an
 /// incomplete response could mislead the client.
-fn encode(context: &RequestContext, response: impl EncodeResponse) -> ApiResponse {
+fn encode(
+    context: &RequestContext,
+    mut response: impl EncodeResponse + ThrottledResponse,
+) -> ApiResponse {
+    context.throttle.finish();
+    response.set_throttle_time_ms(context.throttle.time_ms());
     match response.encode(context.version) {
         Ok(body) if body.len() <= MAX_RESPONSE_BYTES => ApiResponse::Send(body),
         Ok(body) => {
@@ -480,6 +493,7 @@ impl ApiRequestHandler for Arc<Broker> {
     }
 
     fn start(&self, request: ApiRequest) -> Result<StartedRequest<DelayedProduce>, DecodeError> {
+        let throttle = self.throttler.begin(&request);
         let ApiRequest {
             api,
             version,
@@ -493,8 +507,9 @@ impl ApiRequestHandler for Arc<Broker> {
             version,
             client_id,
             session,
+            throttle: throttle.clone(),
         };
-        (api.start)(context, body)
+        throttle.measure(|| (api.start)(context, body))
     }
 
     fn connection_closed(&self, peer: SocketAddr) {

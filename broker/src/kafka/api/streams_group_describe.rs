@@ -49,7 +49,10 @@ pub async fn handle(
             }
         });
     }
-    StreamsGroupDescribeResponse { groups }
+    StreamsGroupDescribeResponse {
+        throttle_time_ms: 0,
+        groups,
+    }
 }
 
 async fn describe(

@@ -94,6 +94,8 @@ pub(super) struct Connection<H: ApiRequestHandler, T> {
     deferred: Option<DeferredRequest<H::PipelinedResponse>>,
     serial: Option<SerialRequest>,
     unsent: SendBuffer,
+    /// While the client has exceeded a quota: the time until which no request starts.
+    throttled: Option<Pin<Box<Sleep>>>,
     /// Whether the client has closed its side of the connection.
     eof: bool,
     /// Once set, no request starts, and the connection is closed when all responses have been sent.
@@ -131,6 +133,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
             deferred: None,
             serial: None,
             unsent: SendBuffer::default(),
+            throttled: None,
             eof: false,
             closing: None,
             last_activity: now,
@@ -175,6 +178,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
             self.closing = Some(CloseReason::Listener(event));
         }
         loop {
+            self.poll_throttle(cx);
             if self.poll_deferred(cx) | self.poll_responses(cx) | self.start_requests(cx) {
                 continue;
             }

@@ -1,12 +1,13 @@
-//! Starts the requests of a connection, as order, limits and memory allow.
+//! Starts the requests of a connection, as order, limits, quotas and memory allow.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
 use super::receive_buffer::{InvalidFrameSize, NextFrame};
 use super::{CloseReason, Connection, DeferredRequest, InFlightRequest, SerialRequest};
@@ -54,11 +55,25 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
     /// Whether another request may start.
     pub(super) fn may_start(&self) -> bool {
         self.closing.is_none()
+            && self.throttled.is_none()
+            && !self.session.throttle.is_pending()
             && self.serial.is_none()
             && self.deferred.is_none()
             && self.pipelined.len() < MAX_PIPELINED
             && self.pipelined_bytes < MAX_PIPELINED_BYTES
             && self.unsent.len() < MAX_UNSENT_BYTES
+    }
+
+    /// Begins the wait that a throttled request asks for, and ends it when its time is over.
+    pub(super) fn poll_throttle(&mut self, cx: &mut Context<'_>) {
+        if let Some(time) = self.session.throttle.take_pending() {
+            self.throttled = Some(Box::pin(tokio::time::sleep(time)));
+        }
+        let is_over = |timer: &mut Pin<Box<Sleep>>| timer.as_mut().poll(cx).is_ready();
+        if self.throttled.take_if(is_over).is_some() {
+            // The client was not idle or slow while it had to wait.
+            self.last_activity = Instant::now();
+        }
     }
 
     /// Starts the requests that have arrived, as far as limits and order allow. Returns whether any

@@ -19,6 +19,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
         let has_requests = !self.pipelined.is_empty()
             || self.deferred.is_some()
             || self.serial.is_some()
+            || self.throttled.is_some()
             || matches!(self.memory, MemoryRequest::Waiting(_));
         ConnectionProgress {
             receiving: self.receiving_since.map(|since| PartialRequest {

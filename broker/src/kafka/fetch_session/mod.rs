@@ -54,6 +54,16 @@ pub struct FetchContext {
     kind: FetchKind,
 }
 
+impl FetchContext {
+    /// The id of the session that the request continues, or 0.
+    pub fn session_id(&self) -> i32 {
+        match self.kind {
+            FetchKind::Incremental { id, .. } => id,
+            FetchKind::Sessionless | FetchKind::Full { .. } => 0,
+        }
+    }
+}
+
 #[derive(Debug)]
 enum FetchKind {
     /// A fetch without a session.

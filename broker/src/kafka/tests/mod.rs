@@ -7,6 +7,7 @@ mod committed_offsets;
 mod dynamic_settings;
 mod manual_handler;
 mod ordering;
+mod quotas;
 mod share_groups;
 mod slow_clients;
 mod tls;

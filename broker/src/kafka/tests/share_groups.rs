@@ -14,8 +14,10 @@ use crate::coordinator::group::share::StateRequest;
 use crate::coordinator::share::SHARE_STATE_TOPIC;
 use crate::ids::Offset;
 use crate::kafka::api::{delete_groups, share_fetch};
-use crate::kafka::request_handler::ApiRequestHandler as _;
-use crate::kafka::testing::{TestBroker, decoded, wire_id};
+use crate::kafka::request_handler::{
+    ApiRequest, ApiRequestHandler as _, ApiResponse, StartedRequest,
+};
+use crate::kafka::testing::{TestBroker, decoded, encoded, wire_id};
 use crate::message;
 use crate::metadata::testing::downgrade;
 use crate::metadata::{Command, ConfigResource, Feature};
@@ -141,6 +143,36 @@ fn acquired(response: &ShareFetchResponse) -> Vec<(i64, i64, i16)> {
     ranges
         .map(|it| (it.first_offset, it.last_offset, it.delivery_count))
         .collect()
+}
+
+#[tokio::test]
+async fn the_consumer_quota_cuts_a_fetch_and_keeps_other_members_from_acquiring() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let (test, broker) = (&queue.test, &queue.test.broker);
+    test.set_quota(&[("user", None)], "consumer_byte_rate", Some(1.0));
+    let fetch = async |member| {
+        let context = test.context::<ShareFetchRequest>(2);
+        let started = broker.start(ApiRequest {
+            api: context.api,
+            version: 2,
+            client_id: context.client_id,
+            session: context.session,
+            body: encoded(&queue.request(member), 2),
+        });
+        let Ok(StartedRequest::Cancellable(response)) = started else {
+            panic!("a share fetch is cancellable")
+        };
+        let ApiResponse::Send(body) = queue.flushing(response).await else {
+            panic!("it has a response")
+        };
+        decoded::<ShareFetchResponse>(&body, 2)
+    };
+    let first = fetch("a").await;
+    assert_eq!(acquired(&first), [(0, 2, 1)], "only the first batch");
+    let second = fetch("b").await;
+    assert_eq!((second.error_code, second.responses.len()), (0, 0));
+    assert!(first.throttle_time_ms > 0 && second.throttle_time_ms > 0);
+    assert_eq!(queue.fetch("without a quota").await, [(3, 5, 1)]);
 }
 
 #[tokio::test]

@@ -176,6 +176,7 @@ impl FetchPartition {
 
 #[derive(Debug, Default)]
 pub struct FetchResponse {
+    pub throttle_time_ms: i32,
     /// An error of the whole request.
     pub error: Option<ErrorCode>,
     /// 0 without a session.
@@ -243,7 +244,7 @@ impl EncodeResponse for FetchResponse {
         let flexible = version >= FLEXIBLE;
         let mut body = ResponseBody::with_capacity(32 + 72 * self.partitions.len());
         let to = body.fields();
-        to.put_i32(0); // throttle time
+        to.put_i32(self.throttle_time_ms);
         if version >= SESSIONS {
             to.put_i16(self.error.map_or(0, ErrorCode::code));
             to.put_i32(self.session_id);

@@ -129,6 +129,7 @@ pub fn encode_response(
     topics: &[(TopicRef, usize)],
     partitions: &[PartitionResponse],
     endpoints: &[NodeEndpoint],
+    throttle_time_ms: i32,
 ) -> ResponseBody {
     let flexible = version >= FLEXIBLE;
     let mut body = ResponseBody::with_capacity(32 + 48 * topics.len() + 48 * partitions.len());
@@ -146,7 +147,7 @@ pub fn encode_response(
         put_no_tags(to, flexible);
     }
     assert!(rest.is_empty(), "every partition belongs to a topic");
-    to.put_i32(0); // throttle time
+    to.put_i32(throttle_time_ms);
     if version >= CURRENT_LEADER {
         fields::put_endpoints(to, endpoints);
     } else {

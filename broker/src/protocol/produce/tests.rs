@@ -256,7 +256,7 @@ proptest! {
     ) {
         let counts: Vec<_> = topics.iter().map(|(topic, partitions)| (named(version, topic), partitions.len())).collect();
         let partitions: Vec<_> = topics.into_iter().flat_map(|(_, partitions)| partitions).collect();
-        let by_hand = encode_response(version, &counts, &partitions, &endpoints).to_bytes();
+        let by_hand = encode_response(version, &counts, &partitions, &endpoints, 0).to_bytes();
         prop_assert_eq!(by_hand, encoded(&generated(version, &counts, &partitions, &endpoints), version));
     }
 
@@ -328,7 +328,7 @@ fn clients_from_before_storage_errors_look_up_the_leader_instead() {
     for (version, code) in [(3, 6), (4, 56)] {
         let partition = PartitionResponse::without_offsets(0, ErrorCode::KafkaStorageError);
         let topics = [(TopicRef::Name("t".into()), 1)];
-        let body = encode_response(version, &topics, &[partition], &[]);
+        let body = encode_response(version, &topics, &[partition], &[], 0);
         let response: kafka_wire::ProduceResponse = decoded(&body, version);
         let partition = &response.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, code, "version {version}");

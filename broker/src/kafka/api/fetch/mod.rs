@@ -53,6 +53,12 @@ async fn fetch(
         request,
         broker.clock.monotonic(),
     )?;
+    if !context.throttle.admit_fetch() {
+        return Ok(FetchResponse {
+            session_id: fetch_context.session_id(),
+            ..FetchResponse::default()
+        });
+    }
     let (partitions, reservation) = if request.replica_id >= 0 {
         (reject_follower(context, &fetch_context.partitions), None)
     } else {
@@ -104,12 +110,13 @@ async fn read(
     let image = broker.metadata.image();
     let settings = broker.settings.broker(&image);
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    let max_bytes = request.max_bytes.clamp(0, settings.fetch_max_bytes) as usize;
     let (targets, unknown) = find_targets(context, partitions);
     let delayed_fetch = DelayedFetch {
         targets,
         params: FetchParams {
             min_bytes: request.min_bytes.max(0) as usize,
-            max_bytes: request.max_bytes.clamp(0, settings.fetch_max_bytes) as usize,
+            max_bytes: context.throttle.limit_fetch(max_bytes),
             read_committed: request.read_committed,
             leader_only: context.version < FOLLOWER_FETCH_VERSION,
         },
@@ -142,6 +149,7 @@ async fn read(
             count_request(partition, data);
         }
     }
+    context.throttle.record_fetch(result.bytes);
     result.partitions.extend(unknown);
     let reservation = (result.bytes > 0).then_some(result.reservation);
     (result.partitions, reservation)

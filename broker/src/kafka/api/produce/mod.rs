@@ -48,7 +48,9 @@ pub fn handle(
     context: RequestContext,
     body: Bytes,
 ) -> Result<StartedRequest<DelayedProduce>, DecodeError> {
+    let bytes = body.len();
     let request = ProduceRequest::decode(body, context.version)?;
+    context.throttle.record_produce(bytes, request.acks != 0);
     let transactional_id = request.transactional_id.clone();
     let mut appender = RequestAppender::new(context, request);
     if let Some(verifier) = transactional_id.and_then(|id| appender.check_transaction(&id)) {
@@ -302,7 +304,8 @@ impl RequestAppender {
             let admission = broker.wal.admit(batch.records.len()).await;
             let slow = if batch.is_slow {
                 let append = move || {
-                    let slow = self.append(batch, admission);
+                    let throttle = self.context.throttle.clone();
+                    let slow = throttle.measure_offloaded(|| self.append(batch, admission));
                     (self, slow)
                 };
                 let (appender, slow) = broker.offload.cpu.run(append).await;
@@ -317,6 +320,8 @@ impl RequestAppender {
     }
 
     fn finish(self) -> DelayedProduce {
+        // Not at the response, because the next request may start before that.
+        self.context.throttle.finish();
         let timeout = if self.needs_followers {
             self.timeout
         } else {

@@ -88,6 +88,7 @@ pub(super) fn build_response(
         &request.topics,
         &partitions,
         &endpoints,
+        request.context.throttle.time_ms(),
     ))
 }
 

@@ -44,7 +44,7 @@ async fn fetch(
         request.group_id.as_deref(),
         request.member_id.as_deref(),
     )?;
-    let params = params(&member, &request)?;
+    let params = params(context, &member, &request)?;
     let (added, acknowledgements) = read_topics(&request);
     if request.share_session_epoch == INITIAL_EPOCH && !acknowledgements.is_empty() {
         return Err(ErrorCode::InvalidRequest);
@@ -70,8 +70,9 @@ async fn fetch(
             data.acknowledge_error_message = error.message;
         }
     }
-    if params.max_bytes > 0 && params.acquire.max_records > 0 {
+    if params.max_bytes > 0 && params.acquire.max_records > 0 && context.throttle.admit_fetch() {
         acquire(&member, params, &partitions, deadline, &mut response).await;
+        context.throttle.record_fetch(response.record_bytes());
         let answered = response
             .partitions
             .iter()
@@ -82,6 +83,7 @@ async fn fetch(
 }
 
 fn params(
+    context: &RequestContext,
     member: &ShareMember<'_>,
     request: &ShareFetchRequest,
 ) -> Result<ShareFetchParams, ErrorCode> {
@@ -100,9 +102,10 @@ fn params(
         .settings
         .broker(&member.broker.metadata.image());
     let max_bytes = request.max_bytes.clamp(0, settings.fetch_max_bytes);
+    let max_bytes = context.throttle.limit_fetch(max_bytes as usize);
     Ok(ShareFetchParams {
-        min_bytes: request.min_bytes.clamp(0, max_bytes) as usize,
-        max_bytes: max_bytes as usize,
+        min_bytes: max_bytes.min(request.min_bytes.max(0) as usize),
+        max_bytes,
         read_committed: member.options.read_committed,
         acquire: AcquireRequest {
             member: Arc::clone(&member.key.member),

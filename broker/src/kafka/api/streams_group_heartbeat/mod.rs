@@ -68,7 +68,7 @@ async fn heartbeat(
         .request_with_timeout(&group_id, request)
         .await??;
     let failures = create_topics(
-        ControllerClient::new(broker),
+        ControllerClient::with_quota(context),
         access,
         &result.missing_topics,
     )
