@@ -3,7 +3,9 @@
 use std::sync::LazyLock;
 
 use super::broker_without_effect::WITHOUT_EFFECT;
-use super::definition::Validator::{Any, AtLeast, Between, GzipLevel, OneOf, OneOfIgnoringCase};
+use super::definition::Validator::{
+    Any, AtLeast, Between, ConnectionOverrides, GzipLevel, OneOf, OneOfIgnoringCase,
+};
 use super::definition::{ConfigDefinition, UpdateMode, settings, sorted};
 use super::security_settings::SECURITY_DEFINITIONS;
 use super::value::ConfigType;
@@ -206,10 +208,14 @@ settings! {
             "Maximum size of a segment, in bytes.";
         log_segment_delete_delay_ms: i64 = Long "log.segment.delete.delay.ms", Some("60000"), AtLeast(0), ClusterWide,
             "Time between the deletion of a segment and the removal of its file, in ms.";
+        max_connection_creation_rate: i32 = Int "max.connection.creation.rate", Some("2147483647"), AtLeast(0), ClusterWide,
+            "Maximum number of new client connections per second, on all listeners together. Further ones wait in the backlog.";
         max_connections: i32 = Int "max.connections", Some("2147483647"), AtLeast(0), ClusterWide,
             "Maximum number of client connections.";
         max_connections_per_ip: i32 = Int "max.connections.per.ip", Some("2147483647"), AtLeast(0), ClusterWide,
             "Maximum number of client connections from one IP address.";
+        max_connections_per_ip_overrides: String = String "max.connections.per.ip.overrides", Some(""), ConnectionOverrides, ClusterWide,
+            "Other limits than `max.connections.per.ip` for some hosts, such as `proxy:100,127.0.0.1:200`. Names are resolved at start, and when the setting changes.";
         max_incremental_fetch_session_cache_slots: i32 = Int "max.incremental.fetch.session.cache.slots", Some("1000"), AtLeast(0), ReadOnly,
             "Maximum number of incremental fetch sessions (KIP-227).";
         max_request_partition_size_limit: i32 = Int "max.request.partition.size.limit", Some("2000"), AtLeast(1), ReadOnly,

@@ -66,8 +66,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Boolean "log.preallocate", Some("false"), Any, ClusterWide;
     Long "log.remote.copy.lag.bytes", Some("-1"), AtLeast(-1), ClusterWide;
     Long "log.remote.copy.lag.ms", Some("0"), AtLeast(-1), ClusterWide;
-    Int "max.connection.creation.rate", Some("2147483647"), AtLeast(0), ClusterWide;
-    String "max.connections.per.ip.overrides", Some(""), Any, ClusterWide;
     Int "max.decompressed.message.bytes", Some("2147483639"), Between(1, 2_147_483_639), ClusterWide;
     String "metadata.log.dir", None, Any, ReadOnly;
     Long "metadata.log.max.record.bytes.between.snapshots", Some("20971520"), AtLeast(1), ReadOnly;

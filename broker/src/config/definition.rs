@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use super::connection_overrides::parse_connection_overrides;
 use super::offset_reset::OffsetReset;
 use super::value::{ConfigType, ConfigValue};
 
@@ -21,6 +22,8 @@ pub enum Validator {
     NonEmpty,
     /// `*`, or a list of `partition:broker`.
     ThrottledReplicas,
+    /// A list of `host:count`.
+    ConnectionOverrides,
     /// `latest`, `earliest`, or `by_duration:` with an ISO 8601 duration.
     ShareOffsetReset,
 }
@@ -52,6 +55,7 @@ impl Validator {
                 .is_some_and(|level| level == -1 || (1..=9).contains(&level)),
             Self::NonEmpty => !value.to_string().is_empty(),
             Self::ThrottledReplicas => throttled_replicas(value),
+            Self::ConnectionOverrides => parse_connection_overrides(&value.to_string()).is_some(),
             Self::ShareOffsetReset => OffsetReset::parse(&value.to_string()).is_some(),
         };
         if accepted {
@@ -74,6 +78,7 @@ impl fmt::Display for Validator {
             Self::GzipLevel => f.write_str("between 1 and 9, or -1"),
             Self::NonEmpty => f.write_str("non-empty"),
             Self::ThrottledReplicas => f.write_str("* or a list of partition:broker"),
+            Self::ConnectionOverrides => f.write_str("a list of host:count"),
             Self::ShareOffsetReset => f.write_str("latest, earliest or by_duration:PnDTnHnMn.nS"),
         }
     }

@@ -15,6 +15,7 @@ mod broker;
 mod broker_without_effect;
 pub mod check;
 mod cluster;
+mod connection_overrides;
 mod definition;
 pub mod describe;
 mod environment;
@@ -39,6 +40,7 @@ pub use broker::{
     BrokerConfig, ReplicaSelector, broker_definition, broker_definitions, dynamic_broker_definition,
 };
 pub use cluster::{ClusterConfig, InitialVoter, LinkSecurity};
+pub use connection_overrides::parse_connection_overrides;
 pub use definition::{ConfigDefinition, InvalidValue, UpdateMode, Validator};
 pub use environment::environment;
 pub use error::ConfigError;

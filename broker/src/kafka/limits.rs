@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, parse_connection_overrides};
+use crate::security::quota::QuotaWindow;
 
 /// The limits for the connections of a listener. The defaults are Kafka's, where Kafka has the
 /// setting.
@@ -12,6 +13,12 @@ pub struct ConnectionLimits {
     pub max_connections: usize,
     /// `max.connections.per.ip`.
     pub max_connections_per_ip: usize,
+    /// `max.connections.per.ip.overrides`: names or addresses with their own limits.
+    pub max_connections_by_host: Vec<(String, usize)>,
+    /// `max.connection.creation.rate`, per second. `None` is no limit.
+    pub max_creation_rate: Option<u32>,
+    /// The window over which that rate is measured.
+    pub creation_window: QuotaWindow,
     /// The most connections whose clients have not authenticated yet.
     pub max_pending_connections: usize,
     /// `connections.max.idle.ms`: a connection without requests is closed after this time, and so
@@ -41,6 +48,9 @@ impl Default for ConnectionLimits {
         Self {
             max_connections: usize::MAX,
             max_connections_per_ip: usize::MAX,
+            max_connections_by_host: Vec::new(),
+            max_creation_rate: None,
+            creation_window: QuotaWindow::new(11, 1),
             max_pending_connections: 4096,
             max_idle: Some(Duration::from_mins(10)),
             max_request_bytes: 100 << 20,
@@ -60,6 +70,16 @@ impl ConnectionLimits {
         Self {
             max_connections: usize::try_from(settings.max_connections).unwrap_or(0),
             max_connections_per_ip: usize::try_from(settings.max_connections_per_ip).unwrap_or(0),
+            max_connections_by_host: parse_connection_overrides(
+                &settings.max_connections_per_ip_overrides,
+            )
+            .expect("the setting's validator has parsed it"),
+            max_creation_rate: (settings.max_connection_creation_rate < i32::MAX)
+                .then_some(settings.max_connection_creation_rate.unsigned_abs()),
+            creation_window: QuotaWindow::new(
+                settings.quota_window_num,
+                settings.quota_window_size_seconds,
+            ),
             max_idle: u64::try_from(settings.connections_max_idle_ms)
                 .ok()
                 .map(Duration::from_millis),

@@ -8,6 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +38,9 @@ static FAILED_HANDSHAKES: RateLimitedLog =
 
 /// How long to wait before accepting again when the process has no free file descriptor.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The most connections that are held because their address has exceeded its quota. Further ones
+/// are closed at once, so that they do not use up the file descriptors.
+const MAX_HELD_CONNECTIONS: usize = 64;
 
 /// The socket options that the settings of the node define. As in Kafka, −1 leaves the size of a
 /// buffer to the system, and idle connections are probed.
@@ -101,6 +105,7 @@ pub async fn serve<H: ApiRequestHandler>(
         tasks: JoinSet::new(),
         threads: NetworkThreads::start()?,
         pending: PendingConnections::new(limits.max_pending_connections),
+        held: Arc::new(Semaphore::new(MAX_HELD_CONNECTIONS)),
         quotas: Arc::clone(&quotas),
         context: Arc::new(ListenerContext {
             handler,
@@ -120,7 +125,7 @@ pub async fn serve<H: ApiRequestHandler>(
     loop {
         next = next.and_then(|accepted| connections.admit(accepted));
         tokio::select! {
-            accepted = accept(&mut listeners), if next.is_none() => match accepted {
+            accepted = accept(&mut listeners, &quotas), if next.is_none() => match accepted {
                 Ok(accepted) => next = Some(accepted),
                 Err(error) => {
                     if let Some(line) = ACCEPT_FAILURES.line() {
@@ -147,7 +152,17 @@ pub async fn serve<H: ApiRequestHandler>(
 
 /// Accepts the next connection. The listeners take turns, so that a flood on one of them does not
 /// stop the others.
-async fn accept(listeners: &mut [Listener]) -> io::Result<Accepted> {
+async fn accept(listeners: &mut [Listener], quotas: &ConnectionQuotas) -> io::Result<Accepted> {
+    if let Some(until) = quotas.paused_until() {
+        if let Some(line) = DELAYED_CONNECTIONS.line() {
+            let left_out = line.left_out();
+            tracing::warn!(
+                left_out,
+                "new connections wait: max.connection.creation.rate is reached"
+            );
+        }
+        tokio::time::sleep_until(until).await;
+    }
     std::future::poll_fn(|cx| {
         for _ in 0..listeners.len() {
             listeners.rotate_left(1);
@@ -175,6 +190,7 @@ struct Connections<H> {
     tasks: JoinSet<()>,
     threads: NetworkThreads,
     pending: Arc<PendingConnections>,
+    held: Arc<Semaphore>,
     quotas: Arc<ConnectionQuotas>,
     context: Arc<ListenerContext<H>>,
 }
@@ -188,7 +204,13 @@ impl<H: ApiRequestHandler> Connections<H> {
             return Some(accepted);
         }
         match self.quotas.acquire(peer.ip()) {
-            Ok(slot) => self.spawn(accepted, slot),
+            Ok(slot) => match self.context.handler.admit_connection(peer.ip()) {
+                Ok(()) => {
+                    self.quotas.record_creation();
+                    self.spawn(accepted, slot);
+                }
+                Err(pause) => self.close_after(pause, accepted),
+            },
             Err(exceeded @ QuotaExceeded::MaxConnections) => {
                 log_delayed(peer, &exceeded);
                 return Some(accepted);
@@ -200,6 +222,24 @@ impl<H: ApiRequestHandler> Connections<H> {
             }
         }
         None
+    }
+
+    /// Closes a connection whose address has exceeded its quota.
+    fn close_after(&mut self, pause: Duration, Accepted { stream, peer, .. }: Accepted) {
+        tracing::debug!(%peer, "connection rejected: connection_creation_rate is reached");
+        let reason = ReasonLabel::ConnectionCreationRate;
+        self.context.metrics.connection_rejected(reason);
+        let Ok(permit) = Arc::clone(&self.held).try_acquire_owned() else {
+            return;
+        };
+        let close_signal = self.context.close_signal.load_full();
+        self.tasks.spawn(async move {
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                _ = close_signal.triggered() => {}
+            }
+            drop((stream, permit));
+        });
     }
 
     fn spawn(&mut self, accepted: Accepted, slot: ConnectionSlot) {

@@ -60,6 +60,8 @@ pub enum ReasonLabel {
     Upgrade,
     /// `max.connections.per.ip`.
     MaxConnectionsPerIp,
+    /// The quota `connection_creation_rate`.
+    ConnectionCreationRate,
 }
 
 impl EncodeLabelValue for ReasonLabel {
@@ -77,6 +79,7 @@ impl EncodeLabelValue for ReasonLabel {
             Self::Shutdown => "shutdown",
             Self::Upgrade => "upgrade",
             Self::MaxConnectionsPerIp => "max_connections_per_ip",
+            Self::ConnectionCreationRate => "connection_creation_rate",
         };
         EncodeLabelValue::encode(&name, encoder)
     }

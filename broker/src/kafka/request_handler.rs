@@ -1,8 +1,9 @@
 //! The interface between connections and APIs. A connection reads requests and keeps the order of
 //! responses. An [`ApiRequestHandler`] decides what a request does.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -81,6 +82,12 @@ pub trait ApiRequestHandler: Send + Sync + 'static {
         &self,
         request: ApiRequest,
     ) -> Result<StartedRequest<Self::PipelinedResponse>, DecodeError>;
+
+    /// Counts a new connection against the quota of its address. If that is used up, returns how
+    /// long to hold the connection before closing it.
+    fn admit_connection(&self, _ip: IpAddr) -> Result<(), Duration> {
+        Ok(())
+    }
 
     /// Called when the connection from this address ends, before another can have the address.
     fn connection_closed(&self, _peer: SocketAddr) {}

@@ -80,8 +80,9 @@ pub mod unregister_broker;
 pub mod update_features;
 pub mod write_txn_markers;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -512,6 +513,10 @@ impl ApiRequestHandler for Arc<Broker> {
         throttle.measure(|| (api.start)(context, body))
     }
 
+    fn admit_connection(&self, ip: IpAddr) -> Result<(), Duration> {
+        self.throttler.admit_connection(ip)
+    }
+
     fn connection_closed(&self, peer: SocketAddr) {
         self.shares.connection_closed(peer);
     }
@@ -519,8 +524,6 @@ impl ApiRequestHandler for Arc<Broker> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt;
     use kafka_wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     use kafka_wire::fetch_request::{FetchPartition, FetchTopic};

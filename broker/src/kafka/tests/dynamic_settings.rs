@@ -19,7 +19,7 @@ fn applied(layers: &ConfigLayers) -> String {
 
 #[test]
 fn every_dynamic_setting_applies_at_once() {
-    const VALUES: [&str; 8] = [
+    const VALUES: [&str; 9] = [
         "7",
         "1048577",
         "0.25",
@@ -28,6 +28,7 @@ fn every_dynamic_setting_applies_at_once() {
         "gzip",
         "compact",
         "LogAppendTime",
+        "127.0.0.1:7",
     ];
     let layers = ConfigLayers::default();
     let before = applied(&layers);

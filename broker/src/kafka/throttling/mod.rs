@@ -67,18 +67,14 @@ impl Throttler {
         settings: &BrokerConfig,
         clock: Arc<dyn Clock>,
     ) -> Arc<Self> {
-        let window = |samples: i32, seconds: i32| QuotaWindow {
-            samples: samples.unsigned_abs(),
-            sample_length: Duration::from_secs(seconds.unsigned_abs().into()),
-        };
         Arc::new(Self {
             latest: ArcSwap::new(QuotaSnapshot::new(metadata.subscribe())),
             meters: Mutex::default(),
-            rate_window: window(
+            rate_window: QuotaWindow::new(
                 settings.quota_window_num,
                 settings.quota_window_size_seconds,
             ),
-            mutation_window: window(
+            mutation_window: QuotaWindow::new(
                 settings.controller_quota_window_num,
                 settings.controller_quota_window_size_seconds,
             ),

@@ -22,6 +22,14 @@ pub struct QuotaWindow {
 }
 
 impl QuotaWindow {
+    /// The window that two settings define. Both are at least 1.
+    pub fn new(samples: i32, sample_seconds: i32) -> Self {
+        Self {
+            samples: samples.unsigned_abs(),
+            sample_length: Duration::from_secs(sample_seconds.unsigned_abs().into()),
+        }
+    }
+
     fn seconds(self) -> f64 {
         f64::from(self.samples) * self.sample_length.as_secs_f64()
     }

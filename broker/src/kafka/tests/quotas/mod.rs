@@ -1,6 +1,11 @@
 //! Clients with quotas, on real connections to a broker. The clock is paused, so these tests do not
 //! wait.
 
+mod addresses;
+mod fetch;
+mod mutations;
+mod produce;
+
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -246,10 +251,6 @@ fn create_topics(topics: &[(&str, i32)]) -> CreateTopicsRequest {
         timeout_ms: 100
     })
 }
-
-mod fetch;
-mod mutations;
-mod produce;
 
 #[tokio::test(start_paused = true)]
 async fn every_kind_of_response_has_the_throttle_time_of_the_request_quota() {
