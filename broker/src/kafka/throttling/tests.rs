@@ -131,7 +131,7 @@ async fn an_address_gets_its_rate_of_connections_however_often_it_tries() {
     test.set_quota(&[("ip", None)], "connection_creation_rate", Some(5.0));
     let admitted = |ip| {
         let tries = (0..50).map(|_| throttler.admit_connection(ip));
-        tries.filter(Result::is_ok).count()
+        tries.flatten().count()
     };
     assert_eq!(
         admitted(one),

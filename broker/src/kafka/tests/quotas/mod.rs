@@ -79,14 +79,14 @@ impl Server {
         server
     }
 
-    fn connect(&self, user: &str, client_id: &'static str) -> Client<'_> {
+    fn connect(&self, user: &str, id: &'static str) -> Client<'_> {
         let (stream, server) = tokio::io::duplex(1 << 20);
         let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 9));
         let session = Session::new(ListenerId::UNNAMED, peer, Principal::user(user));
         let connection = Connection::new(Arc::clone(&self.listener), server, Arc::new(session));
         Client {
             server: self,
-            client_id,
+            id,
             stream,
             connection: tokio::spawn(async move { connection.serve().await.0 }),
         }
@@ -109,7 +109,7 @@ impl Server {
 
 struct Client<'a> {
     server: &'a Server,
-    client_id: &'static str,
+    id: &'static str,
     stream: DuplexStream,
     connection: JoinHandle<CloseReason>,
 }
@@ -121,8 +121,8 @@ impl Client<'_> {
         frame.put_i16(api.key);
         frame.put_i16(version);
         frame.put_i32(7);
-        frame.put_i16(self.client_id.len() as i16);
-        frame.put_slice(self.client_id.as_bytes());
+        frame.put_i16(self.id.len() as i16);
+        frame.put_slice(self.id.as_bytes());
         frame.put_bytes(0, api.is_flexible(version).into());
         frame.put_slice(&encoded(request, version));
         self.stream.write_u32(frame.len() as u32).await.unwrap();
