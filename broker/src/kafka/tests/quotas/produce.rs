@@ -35,7 +35,7 @@ async fn a_flood_without_acknowledgements_is_stored_at_the_quota_even_after_its_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_user_shares_its_quota_and_a_default_id_does_not() {
+async fn a_user_shares_its_quota_and_a_default_client_id_does_not() {
     let server = Server::with_quota(KEY, 1000.0);
     let any_client = ("client-id", None);
     server.test.set_quota(&[any_client], KEY, Some(1000.0));
