@@ -13,6 +13,8 @@ use crate::versions::Version;
 
 /// How long the API server may take to serve a new definition.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay after a failed update.
+const RETRY_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Applies all definitions.
 pub async fn apply_all() -> Result<(), String> {
@@ -24,21 +26,45 @@ pub async fn apply_all() -> Result<(), String> {
     Ok(())
 }
 
-/// Applies the definitions, except where the API server has those of a newer version. Of several
-/// operators, the oldest may start last.
-pub async fn update() -> Result<(), String> {
-    let api = connect().await?;
+/// Updates the definitions. If that fails, a task tries again, because the permission for a new definition
+/// may be granted later. Meanwhile the operator uses the present definitions.
+pub async fn update() {
+    if try_update().await {
+        return;
+    }
+    tokio::spawn(async {
+        loop {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            if try_update().await {
+                return;
+            }
+        }
+    });
+}
+
+/// Returns whether all definitions are current. A failure is logged, and holds up no other definition.
+async fn try_update() -> bool {
+    let mut is_current = true;
     for definition in definitions() {
-        let name = definition.name_any();
-        let present = api.get_opt(&name).await;
-        let present = present.map_err(|why| format!("cannot read the definition {name}: {why}"))?;
-        if present.is_some_and(|present| version(&present) > version(&definition)) {
-            tracing::info!(name, "keeping the definition of a newer version");
-        } else {
-            apply(&api, &definition).await?;
+        if let Err(why) = update_one(&definition).await {
+            tracing::error!(why, "a custom resource definition can't be updated");
+            is_current = false;
         }
     }
-    Ok(())
+    is_current
+}
+
+/// Applies a definition, unless the API server has that of a newer version. Of several operators, the
+/// oldest may start last.
+async fn update_one(definition: &CustomResourceDefinition) -> Result<(), String> {
+    let (api, name) = (connect().await?, definition.name_any());
+    let present = api.get_opt(&name).await;
+    let present = present.map_err(|why| format!("cannot read the definition {name}: {why}"))?;
+    if present.is_some_and(|present| version(&present) > version(definition)) {
+        tracing::info!(name, "keeping the definition of a newer version");
+        return Ok(());
+    }
+    apply(&api, definition).await
 }
 
 async fn connect() -> Result<Api<CustomResourceDefinition>, String> {

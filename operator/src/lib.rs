@@ -2,10 +2,11 @@
 //! describes, and keeps the cluster in that state without losing data.
 //!
 //! Reading order:
-//! - [`crd`]: the `ChronikCluster` resource
+//! - [`crd`]: the resources `ChronikCluster`, `ChronikUser` and `ChronikTopic`
 //! - [`lifecycle`]: decides the next step, without I/O
 //! - [`build`]: builds the Kubernetes objects of a cluster, without I/O
 //! - [`certificates`]: issues the certificates of the nodes and of the operator, without I/O
+//! - [`user`] and [`topic`]: what a user or a topic means for the brokers, without I/O
 //! - [`admin`]: the client for the brokers' admin service
 //! - [`reconcile`]: the controller, which puts the parts above together
 
@@ -24,4 +25,6 @@ pub mod quantity;
 pub mod reconcile;
 pub mod run;
 pub mod text;
+pub mod topic;
+pub mod user;
 mod versions;

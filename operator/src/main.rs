@@ -122,10 +122,7 @@ fn run_operator(arguments: RunArguments) -> Result<(), String> {
     };
     block_on(async {
         if arguments.apply_crds {
-            // The clusters are managed with the present definitions as well.
-            if let Err(why) = definitions::update().await {
-                tracing::error!(why, "the custom resource definitions can't be updated");
-            }
+            definitions::update().await;
         }
         run::run(options).await
     })

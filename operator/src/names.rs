@@ -212,6 +212,14 @@ pub fn pool_labels(cluster: &str, pool: &str) -> BTreeMap<String, String> {
     labels
 }
 
+/// The labels of the objects for a cluster's users and topics. They lack [`INSTANCE`], because the cluster
+/// does not own these objects.
+pub fn entity_labels(cluster: &str) -> BTreeMap<String, String> {
+    [(MANAGED_BY, MANAGER), (CLUSTER, cluster)]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
+}
+
 /// The name of the cluster that an object with these labels belongs to.
 pub fn cluster_of(labels: &BTreeMap<String, String>) -> Option<&str> {
     let cluster = labels.get(CLUSTER).or_else(|| labels.get(INSTANCE));

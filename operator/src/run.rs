@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::{FusedFuture, join_all, join3};
-use futures::{FutureExt, StreamExt};
+use futures::future::{FusedFuture, join_all, join4};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use kube::Client;
 use kube::runtime::Controller;
 use kube::runtime::controller::{Action, Config, Error};
@@ -24,8 +24,8 @@ use crate::leader::LeaderElector;
 use crate::metrics::Metrics;
 use crate::names;
 use crate::reconcile::{
-    Context, ReconcileError, Scope, Settings, Stores, annotate_scheduled_pods, error_policy,
-    label_claims, reconcile,
+    Context, ReconcileError, Scope, Settings, Stores, annotate_scheduled_pods, entity_controllers,
+    error_policy, label_claims, reconcile,
 };
 
 /// Changes to a cluster within this time cause one reconciliation.
@@ -211,8 +211,17 @@ pub(crate) async fn run_controllers(
         let rack_task = stop
             .clone()
             .run_until_cancelled_owned(annotate_scheduled_pods(context.clone()));
+        let (entities, entity_task) =
+            entity_controllers(context.clone(), scope.clone(), clusters.clone());
+        let entity_task = stop.clone().run_until_cancelled_owned(entity_task);
+        let changes = changes.inspect_ok({
+            let entities = entities.clone();
+            move |cluster| entities.notify(&ObjectRef::from_obj(cluster))
+        });
         let mut controller = Controller::for_stream(changes, clusters).with_config(config);
         for trigger in triggers {
+            let entities = entities.clone();
+            let trigger = trigger.inspect(move |cluster| entities.notify(cluster));
             controller = controller.reconcile_on(trigger);
         }
         let controller_task = controller
@@ -222,7 +231,7 @@ pub(crate) async fn run_controllers(
                 handle_result(result, &context);
                 std::future::ready(())
             });
-        join3(controller_task, label_task, rack_task)
+        join4(controller_task, label_task, rack_task, entity_task)
     }))
     .await;
 }

@@ -4,6 +4,7 @@
 //! The pods are never scheduled, so no broker runs in them. [`serving`] has fake brokers, and
 //! [`steps`] and [`machines`] run real brokers as local processes.
 
+mod entities;
 mod fixture;
 mod machines;
 mod overrides;

@@ -302,6 +302,11 @@ impl BrokerConnections {
         }
         is_lost
     }
+
+    /// Forgets the operator's lease if it still has this epoch, which the brokers have refused.
+    pub fn forget_epoch(&mut self, refused: u64) {
+        self.epoch.take_if(|epoch| *epoch == refused);
+    }
 }
 
 async fn with_timeout<T>(

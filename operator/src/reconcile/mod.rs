@@ -10,6 +10,7 @@
 //! 6. [`report`] writes the status and publishes events.
 //!
 //! Objects that are as they should be are not written, so a settled cluster causes no writes.
+//! [`entities`] reconciles the users and topics of a cluster.
 
 mod addresses;
 mod advertised;
@@ -21,6 +22,7 @@ mod conditions;
 mod context;
 mod deadline;
 mod dereference;
+mod entities;
 mod error;
 mod events;
 mod failure;
@@ -60,6 +62,7 @@ use crate::crd::ClusterObject;
 
 pub use claims::label_all as label_claims;
 pub use context::{Context, Settings};
+pub use entities::{EntityTrigger, entity_controllers};
 pub use error::ReconcileError;
 pub use rack_watch::annotate_scheduled_pods;
 pub use stores::{Scope, Stores};

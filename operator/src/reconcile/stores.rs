@@ -39,7 +39,7 @@ impl Scope {
         }
     }
 
-    fn dynamic(&self, client: &Client, resource: &ApiResource) -> Api<DynamicObject> {
+    pub(super) fn dynamic(&self, client: &Client, resource: &ApiResource) -> Api<DynamicObject> {
         match self {
             Self::All => Api::all_with(client.clone(), resource),
             Self::Namespace(namespace) => Api::namespaced_with(client.clone(), namespace, resource),

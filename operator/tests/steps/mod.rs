@@ -6,6 +6,7 @@
 //! operator is killed: at one write of each operation, drawn from `CHRONIK_SEED`, or at all of them
 //! with `CHRONIK_E2E_LONG`.
 
+mod entities;
 mod kill_plan;
 mod kubelet;
 mod operation;
@@ -60,10 +61,7 @@ async fn the_operator_may_die_at_every_step_of_every_operation() {
         return;
     };
     let programs = Programs::find();
-    let seed: u64 = std::env::var("CHRONIK_SEED")
-        .map_or(1, |seed| seed.parse().expect("CHRONIK_SEED is a number"));
-    let is_long = std::env::var_os("CHRONIK_E2E_LONG").is_some();
-    println!("CHRONIK_SEED={seed}");
+    println!("CHRONIK_SEED={}", seed());
     let mut test = CrashTest::start(namespace, programs.broker).await;
     for operation in Operation::ALL {
         if operation == Operation::ImageRoll {
@@ -84,11 +82,7 @@ async fn the_operator_may_die_at_every_step_of_every_operation() {
             );
         }
         let name = operation.name();
-        let plan = if is_long {
-            KillPlan::EveryWrite
-        } else {
-            kill_plan::draw(seed, name, operation.min_writes())
-        };
+        let plan = plan_kills(name, operation.min_writes());
         println!("{name}: the operator is killed at {plan:?}");
         let begun = Instant::now();
         test.interceptor.set_plan(plan);
@@ -110,6 +104,19 @@ async fn the_operator_may_die_at_every_step_of_every_operation() {
         }
     }
     test.end().await;
+}
+
+fn seed() -> u64 {
+    std::env::var("CHRONIK_SEED").map_or(1, |seed| seed.parse().expect("CHRONIK_SEED is a number"))
+}
+
+/// The kills during an operation that has at least `min_writes` writes.
+fn plan_kills(operation: &str, min_writes: usize) -> KillPlan {
+    if std::env::var_os("CHRONIK_E2E_LONG").is_some() {
+        KillPlan::EveryWrite
+    } else {
+        kill_plan::draw(seed(), operation, min_writes)
+    }
 }
 
 impl CrashTest {

@@ -128,6 +128,11 @@ impl ApiServer {
         self.storage.lock().forbidden.push(plural.to_owned());
     }
 
+    /// Gives the permissions back that [`Self::forbid`] has taken away.
+    pub(super) fn allow(&self, plural: &str) {
+        self.storage.lock().forbidden.retain(|it| it != plural);
+    }
+
     /// Fails the next read of an object.
     pub(super) fn fail_next_read(&self, plural: &str, name: &str) {
         self.storage.lock().unavailable.push(Path::of(plural, name));

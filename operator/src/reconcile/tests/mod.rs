@@ -2,6 +2,7 @@
 
 mod api_server;
 mod claims;
+mod entities;
 mod identity;
 mod listeners;
 mod merge;

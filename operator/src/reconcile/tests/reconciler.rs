@@ -100,11 +100,16 @@ impl Reconciler {
         }) && is_current
     }
 
-    /// Reconciles once, after the caches have the present objects.
-    pub(super) async fn reconcile(&self) {
+    /// Waits until the caches have the present objects.
+    pub(super) async fn await_caches(&self) {
         while !self.is_current() {
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Reconciles once, after the caches have the present objects.
+    pub(super) async fn reconcile(&self) {
+        self.await_caches().await;
         let cluster = self.server.get("chronikclusters", "events");
         let cluster = serde_json::from_value(cluster.expect("the cluster exists"));
         let cluster: Arc<ClusterObject> = Arc::new(cluster.expect("any object can be decoded"));

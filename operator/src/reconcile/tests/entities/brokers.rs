@@ -1,0 +1,223 @@
+//! An admin service in memory, with the calls for users and topics.
+
+use std::collections::BTreeMap;
+use std::future::{Ready, ready};
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::routing::post;
+use jiff::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
+use prost::Message;
+use tokio::task::JoinHandle;
+use tonic::server::{Grpc, UnaryService};
+use tonic::service::Routes;
+use tonic::transport::server::{ServerTlsConfig, TcpIncoming};
+use tonic::transport::{Identity, Server};
+use tonic::{Response, Status};
+use tonic_prost::ProstCodec;
+
+use crate::admin::proto::{
+    Acl, AcquireOperatorLeaseRequest, AcquireOperatorLeaseResponse, AlterAclsRequest,
+    AlterAclsResponse, ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest,
+    DeleteTopicResponse, SetUserPasswordRequest, SetUserPasswordResponse, SetUserQuotasRequest,
+    SetUserQuotasResponse,
+};
+use crate::admin::{BrokerConnections, Credentials, NodeAddress};
+use crate::certificates::{
+    CA, CERTIFICATE, CaPurpose, ClusterCa, KEY, node_certificates, operator_certificate,
+};
+
+pub(super) const CLUSTER_ID: &str = "c1";
+
+#[derive(Default)]
+pub(super) struct Metadata {
+    pub(super) epoch: u64,
+    /// The number of requests so far.
+    pub(super) requests: usize,
+    pub(super) passwords: BTreeMap<String, String>,
+    pub(super) acls: Vec<Acl>,
+    pub(super) quotas: BTreeMap<String, BTreeMap<String, f64>>,
+    pub(super) topics: BTreeMap<String, Topic>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Topic {
+    pub(super) id: String,
+    pub(super) partitions: u32,
+    pub(super) configs: BTreeMap<String, String>,
+}
+
+pub(super) struct FakeBrokers {
+    metadata: Arc<Mutex<Metadata>>,
+    credentials: Credentials,
+    port: u16,
+    server: JoinHandle<Result<(), tonic::transport::Error>>,
+}
+
+impl Drop for FakeBrokers {
+    fn drop(&mut self) {
+        self.server.abort();
+    }
+}
+
+impl FakeBrokers {
+    pub(super) fn start() -> Self {
+        let now = Timestamp::now();
+        let ca = ClusterCa::load_or_create(CaPurpose::Nodes, None, CLUSTER_ID, now, false);
+        let ca = ca.expect("an authority");
+        let node = node_certificates(&ca, CLUSTER_ID, &[("a".to_owned(), 0)], None, now);
+        let node = node.expect("a certificate");
+        let own = operator_certificate(&ca, CLUSTER_ID, None, now).expect("a certificate");
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        let port = incoming.local_addr().expect("bound").port();
+        let tls =
+            ServerTlsConfig::new().identity(Identity::from_pem(&node["a.crt"], &node["a.key"]));
+        let metadata = Arc::default();
+        let routes = Router::new()
+            .merge(route("AcquireOperatorLease", &metadata, Metadata::acquire))
+            .merge(route("SetUserPassword", &metadata, Metadata::set_password))
+            .merge(route("AlterAcls", &metadata, Metadata::alter_acls))
+            .merge(route("SetUserQuotas", &metadata, Metadata::set_quotas))
+            .merge(route("ApplyTopic", &metadata, Metadata::apply_topic))
+            .merge(route("DeleteTopic", &metadata, Metadata::delete_topic));
+        let mut server = Server::builder().tls_config(tls).expect("a certificate");
+        let server = server.add_routes(Routes::from(routes));
+        Self {
+            metadata,
+            credentials: Credentials {
+                cluster_id: CLUSTER_ID.to_owned(),
+                authorities: own[CA].clone(),
+                certificate: own[CERTIFICATE].clone(),
+                key: own[KEY].clone(),
+            },
+            port,
+            server: tokio::spawn(server.serve_with_incoming(incoming.with_nodelay(Some(true)))),
+        }
+    }
+
+    pub(super) fn connections(&self) -> BrokerConnections {
+        let mut connections = BrokerConnections::new(self.credentials.clone(), self.port);
+        let address = NodeAddress {
+            node: 0,
+            pod: "a".to_owned(),
+            ip: "127.0.0.1".to_owned(),
+        };
+        let updated = connections.update(self.credentials.clone(), &[address]);
+        updated.expect("an address");
+        connections
+    }
+
+    pub(super) fn metadata(&self) -> MutexGuard<'_, Metadata> {
+        self.metadata.lock()
+    }
+}
+
+type Handler<I, O> = fn(&mut Metadata, I) -> Result<O, Status>;
+
+struct Method<I, O>(Arc<Mutex<Metadata>>, Handler<I, O>);
+
+impl<I, O> UnaryService<I> for Method<I, O> {
+    type Response = O;
+    type Future = Ready<Result<Response<O>, Status>>;
+
+    fn call(&mut self, request: tonic::Request<I>) -> Self::Future {
+        let mut metadata = self.0.lock();
+        metadata.requests += 1;
+        ready(self.1(&mut metadata, request.into_inner()).map(Response::new))
+    }
+}
+
+fn route<I, O>(name: &str, metadata: &Arc<Mutex<Metadata>>, handler: Handler<I, O>) -> Router
+where
+    I: Message + Default + 'static,
+    O: Message + 'static,
+{
+    let metadata = Arc::clone(metadata);
+    let answer = move |request: Request| async move {
+        let mut grpc = Grpc::new(ProstCodec::<O, I>::default());
+        grpc.unary(Method(metadata, handler), request).await
+    };
+    Router::new().route(&format!("/chronik.admin.v1.Admin/{name}"), post(answer))
+}
+
+impl Metadata {
+    fn check(&self, epoch: Option<u64>) -> Result<(), Status> {
+        if epoch == Some(self.epoch) {
+            return Ok(());
+        }
+        Err(Status::permission_denied("another operator has the lease"))
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "all handlers have one type")]
+    fn acquire(
+        &mut self,
+        _: AcquireOperatorLeaseRequest,
+    ) -> Result<AcquireOperatorLeaseResponse, Status> {
+        self.epoch += 1;
+        Ok(AcquireOperatorLeaseResponse { epoch: self.epoch })
+    }
+
+    fn set_password(
+        &mut self,
+        request: SetUserPasswordRequest,
+    ) -> Result<SetUserPasswordResponse, Status> {
+        self.check(request.operator_epoch)?;
+        self.passwords.remove(&request.user);
+        self.passwords
+            .extend(request.password.map(|it| (request.user, it)));
+        Ok(SetUserPasswordResponse::default())
+    }
+
+    fn alter_acls(&mut self, request: AlterAclsRequest) -> Result<AlterAclsResponse, Status> {
+        self.check(request.operator_epoch)?;
+        for filter in request.delete {
+            self.acls.retain(|acl| acl.principal != filter.principal());
+        }
+        self.acls.extend(request.create);
+        Ok(AlterAclsResponse::default())
+    }
+
+    fn set_quotas(
+        &mut self,
+        request: SetUserQuotasRequest,
+    ) -> Result<SetUserQuotasResponse, Status> {
+        self.check(request.operator_epoch)?;
+        self.quotas
+            .insert(request.user, request.quotas.into_iter().collect());
+        self.quotas.retain(|_, quotas| !quotas.is_empty());
+        Ok(SetUserQuotasResponse::default())
+    }
+
+    fn apply_topic(&mut self, request: ApplyTopicRequest) -> Result<ApplyTopicResponse, Status> {
+        self.check(request.operator_epoch)?;
+        let topic = self.topics.entry(request.topic).or_insert_with(|| Topic {
+            id: format!("id-{}", self.requests),
+            partitions: 1,
+            ..Topic::default()
+        });
+        let partitions = request.partitions.unwrap_or(topic.partitions);
+        if partitions < topic.partitions {
+            return Err(Status::invalid_argument("partitions can't be removed"));
+        }
+        topic.partitions = partitions;
+        topic
+            .configs
+            .retain(|name, _| !request.reset.contains(name));
+        topic.configs.extend(request.configs);
+        Ok(ApplyTopicResponse {
+            topic_id: topic.id.clone(),
+            partitions,
+            replication_factor: 1,
+            ..ApplyTopicResponse::default()
+        })
+    }
+
+    fn delete_topic(&mut self, request: DeleteTopicRequest) -> Result<DeleteTopicResponse, Status> {
+        self.check(request.operator_epoch)?;
+        self.topics
+            .retain(|name, topic| *name != request.topic || topic.id != request.topic_id());
+        Ok(DeleteTopicResponse::default())
+    }
+}

@@ -1,0 +1,260 @@
+//! Topics, and what is the same for users: the ledger, obstacles of the cluster, and the lease.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::brokers::{CLUSTER_ID, Topic};
+use crate::crd::ChronikTopic;
+use crate::names;
+
+type Fixture = super::Fixture<ChronikTopic>;
+
+const LEDGER: &str = "events-chroniktopics";
+
+fn deleted_with_resource() -> Value {
+    json!({ "deletionPolicy": "Delete" })
+}
+
+fn topics(fixture: &Fixture) -> Vec<String> {
+    fixture.brokers.metadata().topics.keys().cloned().collect()
+}
+
+#[tokio::test]
+async fn only_settings_from_the_spec_are_reset() {
+    let mut fixture = Fixture::start().await;
+    let mut existing = Topic::default();
+    existing.configs.insert("segment.ms".into(), "1".into());
+    fixture
+        .brokers
+        .metadata()
+        .topics
+        .insert("Orders".into(), existing.clone());
+    let spec = json!({ "topicName": "Orders", "partitions": 3, "config": { "retention.ms": 5 } });
+    fixture.apply("orders", spec).await;
+    assert_eq!(fixture.ready("orders"), "True Applied");
+    assert_eq!(fixture.status("orders")["partitions"], 3);
+    assert_eq!(
+        fixture.brokers.metadata().topics["Orders"].configs["retention.ms"],
+        "5"
+    );
+
+    fixture.restart().await;
+    fixture.apply("orders", json!({ "config": null })).await;
+    assert_eq!(
+        fixture.brokers.metadata().topics["Orders"].configs,
+        existing.configs
+    );
+}
+
+#[tokio::test]
+async fn a_check_repairs_the_topic_and_writes_nothing_to_the_api_server() {
+    let mut fixture = Fixture::start().await;
+    fixture
+        .apply("orders", json!({ "config": { "retention.ms": 5 } }))
+        .await;
+    let before = fixture.brokers.metadata().topics.clone();
+    for topic in fixture.brokers.metadata().topics.values_mut() {
+        topic.configs.clear();
+    }
+    let (writes, requests) = (fixture.server.writes(), fixture.brokers.metadata().requests);
+    fixture.settle().await;
+    assert_eq!(
+        fixture.brokers.metadata().requests,
+        requests,
+        "no check is due"
+    );
+
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(30)).await;
+    tokio::time::resume();
+    fixture.settle().await;
+    assert_eq!(fixture.brokers.metadata().topics, before);
+    assert_eq!(fixture.server.writes(), writes);
+}
+
+#[tokio::test]
+async fn the_policy_is_followed_for_resources_that_were_deleted_while_the_operator_was_down() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("kept", json!({})).await;
+    fixture.apply("deleted", deleted_with_resource()).await;
+    fixture.delete("kept");
+    fixture.delete("deleted");
+    fixture.restart().await;
+    fixture.settle().await;
+    assert_eq!(topics(&fixture), ["kept"]);
+    let ledger = fixture.server.get("configmaps", LEDGER).expect("a ledger");
+    assert_eq!(ledger["data"]["ledger.json"], "{}");
+}
+
+#[tokio::test]
+async fn a_topic_is_kept_if_its_policy_was_changed_just_before_the_deletion() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", deleted_with_resource()).await;
+    fixture.apply("other", json!({})).await;
+    let mut outdated = fixture.resources();
+    outdated.truncate(1);
+    fixture.put("orders", json!({ "spec": { "deletionPolicy": "Retain" } }));
+    // The watch has delivered only the first deletion.
+    fixture.delete("other");
+    fixture.delete("orders");
+    let last = fixture.memory.deleted.pop();
+    fixture.reconcile(outdated).await;
+    fixture.memory.deleted.extend(last);
+    fixture.settle().await;
+    assert_eq!(topics(&fixture), ["orders", "other"]);
+}
+
+#[tokio::test]
+async fn no_topic_is_deleted_whose_resource_is_unreadable_or_missing_in_the_cache() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", deleted_with_resource()).await;
+    fixture.reconcile(Vec::new()).await;
+    fixture.apply("orders", json!({ "futureField": 1 })).await;
+    assert_eq!(fixture.ready("orders"), "False Unreadable");
+    assert_eq!(topics(&fixture), ["orders"]);
+}
+
+#[tokio::test]
+async fn a_refused_resource_holds_up_no_other_and_deletes_nothing() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", json!({ "partitions": 6 })).await;
+    fixture.delete("orders");
+    fixture.settle().await;
+    let spec = json!({ "partitions": 3, "deletionPolicy": "Delete" });
+    fixture.put("orders", json!({ "spec": spec }));
+    fixture.apply("payments", json!({})).await;
+    assert_eq!(fixture.ready("orders"), "False Refused");
+    assert_eq!(fixture.server.list("events").len(), 1);
+    fixture.delete("orders");
+    fixture.settle().await;
+    assert_eq!(topics(&fixture), ["orders", "payments"]);
+}
+
+#[tokio::test]
+async fn a_second_resource_for_a_topic_waits_until_the_first_is_gone() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", deleted_with_resource()).await;
+    fixture
+        .apply("copy", json!({ "topicName": "orders", "partitions": 2 }))
+        .await;
+    assert_eq!(fixture.ready("copy"), "False Conflict");
+    assert_eq!(fixture.brokers.metadata().topics["orders"].partitions, 1);
+    let id = fixture.status("orders")["topicId"].take();
+    fixture.delete("orders");
+    fixture.settle().await;
+    assert_eq!(fixture.ready("copy"), "True Applied");
+    assert_eq!(fixture.status("copy")["topicId"], id);
+}
+
+#[tokio::test]
+async fn changes_wait_while_the_cluster_may_not_be_changed() {
+    let pause = |value| json!({ "metadata": { "annotations": { "chronik.io/pause-reconciliation": value } } });
+    let suspend = |value| json!({ "spec": { "suspend": value } });
+    let metadata =
+        |field: &str, value: Value| json!({ "status": { "metadata": { field: value } } });
+    for (reason, begin, end) in [
+        ("ClusterPaused", pause("true"), pause("false")),
+        ("ClusterSuspended", suspend(true), suspend(false)),
+        (
+            "ClusterNotReady",
+            metadata("leader", Value::Null),
+            metadata("leader", json!(0)),
+        ),
+        (
+            "ClusterVersionTooLow",
+            metadata("clusterVersion", json!(2)),
+            metadata("clusterVersion", json!(3)),
+        ),
+    ] {
+        let mut fixture = Fixture::start().await;
+        for name in ["deleted", "retained", "unchanged"] {
+            fixture.apply(name, deleted_with_resource()).await;
+        }
+        fixture.change("chronikclusters", "events", begin);
+        let requests = fixture.brokers.metadata().requests;
+        fixture.delete("deleted");
+        fixture.apply("new", json!({})).await;
+        fixture
+            .apply("retained", json!({ "deletionPolicy": "Retain" }))
+            .await;
+        assert_eq!(fixture.ready("new"), format!("False {reason}"));
+        assert_eq!(fixture.ready("unchanged"), "True Applied");
+        assert_eq!(fixture.brokers.metadata().requests, requests, "{reason}");
+
+        fixture.delete("retained");
+        fixture.restart().await;
+        fixture.change("chronikclusters", "events", end);
+        fixture.settle().await;
+        assert_eq!(
+            topics(&fixture),
+            ["new", "retained", "unchanged"],
+            "{reason}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_ledger_lasts_as_long_as_the_volumes() {
+    let mut fixture = Fixture::start().await;
+    let claim = json!({
+        "name": "data-events-main-0", "labels": names::labels("events"), "annotations": { names::CLUSTER_ID: CLUSTER_ID },
+    });
+    fixture
+        .server
+        .put("persistentvolumeclaims", json!({ "metadata": claim }));
+    fixture.apply("orders", json!({})).await;
+    fixture.server.delete("chronikclusters", "events");
+    fixture.settle().await;
+    assert_eq!(fixture.ready("orders"), "False ClusterNotFound");
+    assert!(fixture.server.get("configmaps", LEDGER).is_some());
+    fixture
+        .server
+        .delete("persistentvolumeclaims", "data-events-main-0");
+    fixture.settle().await;
+    assert_eq!(fixture.server.get("configmaps", LEDGER), None);
+}
+
+#[tokio::test]
+async fn the_ledger_of_another_cluster_with_the_same_name_removes_nothing() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", deleted_with_resource()).await;
+    fixture.delete("orders");
+    fixture.change(
+        "chronikclusters",
+        "events",
+        json!({ "status": { "clusterId": "c2" } }),
+    );
+    fixture.settle().await;
+    assert_eq!(topics(&fixture), ["orders"]);
+}
+
+#[tokio::test]
+async fn nothing_is_changed_that_the_ledger_cannot_list() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", json!({})).await;
+    fixture.server.protect("configmaps", LEDGER);
+    fixture.put("payments", json!({}));
+    fixture.reconcile(fixture.resources()).await;
+    assert_eq!(fixture.ready("payments"), "False ObjectRefused");
+
+    fixture.server.delete("configmaps", LEDGER);
+    fixture
+        .server
+        .put("configmaps", json!({ "metadata": { "name": LEDGER } }));
+    fixture.settle().await;
+    assert_eq!(fixture.ready("payments"), "False ForeignObject");
+    assert_eq!(topics(&fixture), ["orders"]);
+}
+
+#[tokio::test]
+async fn an_operator_with_a_former_epoch_changes_nothing_and_checks_its_lease() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", json!({})).await;
+    fixture.brokers.metadata().epoch += 1;
+    fixture.put("payments", json!({}));
+    fixture.reconcile(fixture.resources()).await;
+    assert_eq!(topics(&fixture), ["orders"]);
+    let context = fixture.reconciler.context();
+    assert!(futures::FutureExt::now_or_never(context.lease_lost.notified()).is_some());
+}

@@ -1,0 +1,295 @@
+//! Users, and their Secrets.
+
+use jiff::Timestamp;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::{Value, json};
+
+use crate::certificates::{CaPurpose, ClusterCa, SecretData};
+use crate::crd::ChronikUser;
+use crate::user::secret;
+
+type Fixture = super::Fixture<ChronikUser>;
+
+/// A user with a password, an ACL and a quota.
+fn spec() -> Value {
+    let rule = json!({ "resource": { "type": "topic", "name": "orders" }, "operations": ["Read"] });
+    json!({
+        "authentication": { "type": "scram-sha-512" },
+        "authorization": { "acls": [rule] },
+        "quotas": { "producerByteRate": 1000 },
+    })
+}
+
+fn password_from(secret: &str) -> Value {
+    let source = json!({ "valueFrom": { "secretKeyRef": { "name": secret, "key": "password" } } });
+    json!({ "authentication": { "type": "scram-sha-512", "password": source } })
+}
+
+fn entries(fixture: &Fixture) -> SecretData {
+    let object = fixture.server.get("secrets", "app").expect("a Secret");
+    secret::entries(&serde_json::from_value::<Secret>(object).expect("a Secret"))
+}
+
+fn keys(fixture: &Fixture) -> Vec<String> {
+    entries(fixture).into_keys().collect()
+}
+
+/// The password of the user `app`, which must be the same in its Secret and in the brokers.
+fn password(fixture: &Fixture) -> String {
+    let password = fixture.brokers.metadata().passwords["app"].clone();
+    assert_eq!(entries(fixture)["password"], password.as_bytes());
+    password
+}
+
+fn put_secret(fixture: &Fixture, name: &str, entries: &SecretData) {
+    let data = entries.iter();
+    let data = data.map(|(key, value)| (key.clone(), json!(ByteString(value.clone()))));
+    let data = Value::Object(data.collect());
+    fixture.server.put(
+        "secrets",
+        json!({ "metadata": { "name": name }, "data": data }),
+    );
+}
+
+fn put_password(fixture: &Fixture, name: &str, password: &str) {
+    put_secret(
+        fixture,
+        name,
+        &[("password".to_owned(), password.into())].into(),
+    );
+}
+
+fn put_authority(fixture: &Fixture) {
+    let ca = ClusterCa::load_or_create(CaPurpose::Clients, None, "c", Timestamp::now(), false);
+    put_secret(
+        fixture,
+        "events-clients-authority",
+        ca.expect("an authority").data(),
+    );
+}
+
+fn rotate(fixture: &Fixture, value: &str) {
+    fixture.put(
+        "app",
+        json!({ "metadata": { "annotations": { secret::ROTATE: value } } }),
+    );
+}
+
+#[tokio::test]
+async fn a_restarted_operator_repairs_the_user_and_writes_nothing_to_the_api_server() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    assert_eq!(fixture.ready("app"), "True AclsNotEnforced");
+    assert_eq!(keys(&fixture), ["password", "sasl.jaas.config"]);
+    let (before, writes) = (password(&fixture), fixture.server.writes());
+    assert_eq!(before.len(), 32);
+
+    fixture.brokers.metadata().passwords.clear();
+    fixture.brokers.metadata().acls.clear();
+    fixture.restart().await;
+    fixture.settle().await;
+    assert_eq!(password(&fixture), before);
+    assert_eq!(fixture.server.writes(), writes);
+    let metadata = fixture.brokers.metadata();
+    assert_eq!(metadata.acls.len(), 1);
+    assert_eq!(
+        json!(metadata.quotas),
+        json!({ "app": { "producer_byte_rate": 1000.0 } })
+    );
+}
+
+#[tokio::test]
+async fn a_user_that_was_deleted_while_the_operator_was_down_is_removed() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    fixture
+        .brokers
+        .metadata()
+        .passwords
+        .insert("admin".into(), "own".into());
+    fixture
+        .apply("admin", json!({ "quotas": { "requestPercentage": 50 } }))
+        .await;
+    fixture.delete("app");
+    fixture.delete("admin");
+    fixture.restart().await;
+    fixture.settle().await;
+    assert_eq!(fixture.server.get("secrets", "app"), None);
+    let metadata = fixture.brokers.metadata();
+    assert_eq!((metadata.acls.len(), metadata.quotas.len()), (0, 0));
+    assert_eq!(
+        json!(metadata.passwords),
+        json!({ "admin": "own" }),
+        "the operator has not set it"
+    );
+}
+
+#[tokio::test]
+async fn a_password_is_replaced_once_for_each_request_and_if_its_secret_is_deleted() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    let first = password(&fixture);
+    rotate(&fixture, "1");
+    fixture.settle().await;
+    let second = password(&fixture);
+    assert_ne!(second, first);
+    fixture.restart().await;
+    fixture.settle().await;
+    assert_eq!(password(&fixture), second);
+    fixture.server.delete("secrets", "app");
+    fixture.settle().await;
+    assert_ne!(password(&fixture), second);
+}
+
+#[tokio::test]
+async fn the_brokers_get_no_password_that_the_secret_lacks() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    let before = password(&fixture);
+    fixture.server.protect("secrets", "app");
+    rotate(&fixture, "1");
+    fixture.apply("app", json!({ "authorization": null })).await;
+    assert_eq!(fixture.ready("app"), "False ObjectRefused");
+    assert_eq!(password(&fixture), before);
+    assert_eq!(
+        fixture.brokers.metadata().acls,
+        [],
+        "rights are revoked anyway"
+    );
+}
+
+#[tokio::test]
+async fn a_password_follows_the_secret_that_it_is_from() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", password_from("vault")).await;
+    assert_eq!(fixture.ready("app"), "False PasswordNotFound");
+    for given in ["first", "second"] {
+        put_password(&fixture, "vault", given);
+        fixture.restart().await;
+        fixture.settle().await;
+        assert_eq!(password(&fixture), given);
+    }
+    fixture
+        .apply("app", json!({ "authentication": { "password": null } }))
+        .await;
+    assert_eq!(password(&fixture), "second");
+}
+
+#[tokio::test]
+async fn a_secret_that_the_operator_has_not_made_is_never_changed() {
+    let mut fixture = Fixture::start().await;
+    put_password(&fixture, "app", "theirs");
+    let before = fixture.server.get("secrets", "app");
+    fixture.apply("app", spec()).await;
+    assert_eq!(fixture.ready("app"), "False ForeignObject");
+    assert_eq!(fixture.brokers.metadata().passwords.len(), 0);
+    fixture.apply("app", password_from("app")).await;
+    assert_eq!(password(&fixture), "theirs");
+    fixture
+        .apply("app", json!({ "authentication": null }))
+        .await;
+    assert_eq!(fixture.brokers.metadata().passwords.len(), 0);
+    fixture.delete("app");
+    fixture.settle().await;
+    assert_eq!(fixture.server.get("secrets", "app"), before);
+}
+
+#[tokio::test]
+async fn a_restored_secret_keeps_its_password_and_gets_an_owner() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    let before = password(&fixture);
+    fixture.server.delete_only("chronikusers", "app");
+    fixture.apply("app", spec()).await;
+    assert_eq!(password(&fixture), before);
+    fixture.delete("app");
+    assert_eq!(fixture.server.get("secrets", "app"), None);
+}
+
+#[tokio::test]
+async fn another_type_of_authentication_leaves_nothing_of_the_former() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    fixture
+        .apply(
+            "app",
+            json!({ "authentication": { "type": "tls", "pkcs12": true } }),
+        )
+        .await;
+    assert_eq!(fixture.ready("app"), "False NoClientsAuthority");
+    put_authority(&fixture);
+    fixture.restart().await;
+    fixture.settle().await;
+    assert_eq!(fixture.status("app")["username"], "CN=app");
+    assert_eq!(
+        keys(&fixture),
+        [
+            "ca.crt",
+            "user.crt",
+            "user.key",
+            "user.p12",
+            "user.password"
+        ]
+    );
+    assert_eq!(fixture.brokers.metadata().passwords.len(), 0);
+    let acls = fixture.brokers.metadata().acls.clone();
+    let principals: Vec<_> = acls.iter().map(|it| &it.principal).collect();
+    assert_eq!(principals, ["User:CN=app"]);
+
+    let before = entries(&fixture);
+    rotate(&fixture, "1");
+    fixture.settle().await;
+    assert!(entries(&fixture)["user.key"] != before["user.key"]);
+
+    let external = json!({ "type": "tls-external", "pkcs12": null });
+    fixture
+        .apply("app", json!({ "authentication": external }))
+        .await;
+    assert_eq!(fixture.server.get("secrets", "app"), None);
+    assert_eq!(fixture.status("app").get("secret"), None);
+}
+
+#[tokio::test]
+async fn a_second_resource_for_a_user_changes_nothing() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    let before = password(&fixture);
+    let authentication = json!({ "type": "scram-sha-512" });
+    fixture
+        .apply(
+            "another",
+            json!({ "userName": "app", "authentication": authentication }),
+        )
+        .await;
+    assert_eq!(fixture.ready("another"), "False Conflict");
+    assert_eq!(fixture.server.get("secrets", "another"), None);
+    fixture.delete("another");
+    fixture.settle().await;
+    assert_eq!(password(&fixture), before);
+    assert_eq!(fixture.brokers.metadata().acls.len(), 1);
+}
+
+#[tokio::test]
+async fn labels_from_the_template_come_and_go_and_those_of_others_stay() {
+    let mut fixture = Fixture::start().await;
+    let template =
+        |labels| json!({ "template": { "secret": { "metadata": { "labels": labels } } } });
+    let labels = |fixture: &Fixture| {
+        let labels =
+            fixture.server.get("secrets", "app").expect("a Secret")["metadata"]["labels"].take();
+        ["team", "backup"].map(|label| labels.get(label).is_some())
+    };
+    fixture.apply("app", spec()).await;
+    fixture.change(
+        "secrets",
+        "app",
+        json!({ "metadata": { "labels": { "backup": "daily" } } }),
+    );
+    fixture
+        .apply("app", template(json!({ "team": "shop" })))
+        .await;
+    assert_eq!(labels(&fixture), [true, true]);
+    fixture.apply("app", template(Value::Null)).await;
+    assert_eq!(labels(&fixture), [false, true]);
+}

@@ -1,0 +1,35 @@
+//! What a `ChronikUser` means for the brokers and for the user's Secret, without I/O.
+//!
+//! Reading order: [`rights`] (ACLs and quotas), [`credentials`] (passwords and certificates),
+//! [`secret`] (the Secret that holds them), [`keystore`] (PKCS#12).
+
+pub mod credentials;
+mod keystore;
+pub mod rights;
+pub mod secret;
+#[cfg(test)]
+mod tests;
+
+use kube::ResourceExt;
+
+use crate::crd::{ChronikUser, UserAuthenticationType};
+
+/// The user's name in ACLs and quotas, without `User:`.
+pub fn name(user: &ChronikUser) -> String {
+    match authentication_type(user) {
+        Some(UserAuthenticationType::Tls | UserAuthenticationType::TlsExternal) => {
+            format!("CN={}", login_name(user))
+        }
+        Some(UserAuthenticationType::ScramSha512) | None => login_name(user),
+    }
+}
+
+/// The name that the user logs in with: that for SASL, or the common name of the certificate.
+fn login_name(user: &ChronikUser) -> String {
+    let name = user.spec.user_name.clone();
+    name.unwrap_or_else(|| user.name_any())
+}
+
+pub fn authentication_type(user: &ChronikUser) -> Option<UserAuthenticationType> {
+    user.spec.authentication.as_ref().map(|it| it.kind)
+}

@@ -1,0 +1,137 @@
+//! The Secret with a user's credentials, which has the name of the `ChronikUser`.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Resource, ResourceExt};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::credentials::ENTRIES;
+use crate::certificates::SecretData;
+use crate::crd::{ChronikUser, InheritedMetadata};
+use crate::names;
+
+/// Annotation of a `ChronikUser`, set by a person: replace the password or the certificate, once for each
+/// new value. On the Secret it has the last value that was followed.
+pub const ROTATE: &str = "chronik.io/rotate-credentials";
+/// Annotation of the Secret: the `ChronikUser` that the operator made it for.
+const USER: &str = "chronik.io/user";
+/// Annotation of the Secret: the labels and annotations from the user's template. It shows when one was
+/// removed from the template.
+const TEMPLATE: &str = "chronik.io/template";
+
+/// Whose the Secret with a user's name is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ownership {
+    Own,
+    /// It is being deleted, or Kubernetes will delete it with an earlier user of this name.
+    Leaving,
+    Foreign,
+}
+
+pub fn ownership(secret: &Secret, user: &ChronikUser) -> Ownership {
+    let name = user.name_any();
+    if secret.annotations().get(USER) != Some(&name) {
+        return Ownership::Foreign;
+    }
+    let owners = secret.owner_references();
+    // A Secret without owners was restored from a backup, or left by `--cascade=orphan`.
+    let is_own = owners.is_empty()
+        || owners
+            .iter()
+            .any(|it| Some(&it.uid) == user.meta().uid.as_ref());
+    let mut owners = owners.iter();
+    if is_own && secret.metadata.deletion_timestamp.is_none() {
+        Ownership::Own
+    } else if is_own || owners.any(|it| it.kind == ChronikUser::kind(&()) && it.name == name) {
+        Ownership::Leaving
+    } else {
+        Ownership::Foreign
+    }
+}
+
+pub fn entries(secret: &Secret) -> SecretData {
+    let data = secret.data.iter().flatten();
+    data.map(|(key, value)| (key.clone(), value.0.clone()))
+        .collect()
+}
+
+/// The credentials that may be kept. There are none if a rotation was requested.
+pub fn current_entries(secret: Option<&Secret>, user: &ChronikUser) -> SecretData {
+    let requested = user.annotations().get(ROTATE);
+    let is_current =
+        |it: &&Secret| requested.is_none() || it.annotations().get(ROTATE) == requested;
+    secret.filter(is_current).map(entries).unwrap_or_default()
+}
+
+/// The merge patch that gives a Secret these credentials. `None` if it needs no change. Entries, labels
+/// and annotations that others have added stay. For an empty Secret the patch is the whole object.
+pub fn patch(secret: &Secret, user: &ChronikUser, credentials: &SecretData) -> Option<Value> {
+    let template = user.spec.template.as_ref();
+    let template = template.and_then(|it| it.secret.as_ref()?.metadata.clone());
+    let former: InheritedMetadata = secret
+        .annotations()
+        .get(TEMPLATE)
+        .and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_default();
+    let InheritedMetadata {
+        mut labels,
+        mut annotations,
+    } = template.clone().unwrap_or_default();
+    labels.extend(names::entity_labels(&user.spec.cluster));
+    annotations.insert(USER.to_owned(), user.name_any());
+    annotations.extend(template.map(|it| (TEMPLATE.to_owned(), json!(it).to_string())));
+    let rotation = user.annotations().get(ROTATE);
+    annotations.extend(rotation.map(|it| (ROTATE.to_owned(), it.clone())));
+    let data = credentials.iter();
+    let data = data.map(|(key, value)| (key.clone(), ByteString(value.clone())));
+
+    let former_labels = former.labels.keys().map(String::as_str);
+    let labels = changes(secret.labels(), &labels, former_labels);
+    let former_annotations = former.annotations.keys().map(String::as_str);
+    let annotations = changes(
+        secret.annotations(),
+        &annotations,
+        former_annotations.chain([TEMPLATE]),
+    );
+    let data = changes(
+        &secret.data.clone().unwrap_or_default(),
+        &data.collect(),
+        ENTRIES,
+    );
+    let has_owner = !secret.owner_references().is_empty();
+    if has_owner && labels.is_empty() && annotations.is_empty() && data.is_empty() {
+        return None;
+    }
+    let mut metadata = json!({
+        "name": user.name_any(),
+        "resourceVersion": secret.metadata.resource_version,
+        "labels": labels,
+        "annotations": annotations,
+    });
+    if !has_owner {
+        let mut owner = user.owner_ref(&())?;
+        owner.controller = Some(true);
+        metadata["ownerReferences"] = json!([owner]);
+    }
+    Some(json!({ "metadata": metadata, "data": data }))
+}
+
+/// The merge patch of a map. Those of the `owned` keys that are not desired are removed.
+fn changes<'a, V: PartialEq + Serialize>(
+    present: &BTreeMap<String, V>,
+    desired: &BTreeMap<String, V>,
+    owned: impl IntoIterator<Item = &'a str>,
+) -> Map<String, Value> {
+    let removed = owned
+        .into_iter()
+        .filter(|key| present.contains_key(*key) && !desired.contains_key(*key))
+        .map(|key| (key.to_owned(), Value::Null));
+    let changed = desired
+        .iter()
+        .filter(|(key, value)| present.get(*key) != Some(value))
+        .map(|(key, value)| (key.clone(), json!(value)));
+    removed.chain(changed).collect()
+}
