@@ -158,3 +158,19 @@ async fn a_client_that_reads_nothing_is_not_given_memory_that_others_wait_for() 
     sent.expect("there is room in the pipe");
     handler.wait_for_event(&format!("+{needed}")).await;
 }
+
+/// TLS keeps what the socket does not take, as this buffer does.
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_response_is_flushed_when_the_client_reads() {
+    let (mut client, server) = tokio::io::duplex(64);
+    let session = Session::anonymous(SocketAddr::from((Ipv4Addr::LOCALHOST, 9)));
+    let stream = tokio::io::BufWriter::new(server);
+    let connection = Connection::new(listener(ConnectionLimits::default()), stream, session);
+    tokio::spawn(connection.serve());
+    let request = frame(ECHO, 0, 1, &[7; 1000]);
+    client.write_all(&request).await.expect("it is received");
+    let mut response = [0; 8 + 1000];
+    let read = with_timeout(client.read_exact(&mut response)).await;
+    read.expect("the connection is still open");
+    assert_eq!(response[8..], [7; 1000]);
+}
