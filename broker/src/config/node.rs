@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use super::cluster::ClusterConfig;
-use super::listeners::ListenerConfig;
+use super::listeners::{ListenerConfig, SecurityProtocol};
 use crate::ids::NodeId;
 use crate::metadata::Endpoint;
 use crate::security::authorizer::AuthorizerConfig;
@@ -103,6 +103,13 @@ pub struct NodeConfig {
     pub broker: BTreeMap<&'static str, String>,
     /// The given settings and variables that have no effect in Chronik.
     pub without_effect: Vec<String>,
+}
+
+impl NodeConfig {
+    /// Whether a client without any settings can use the first listener.
+    pub fn is_open(&self) -> bool {
+        self.authorizer.is_none() && self.listeners[0].protocol == SecurityProtocol::Plaintext
+    }
 }
 
 /// The definition of one of Chronik's own settings.

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::config::{NodeConfig, SecurityProtocol, Settings};
+use crate::config::{NodeConfig, Settings};
 use crate::datadir::{DataDir, DataDirError};
 use crate::http::metrics::NodeMetrics;
 use crate::http::{self, BrokerState, HttpState, Readiness};
@@ -112,8 +112,7 @@ impl Server {
         let listeners =
             listeners.map(|(it, bound)| format!("{}://{}", it.name(), bound.local_addr()));
         let listeners = listeners.collect::<Vec<_>>().join(",");
-        let is_open = config.authorizer.is_none()
-            && config.listeners[0].protocol == SecurityProtocol::Plaintext;
+        let is_open = config.is_open();
         let http_addr = http_listener.local_addr().map_err(failed)?;
 
         let readiness = Arc::new(Readiness::default());

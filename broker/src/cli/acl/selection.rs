@@ -207,7 +207,11 @@ impl AclSelection {
                 "--group goes with --consumer, and --transactional-id with --producer".to_owned()
             });
         }
-        let supported = supported_operations(resource_type);
+        let mut supported = resource_type.operations().to_vec();
+        if resource_type == ResourceType::Cluster {
+            // DeleteTopics asks for it, although Kafka does not list it.
+            supported.push(AclOperation::Delete);
+        }
         let is_supported = |it: &AclOperation| *it == AclOperation::All || supported.contains(it);
         if self.operation.is_empty() {
             return Err("give --operation, --producer or --consumer".to_owned());
@@ -220,38 +224,6 @@ impl AclSelection {
             ));
         }
         Ok(self.operation.clone())
-    }
-}
-
-fn supported_operations(resource_type: ResourceType) -> &'static [AclOperation] {
-    use AclOperation::{
-        Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-        IdempotentWrite, Read, TwoPhaseCommit, Write,
-    };
-    match resource_type {
-        ResourceType::Topic => &[
-            Read,
-            Write,
-            Create,
-            Delete,
-            Alter,
-            Describe,
-            DescribeConfigs,
-            AlterConfigs,
-        ],
-        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-        ResourceType::Cluster => &[
-            Create,
-            Delete,
-            Alter,
-            Describe,
-            ClusterAction,
-            DescribeConfigs,
-            AlterConfigs,
-            IdempotentWrite,
-        ],
-        ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
-        ResourceType::DelegationToken | ResourceType::User => &[],
     }
 }
 

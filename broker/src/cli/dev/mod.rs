@@ -61,7 +61,7 @@ pub(super) struct DevArgs {
 /// Runs the cluster until a stop signal arrives or a node can't start.
 pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     let layout = ClusterLayout::new(args.nodes, args.base_port, args.data_dir, args.set);
-    check_layout(&layout).await?;
+    let is_open = check_layout(&layout).await?;
     let mut stop = StopSignals::listen().map_err(failed)?;
     let mut nodes = Vec::new();
     for id in layout.nodes() {
@@ -70,7 +70,7 @@ pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     let running = async {
         wait_until_ready(&layout, &mut nodes).await?;
         upgrade(&layout).await;
-        print_instructions(&layout, &nodes)?;
+        print_instructions(&layout, &nodes, is_open)?;
         try_join_all(nodes.iter_mut().map(NodeSupervisor::keep_running)).await
     };
     let outcome = tokio::select! {
@@ -82,15 +82,17 @@ pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
 }
 
 /// Checks the settings and ports of all nodes. Without the check of the ports, another cluster on
-/// the same addresses would be mistaken for this one.
-async fn check_layout(layout: &ClusterLayout) -> Result<(), Failure> {
+/// the same addresses would be mistaken for this one. Returns whether clients need no settings.
+async fn check_layout(layout: &ClusterLayout) -> Result<bool, Failure> {
     layout.check().map_err(Failure::Usage)?;
     let deadline = Instant::now() + PORT_TIMEOUT;
+    let mut is_open = true;
     for node in layout.nodes() {
         let environment = config::environment()
             .filter(|(name, _)| !supervisor::CLIENT_VARIABLES.contains(&name.as_str()));
         let config = config::load(None, environment, layout.settings(node))
             .map_err(|why| Failure::Usage(why.to_string()))?;
+        is_open &= config.is_open();
         let cluster = &config.cluster;
         for address in [
             &config.listeners[0].address,
@@ -108,7 +110,7 @@ async fn check_layout(layout: &ClusterLayout) -> Result<(), Failure> {
                 .map_err(port_failure)?;
         }
     }
-    Ok(())
+    Ok(is_open)
 }
 
 /// Waits until a node can listen on an address.
@@ -159,7 +161,11 @@ async fn upgrade(layout: &ClusterLayout) {
 }
 
 /// Prints the cluster's addresses and some commands to try.
-fn print_instructions(layout: &ClusterLayout, nodes: &[NodeSupervisor]) -> Result<(), Failure> {
+fn print_instructions(
+    layout: &ClusterLayout,
+    nodes: &[NodeSupervisor],
+    is_open: bool,
+) -> Result<(), Failure> {
     use std::io::Write as _;
     let bootstrap = layout.bootstrap();
     let program = std::env::args()
@@ -167,9 +173,17 @@ fn print_instructions(layout: &ClusterLayout, nodes: &[NodeSupervisor]) -> Resul
         .unwrap_or_else(|| "chronik".to_owned());
     let first_pid = nodes.first().expect("--nodes is at least 1").pid();
     let (replicas, admin) = (layout.replication_factor(), layout.admin());
+    let login = if is_open {
+        String::new()
+    } else {
+        format!(
+            "  {program} user create NAME --admin    # if the listener has SASL\n\
+             \x20 export CHRONIK_COMMAND_CONFIG=FILE    # the client's properties for TLS and SASL\n"
+        )
+    };
     let text = format!(
         "\n{} serve{} {bootstrap}; data and logs are in {}. Press Ctrl-C to stop.\n\nTo try it, run in another terminal:\n\
-         \x20 export CHRONIK_BOOTSTRAP={bootstrap} CHRONIK_ADMIN={admin}\n\
+         \x20 export CHRONIK_BOOTSTRAP={bootstrap} CHRONIK_ADMIN={admin}\n{login}\
          \x20 {program} topic create greetings --partitions 3 --replication-factor {replicas}\n\
          \x20 echo 'hello, log' | {program} produce greetings\n\
          \x20 {program} consume greetings --from-beginning --exit-at-end\n\

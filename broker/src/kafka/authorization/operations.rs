@@ -1,16 +1,13 @@
 //! The operations that a client is authorized for, as a bit field of responses (KIP-430).
 
 use super::Access;
-use crate::security::acl::AclOperation::{
-    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-    IdempotentWrite, Read, TwoPhaseCommit, Write,
-};
+use crate::security::acl::AclOperation::{self, Describe};
 use crate::security::authorizer::Resource;
 
 impl Access<'_> {
     /// The allowed operations on a resource. The bit of an operation is its code.
     pub(in crate::kafka) fn operations(self, resource: Resource<'_>) -> i32 {
-        let supported = supported_operations(resource).iter();
+        let supported = resource.resource_type().operations().iter();
         let bit = |operation: &AclOperation| 1_i32 << operation.code();
         let Some(client) = self.0 else {
             return supported.map(bit).sum();
@@ -28,31 +25,5 @@ impl Access<'_> {
         } else {
             0
         }
-    }
-}
-
-fn supported_operations(resource: Resource<'_>) -> &'static [AclOperation] {
-    match resource {
-        Resource::Topic(_) => &[
-            Read,
-            Write,
-            Create,
-            Delete,
-            Alter,
-            Describe,
-            DescribeConfigs,
-            AlterConfigs,
-        ],
-        Resource::Group(_) => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-        Resource::Cluster => &[
-            Create,
-            Alter,
-            Describe,
-            ClusterAction,
-            DescribeConfigs,
-            AlterConfigs,
-            IdempotentWrite,
-        ],
-        Resource::TransactionalId(_) => &[Write, Describe, TwoPhaseCommit],
     }
 }
