@@ -6,6 +6,7 @@
 
 mod entities;
 mod fixture;
+mod listeners;
 mod machines;
 mod overrides;
 mod serving;
