@@ -75,9 +75,17 @@ impl<'a> Brokers<'a> {
             Code::InvalidArgument
             | Code::FailedPrecondition
             | Code::AlreadyExists
-            | Code::OutOfRange
-            | Code::Unimplemented => {
-                let message = format!("The brokers refuse {what}: {}.", root_cause(&status));
+            | Code::OutOfRange => {
+                let message = format!(
+                    "The brokers refuse to change {what}: {}.",
+                    root_cause(&status)
+                );
+                return Err(Outcome::failed("Refused", message));
+            }
+            Code::Unimplemented => {
+                let message = format!(
+                    "This version of the brokers can't change {what}. Upgrade the cluster."
+                );
                 return Err(Outcome::failed("Refused", message));
             }
             Code::PermissionDenied => self.give_up_epoch().await,

@@ -9,11 +9,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join;
 use futures::stream::FuturesUnordered;
-use kube::core::ApiResource;
+use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{WatchStreamExt, watcher};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cache::Cache;
 use super::phases::{Memory, Reconciliation};
@@ -23,6 +23,9 @@ use crate::reconcile::{Context, Scope};
 
 /// Changes within this time cause one reconciliation.
 const DEBOUNCE: Duration = Duration::from_millis(100);
+/// How often the operator asks for a kind that is not installed or not permitted. The watch's own
+/// backoff does not grow for a failed list, so it would ask every second.
+const INSTALLATION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Tells the controllers of users and topics that a cluster or one of its objects has changed.
 #[derive(Clone)]
@@ -86,8 +89,8 @@ async fn run<E: Entity>(
     mut triggers: UnboundedReceiver<ClusterName>,
 ) {
     let api = scope.dynamic(&context.client, &ApiResource::erase::<E>(&()));
-    let config = watcher::Config::default();
-    let mut events = watcher(api, config).default_backoff().boxed();
+    let events = watcher(api, watcher::Config::default()).default_backoff();
+    let mut events = events.filter_map(skip_failure::<E>).boxed();
     let (mut cache, mut queue) = (Cache::<E>::new(), Queue::default());
     let mut memories: BTreeMap<ClusterName, Memory<E>> = BTreeMap::new();
     let mut reconciliations = FuturesUnordered::new();
@@ -95,14 +98,11 @@ async fn run<E: Entity>(
         let next = queue.next().filter(|_| cache.is_filled());
         let due = next.as_ref().map_or_else(Instant::now, |(_, due)| *due);
         tokio::select! {
-            Some(event) = events.next() => match event {
-                Ok(event) => {
-                    for cluster in cache.update(event) {
-                        queue.add(cluster, Instant::now() + DEBOUNCE);
-                    }
+            Some(event) = events.next() => {
+                for cluster in cache.update(event) {
+                    queue.add(cluster, Instant::now() + DEBOUNCE);
                 }
-                Err(why) => log_watch_failure::<E>(&why),
-            },
+            }
             Some(cluster) = triggers.recv() => queue.add(cluster, Instant::now() + DEBOUNCE),
             Some((cluster, memory, next)) = reconciliations.next() => {
                 queue.running.remove(&cluster);
@@ -135,11 +135,15 @@ async fn run<E: Entity>(
     }
 }
 
-/// The watch is started again by itself, so the kind is picked up when it is installed.
-fn log_watch_failure<E: Entity>(error: &watcher::Error) {
+/// Logs a failure of the watch. The watch starts again by itself, so a kind that is installed later is
+/// picked up.
+async fn skip_failure<E: Entity>(
+    event: watcher::Result<watcher::Event<DynamicObject>>,
+) -> Option<watcher::Event<DynamicObject>> {
     let kind = E::kind(&());
-    match error {
-        watcher::Error::InitialListFailed(kube::Error::Api(status))
+    match event {
+        Ok(event) => return Some(event),
+        Err(watcher::Error::InitialListFailed(kube::Error::Api(status)))
             if matches!(status.code, 403 | 404) =>
         {
             tracing::warn!(
@@ -147,7 +151,9 @@ fn log_watch_failure<E: Entity>(error: &watcher::Error) {
                 why = status.message.trim(),
                 "these resources are not reconciled until their definition and the operator's permissions for them are installed"
             );
+            sleep(INSTALLATION_INTERVAL).await;
         }
-        _ => tracing::warn!(%kind, why = %error, "a watch failed, restarting it"),
+        Err(why) => tracing::warn!(%kind, %why, "a watch failed, restarting it"),
     }
+    None
 }

@@ -71,7 +71,7 @@ impl Entity for ChronikTopic {
         };
         request.operator_epoch = Some(brokers.epoch());
         let mut client = brokers.client();
-        let response = brokers.write("the deletion", client.delete_topic(request));
+        let response = brokers.write("the topic", client.delete_topic(request));
         if response.await?.deleted {
             let ClusterName { namespace, name } = brokers.name;
             tracing::info!(cluster = name, namespace, topic, "deleted a topic");

@@ -147,7 +147,7 @@ fn resource<E: Entity>(name: &str) -> Value {
     })
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn clusters_are_managed_without_permissions_for_users_and_users_once_they_are_granted() {
     let server = ApiServer::new();
     server.forbid("chronikusers");
