@@ -1,6 +1,7 @@
 //! Tests of connections, with a request handler that the test controls; of dynamic settings; and of
 //! the APIs for committed offsets.
 
+mod authorization;
 mod bad_input;
 mod bounds;
 mod committed_offsets;

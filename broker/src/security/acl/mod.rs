@@ -4,6 +4,8 @@ mod filter;
 mod host;
 mod kinds;
 mod set;
+#[cfg(test)]
+pub(crate) mod testing;
 mod validation;
 
 use std::fmt;

@@ -1,6 +1,7 @@
 //! Txn rules 16 and 18.
 
 use super::*;
+use crate::coordinator::group::TopicFilter;
 use crate::metadata::ConfigResource;
 use crate::protocol::ErrorCode::{
     FencedInstanceId, FencedMemberEpoch, GroupIdNotFound, InvalidRequest, UnknownMemberId,
@@ -209,6 +210,30 @@ fn a_regular_expression_follows_the_topics() {
     h.create_topic("t2", 3, 2);
     assert_eq!(h.step(by_regex(4, "t.*")), Ok((5, vec![0, 1])));
     assert_eq!(h.step(by_regex(5, "")), Ok((6, vec![])));
+}
+
+#[test]
+fn with_an_authorizer_a_regular_expression_gets_no_topic_before_the_rights_are_known() {
+    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let mut h = Harness::for_consumers(&[("authorizer.class.name", class)]);
+    let with_rights = |request| ConsumerHeartbeatRequest {
+        topic_filter: Some(TopicFilter::new(|_, topic| topic != "top-secret")),
+        ..request
+    };
+    let join = ConsumerHeartbeatRequest {
+        topics: None,
+        regex: Some("t.*".into()),
+        ..full("a", 0, &[])
+    };
+    h.create_topic("top-secret", 2, 1);
+    assert_eq!(h.step(with_rights(join)), Ok((2, ALL.to_vec())));
+    h.restart();
+    h.create_topic("t2", 9, 1);
+    assert_eq!(h.step(alive("a", 2)), Ok((2, vec![])));
+    assert_eq!(
+        h.step(with_rights(alive("a", 2))),
+        Ok((3, vec![0, 1, 2, 3, 0]))
+    );
 }
 
 #[test]

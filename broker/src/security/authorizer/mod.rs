@@ -173,3 +173,6 @@ fn implies(allowed: AclOperation, wanted: AclOperation) -> bool {
         (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
     )
 }
+
+#[cfg(test)]
+mod tests;
