@@ -10,7 +10,8 @@ use prometheus_client::registry::Registry;
 use tracing::Level;
 
 use crate::kafka::RequestContext;
-use crate::security::acl::AclOperation;
+use crate::kafka::api::APIS;
+use crate::security::acl::{AclOperation, ResourceType};
 use crate::security::audit::AuditLimiter;
 use crate::security::authorizer::{Resource, Rule};
 
@@ -50,11 +51,23 @@ macro_rules! log_decision {
 
 impl AuditLog {
     pub fn register(&self, registry: &mut Registry) {
+        // An alert on the increase of a counter misses the first denial, unless it has seen a 0.
+        for &(resource_type, operation) in APIS.iter().flat_map(|api| api.operations) {
+            self.count(resource_type, operation, 0);
+        }
         registry.sub_registry_with_prefix("kafka").register(
             "authorization_denials",
             "Operations that the authorizer has denied",
             self.denials.clone(),
         );
+    }
+
+    fn count(&self, resource_type: ResourceType, operation: AclOperation, denials: u64) {
+        let labels = DenialLabels {
+            resource_type: resource_type.name(),
+            operation: operation.name(),
+        };
+        self.denials.get_or_create(&labels).inc_by(denials);
     }
 
     pub(super) fn denied(
@@ -64,11 +77,7 @@ impl AuditLog {
         resource: Resource<'_>,
         rule: Rule<'_>,
     ) {
-        let labels = DenialLabels {
-            resource_type: resource.resource_type().name(),
-            operation: operation.name(),
-        };
-        self.denials.get_or_create(&labels).inc();
+        self.count(resource.resource_type(), operation, 1);
         let now = context.broker.clock.monotonic();
         let admitted = self.limiter.lock().admit(&context.session.principal, now);
         if let Some(left_out) = admitted {
