@@ -202,7 +202,12 @@ mod tests {
             .into_iter()
             .flatten()
             .chain([55, 57, 60, 64, 74, 75]);
-        assert_eq!(keys, released.collect::<Vec<_>>());
+        // Those of them that write metadata refuse to do so below cluster version 3.
+        let mut expected: Vec<i16> = released
+            .chain([17, 29, 30, 31, 36, 48, 49, 50, 51])
+            .collect();
+        expected.sort_unstable();
+        assert_eq!(keys, expected);
         assert_eq!(response.supported_features.len(), 1);
         assert_eq!(response.finalized_features.len(), 1);
         assert_eq!(listing(4, &Image::empty("c")).api_keys.len(), APIS.len());

@@ -68,7 +68,7 @@ async fn describe(
     let group = groups.request_with_timeout(id, request).await??;
     authorize_described_topics(
         access,
-        group.topology.iter().flat_map(|it| it.topic_names()),
+        group.topology.iter().flat_map(Topology::topic_names),
     )?;
     Ok(group)
 }

@@ -100,7 +100,7 @@ mod tests {
             let (cache, acls) = (DecisionCache::default(), Arc::default());
             cache.insert(&acls, operation, resource);
             let allowed = all().filter(|it| cache.is_allowed(&acls, it.0, it.1));
-            assert_eq!(Vec::from_iter(allowed), [(operation, resource)]);
+            assert_eq!(allowed.collect::<Vec<_>>(), [(operation, resource)]);
             drop(acls);
             assert!(!cache.is_allowed(&Arc::default(), operation, resource));
         }

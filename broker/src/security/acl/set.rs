@@ -36,10 +36,9 @@ impl Acls {
         &self,
         filter: &AclBindingFilter,
     ) -> Box<dyn Iterator<Item = &AclBinding> + Send + '_> {
-        let principal = match filter.principal.as_deref().map(str::parse).transpose() {
-            Ok(principal) => principal,
+        let Ok(principal) = filter.principal.as_deref().map(str::parse).transpose() else {
             // No ACL has this principal.
-            Err(_) => return Box::new(std::iter::empty()),
+            return Box::new(std::iter::empty());
         };
         let Some(name) = &filter.name else {
             return match principal {

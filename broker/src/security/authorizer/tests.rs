@@ -139,7 +139,7 @@ proptest! {
         let mut acls = set_of(bindings.clone());
         bindings.iter().step_by(4).for_each(|it| acls.remove(it));
         let scanned: Vec<_> = acls.iter().filter(|it| filter.matches(it)).collect();
-        prop_assert_eq!(Vec::from_iter(acls.matching(&filter)), scanned);
+        prop_assert_eq!(acls.matching(&filter).collect::<Vec<_>>(), scanned);
     }
 }
 

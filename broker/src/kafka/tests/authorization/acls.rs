@@ -103,7 +103,7 @@ async fn acls_are_created_described_and_deleted() {
     let results = results
         .iter()
         .map(|it| (it.error_code, it.matching_acls.len()));
-    assert_eq!(Vec::from_iter(results), [(0, 2), (INVALID, 0), (0, 0)]);
+    assert_eq!(results.collect::<Vec<_>>(), [(0, 2), (INVALID, 0), (0, 0)]);
     assert_eq!(describe(&admin, describe_all()).await, ["u 1", "top 1"]);
     assert_eq!(
         alice.errors(12, f.requests(12).fetch()).await,
@@ -160,7 +160,9 @@ async fn the_work_of_a_request_is_bounded() {
     let f = Fixture::start().await;
     let admin = f.connect("admin");
     let count = || f.test.broker.metadata.image().acls().len();
-    let mut creations = Vec::from_iter((0..=MAX_ALTERED_ACLS).map(|it| creation(&it.to_string())));
+    let mut creations = (0..=MAX_ALTERED_ACLS)
+        .map(|it| creation(&it.to_string()))
+        .collect::<Vec<_>>();
     let errors_of_all = create(&admin, creations.clone()).await;
     assert_eq!(
         errors_of_all,

@@ -7,6 +7,7 @@ use crate::kafka::api::APIS;
 use crate::log::LogOffsets;
 use crate::security::acl::{CLUSTER_NAME, ResourceType};
 
+const ILLEGAL_SASL_STATE: i16 = 34;
 const DENIALS: [i16; 4] = [
     TOPIC_DENIED,
     GROUP_DENIED,
@@ -20,6 +21,8 @@ fn errors_without_acls(api: &Api, version: i16) -> &'static [i16] {
         // Lists are empty. So is the list of folders in old versions.
         ("ApiVersions" | "DescribeCluster" | "ListGroups" | "ListTransactions", _)
         | ("DescribeLogDirs", ..3) => &[],
+        // The client has logged in already.
+        ("SaslHandshake" | "SaslAuthenticate", _) => &[ILLEGAL_SASL_STATE],
         ("Metadata", _) => &[TOPIC_DENIED; 2],
         (
             "Produce"
@@ -50,6 +53,10 @@ fn errors_without_acls(api: &Api, version: i16) -> &'static [i16] {
             | "DescribeAcls"
             | "CreateAcls"
             | "DeleteAcls"
+            | "DescribeClientQuotas"
+            | "AlterClientQuotas"
+            | "DescribeUserScramCredentials"
+            | "AlterUserScramCredentials"
             | "WriteTxnMarkers",
             _,
         )
@@ -181,21 +188,27 @@ async fn the_rights_on_a_group_and_a_transactional_id_give_none_on_topics() {
 
 #[tokio::test]
 async fn the_operations_in_the_table_suffice() {
+    let mut f = Fixture::start().await;
     for api in APIS {
-        let f = Fixture::start().await;
-        for (resource_type, operation) in api.operations {
-            let name = if *resource_type == ResourceType::Cluster {
-                CLUSTER_NAME
-            } else {
-                "*"
+        let create = api.operations.iter().map(|(resource_type, operation)| {
+            let name = match resource_type {
+                ResourceType::Cluster => CLUSTER_NAME,
+                _ => "*",
             };
-            f.allow(&[&format!("{operation} {resource_type} {name}")]);
-        }
+            alice_may(&format!("{operation} {resource_type} {name}"))
+        });
+        f.test.node.command(Command::AlterAcls {
+            delete: vec![AclBindingFilter::default()],
+            create: create.collect(),
+        });
         let errors = f.errors(&f.connect("alice"), api, api.max).await;
         assert!(
             !errors.iter().any(|code| DENIALS.contains(code)),
             "{api:?}: {errors:?}"
         );
+        if ["DeleteTopics", "UnregisterBroker"].contains(&api.name()) {
+            f = Fixture::start().await;
+        }
     }
 }
 

@@ -59,7 +59,11 @@ async fn each_listener_has_its_own_addresses_and_omits_brokers_that_lack_it() {
 
         let response = client.call(12, Requests::metadata(&["far"])).await;
         assert_eq!(
-            Vec::from_iter(response.brokers.iter().map(|it| it.host.as_str())),
+            response
+                .brokers
+                .iter()
+                .map(|it| it.host.as_str())
+                .collect::<Vec<_>>(),
             brokers
         );
         assert_eq!(errors(&response), unless_reachable(72));
@@ -69,7 +73,11 @@ async fn each_listener_has_its_own_addresses_and_omits_brokers_that_lack_it() {
         );
         let response = client.call(2, DescribeClusterRequest::default()).await;
         assert_eq!(
-            Vec::from_iter(response.brokers.iter().map(|it| it.host.as_str())),
+            response
+                .brokers
+                .iter()
+                .map(|it| it.host.as_str())
+                .collect::<Vec<_>>(),
             brokers
         );
         let response = client
@@ -81,22 +89,38 @@ async fn each_listener_has_its_own_addresses_and_omits_brokers_that_lack_it() {
         let requests = |version| Requests { version, topic_id };
         let response = client.call(13, requests(13).produce(batch(1))).await;
         assert_eq!(
-            Vec::from_iter(response.node_endpoints.iter().map(|it| it.host.as_str())),
+            response
+                .node_endpoints
+                .iter()
+                .map(|it| it.host.as_str())
+                .collect::<Vec<_>>(),
             leader
         );
         let response = client.call(18, requests(18).fetch()).await;
         assert_eq!(
-            Vec::from_iter(response.node_endpoints.iter().map(|it| it.host.as_str())),
+            response
+                .node_endpoints
+                .iter()
+                .map(|it| it.host.as_str())
+                .collect::<Vec<_>>(),
             leader
         );
         let response = client.call(2, requests(2).share_fetch(0)).await;
         assert_eq!(
-            Vec::from_iter(response.node_endpoints.iter().map(|it| it.host.as_str())),
+            response
+                .node_endpoints
+                .iter()
+                .map(|it| it.host.as_str())
+                .collect::<Vec<_>>(),
             leader
         );
         let response = client.call(1, requests(1).share_acknowledge()).await;
         assert_eq!(
-            Vec::from_iter(response.node_endpoints.iter().map(|it| it.host.as_str())),
+            response
+                .node_endpoints
+                .iter()
+                .map(|it| it.host.as_str())
+                .collect::<Vec<_>>(),
             leader
         );
     }

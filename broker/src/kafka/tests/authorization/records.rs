@@ -123,7 +123,10 @@ async fn a_transactional_application_needs_its_id_its_group_and_its_topics() {
     });
     let described = alice.call(0, describe).await;
     let topics = described.transaction_states[0].topics.iter();
-    assert_eq!(Vec::from_iter(topics.map(|it| it.topic.as_str())), ["t"]);
+    assert_eq!(
+        topics.map(|it| it.topic.as_str()).collect::<Vec<_>>(),
+        ["t"]
+    );
     for (user, count) in [("alice", 1), ("bob", 0)] {
         let listed = f
             .connect(user)

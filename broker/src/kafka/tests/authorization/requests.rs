@@ -5,19 +5,20 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use kafka_wire::*;
+use kafka_wire_core::{ApiVersion, DecodeLimits, KafkaDecode as _};
 
 use super::{Client, errors};
 use crate::kafka::api::Api;
 use crate::kafka::request_handler::ApiResponse;
-use crate::kafka::testing::{decoded, encoded};
+use crate::kafka::testing::encoded;
 use crate::message;
-use crate::protocol::{ResponseBody, StrBytes, Uuid};
+use crate::protocol::{StrBytes, Uuid};
 use crate::stream::testing::batch;
 
 /// An encoded request, and the function that finds the errors in its response.
 pub(super) struct Sample {
     body: Bytes,
-    errors: fn(&ResponseBody, i16) -> Vec<i16>,
+    errors: fn(Bytes, i16) -> Vec<i16>,
 }
 
 impl Sample {
@@ -45,10 +46,16 @@ impl Sample {
         api: &'static Api,
         version: i16,
     ) -> Vec<i16> {
-        match client.send(api, version, self.body).await {
-            ApiResponse::Send(body) => (self.errors)(&body, version),
+        let mut body = match client.send(api, version, self.body).await {
+            ApiResponse::Send(body) => body.to_bytes(),
             other => panic!("{api:?} v{version} ended with {other:?}"),
+        };
+        if api.name() == "StreamsGroupDescribe" && version >= 1 {
+            // The generated codec lacks the name of the assignor. If it is null, as after an error,
+            // the response ends with one more zero.
+            body.truncate(body.len() - 1);
         }
+        (self.errors)(body, version)
     }
 }
 
@@ -77,7 +84,11 @@ impl Requests {
     {
         (Q::NAME.strip_suffix("Request") == Some(api)).then(|| Sample {
             body: encoded(&request(), self.version),
-            errors: |body, version| errors(&decoded::<Q::Response>(body, version)),
+            errors: |body, version| {
+                let (version, limits) = (ApiVersion::new(version), DecodeLimits::default());
+                let response = Q::Response::decode_from_bytes(body, version, limits);
+                errors(&response.unwrap_or_else(|error| panic!("{}: {error}", Q::NAME)))
+            },
         })
     }
 
@@ -304,6 +315,31 @@ impl Requests {
 
     fn of_security(self, api: &str) -> Option<Sample> {
         samples! { self, api:
+            SaslHandshakeRequest::default();
+            SaslAuthenticateRequest::default();
+            message!(DescribeUserScramCredentialsRequest { users: None });
+            message!(AlterUserScramCredentialsRequest {
+                upsertions: one!(alter_user_scram_credentials_request::ScramCredentialUpsertion {
+                    name: "mallory".into(),
+                    mechanism: 1,
+                    iterations: 4096,
+                    salt: vec![1; 16].into(),
+                    salted_password: vec![2; 32].into()
+                })
+            });
+            DescribeClientQuotasRequest::default();
+            message!(AlterClientQuotasRequest {
+                entries: one!(alter_client_quotas_request::EntryData {
+                    entity: one!(alter_client_quotas_request::EntityData {
+                        entity_type: "user".into(),
+                        entity_name: Some("bob".into())
+                    }),
+                    ops: one!(alter_client_quotas_request::OpData {
+                        key: "producer_byte_rate".into(),
+                        value: 1024.0
+                    })
+                })
+            });
             super::acls::describe_all();
             message!(CreateAclsRequest { creations: vec![super::acls::creation("*")] });
             message!(DeleteAclsRequest { filters: vec![super::acls::any()] });

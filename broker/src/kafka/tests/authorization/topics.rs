@@ -26,7 +26,10 @@ async fn lists_leave_out_forbidden_topics_and_an_id_does_not_reveal_its_name() {
         .iter()
         .map(|it| (it.name.as_deref(), it.topic_authorized_operations));
     let write_and_describe = 1 << 4 | 1 << 8;
-    assert_eq!(Vec::from_iter(topics), [(Some("mine"), write_and_describe)]);
+    assert_eq!(
+        topics.collect::<Vec<_>>(),
+        [(Some("mine"), write_and_describe)]
+    );
     assert_eq!(response.cluster_authorized_operations, 0);
     let response = alice
         .call(0, DescribeTopicPartitionsRequest::default())
@@ -35,7 +38,10 @@ async fn lists_leave_out_forbidden_topics_and_an_id_does_not_reveal_its_name() {
         .topics
         .iter()
         .map(|it| (it.name.as_deref(), it.topic_authorized_operations));
-    assert_eq!(Vec::from_iter(topics), [(Some("mine"), write_and_describe)]);
+    assert_eq!(
+        topics.collect::<Vec<_>>(),
+        [(Some("mine"), write_and_describe)]
+    );
 
     let by_id = message!(metadata_request::MetadataRequestTopic {
         topic_id: f.topic_id,
@@ -118,7 +124,9 @@ async fn a_deletion_reveals_only_what_may_be_described() {
             timeout_ms: 100
         });
         let results = alice.call(6, request).await.responses.into_iter();
-        Vec::from_iter(results.map(|it| (it.error_code, it.name.is_some(), !it.topic_id.is_zero())))
+        results
+            .map(|it| (it.error_code, it.name.is_some(), !it.topic_id.is_zero()))
+            .collect::<Vec<_>>()
     };
     let by_id = || {
         message!(DeleteTopicState {
