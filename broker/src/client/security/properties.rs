@@ -5,6 +5,7 @@ use std::str::Chars;
 
 use super::PropertyError;
 use crate::io::text::decode_text;
+use crate::security::jaas::unescaped;
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
@@ -119,24 +120,13 @@ fn unescape(text: &str) -> Option<String> {
                     units.push(hexadecimal_unit(&mut characters)?);
                     continue;
                 }
-                escaped => control_character(escaped),
+                escaped => unescaped(escaped),
             },
             other => other,
         };
         units.extend_from_slice(character.encode_utf16(&mut [0; 2]));
     }
     String::from_utf16(&units).ok()
-}
-
-/// The character that a backslash and `escaped` stand for.
-pub(super) fn control_character(escaped: char) -> char {
-    match escaped {
-        't' => '\t',
-        'n' => '\n',
-        'r' => '\r',
-        'f' => '\x0c',
-        other => other,
-    }
 }
 
 fn hexadecimal_unit(characters: &mut Chars<'_>) -> Option<u16> {
