@@ -283,6 +283,8 @@ fn every_metric_is_documented_and_every_documented_metric_exists() {
         .filter_map(|line| line.strip_prefix("| `"))
         // A single node has no links. The tests in cluster.rs check their metrics.
         .filter(|row| !row.starts_with("chronik_replication_"))
+        // Only listeners with TLS or SASL have these. See listeners.rs and sasl.rs.
+        .filter(|row| !row.contains("| `listener`"))
         .filter_map(|row| {
             let (name, rest) = row.split_once('`')?;
             Some((name, rest.split('|').nth(1)?.trim()))

@@ -5,6 +5,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
+use crate::config::SaslConfig;
 use crate::security::sasl::SaslMechanism;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -14,10 +15,29 @@ struct LoginLabels {
     result: &'static str,
 }
 
+impl LoginLabels {
+    fn new(listener: &str, mechanism: Option<SaslMechanism>, succeeded: bool) -> Self {
+        Self {
+            listener: listener.to_owned(),
+            mechanism: mechanism.map_or("other", SaslMechanism::name),
+            result: result(succeeded),
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct DownloadLabels {
     listener: String,
     result: &'static str,
+}
+
+impl DownloadLabels {
+    fn new(listener: &str, succeeded: bool) -> Self {
+        Self {
+            listener: listener.to_owned(),
+            result: result(succeeded),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -46,6 +66,24 @@ impl AuthenticationMetrics {
         );
     }
 
+    /// Creates the counters of a listener. An alert on their increase needs a sample from before the
+    /// first failure.
+    pub(super) fn add_listener(&self, listener: &str, config: &SaslConfig) {
+        for succeeded in [true, false] {
+            for enabled in &config.mechanisms {
+                let labels = LoginLabels::new(listener, Some(enabled.mechanism), succeeded);
+                drop(self.authentications.get_or_create(&labels));
+                drop(self.reauthentications.get_or_create(&labels));
+            }
+            if config.jwks.is_some() {
+                drop(
+                    self.downloads
+                        .get_or_create(&DownloadLabels::new(listener, succeeded)),
+                );
+            }
+        }
+    }
+
     /// `mechanism` is `None` if the client asked for one that is not enabled.
     pub(super) fn login_ended(
         &self,
@@ -59,19 +97,12 @@ impl AuthenticationMetrics {
         } else {
             &self.authentications
         };
-        let labels = LoginLabels {
-            listener: listener.to_owned(),
-            mechanism: mechanism.map_or("other", SaslMechanism::name),
-            result: result(succeeded),
-        };
+        let labels = LoginLabels::new(listener, mechanism, succeeded);
         family.get_or_create(&labels).inc();
     }
 
     pub(super) fn key_set_downloaded(&self, listener: &str, succeeded: bool) {
-        let labels = DownloadLabels {
-            listener: listener.to_owned(),
-            result: result(succeeded),
-        };
+        let labels = DownloadLabels::new(listener, succeeded);
         self.downloads.get_or_create(&labels).inc();
     }
 }

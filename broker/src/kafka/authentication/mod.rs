@@ -46,6 +46,7 @@ impl SaslAcceptor {
         broker: Arc<Broker>,
         metrics: Arc<ListenerMetrics>,
     ) -> Arc<Self> {
+        metrics.authentication.add_listener(listener, &config);
         Arc::new(Self {
             listener: listener.to_owned(),
             config,

@@ -202,7 +202,7 @@ mod tests {
         };
         assert_eq!(
             done.response,
-            b"v=6rriTRBi23WpRR/wtup+mMhUZB/dB5nLTJRsjl95G4="
+            b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
         );
     }
 

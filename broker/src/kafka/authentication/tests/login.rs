@@ -37,6 +37,9 @@ async fn the_right_password_opens_a_session_that_does_not_expire() {
 #[tokio::test(start_paused = true)]
 async fn a_wrong_password_and_an_unknown_user_get_the_same_answer_after_the_delay() {
     let listener = TestListener::start(config(None)).await;
+    listener.assert_metric(
+        r#"kafka_authentications_total{listener="TEST",mechanism="PLAIN",result="failure"} 0"#,
+    );
     for mechanism in MECHANISMS {
         let expected = match mechanism {
             "PLAIN" => "Authentication failed: Invalid username or password".to_owned(),

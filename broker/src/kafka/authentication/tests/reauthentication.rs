@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 use super::client::{error, handshake_request, token_request};
 use super::*;
 
-const LIFETIME: Duration = Duration::from_secs(60);
+const LIFETIME: Duration = Duration::from_mins(1);
 
 async fn logged_in(mechanism: &str) -> (TestListener, TestClient) {
     let listener = TestListener::start(config(Some(LIFETIME))).await;
