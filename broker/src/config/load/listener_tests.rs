@@ -53,6 +53,18 @@ ssl.keystore.location: /k.pem
 }
 
 #[test]
+fn an_advertised_address_without_a_host_does_not_affect_a_listener_with_a_similar_name() {
+    let yaml = "
+listeners: A://:1,OUTER_A://:2
+advertised.listeners: A://a:1,OUTER_A://:2
+listener.security.protocol.map: A:PLAINTEXT,OUTER_A:PLAINTEXT
+";
+    let config = load_from(yaml, &[], &[]).unwrap();
+    let expected = ["A PLAINTEXT [::]:1 a:1", "OUTER_A PLAINTEXT [::]:2 :2"];
+    assert_eq!(described(&config), expected);
+}
+
+#[test]
 fn a_setting_with_a_prefix_applies_to_its_listener_only() {
     let yaml = "
 listeners: A://:1,A_SSL://:2,SSL://:3

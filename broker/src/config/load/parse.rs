@@ -11,11 +11,11 @@ use crate::wal::Durability;
 /// of the machine, which is the default.
 pub(super) fn advertised_addresses(text: &str) -> Result<Vec<NamedAddress>, String> {
     let mut addresses = NamedAddress::parse_list(text)?;
+    let text = text.to_ascii_uppercase();
     for it in &mut addresses {
-        if text
-            .to_ascii_uppercase()
-            .contains(&format!("{}://:", it.name_or_default()))
-        {
+        let without_host = format!("{}://:", it.name_or_default());
+        let mut items = text.split([',', '\n']);
+        if items.any(|item| item.trim().starts_with(&without_host)) {
             it.address.host.clear();
         } else if it.address.is_wildcard() {
             return Err("clients cannot connect to a wildcard address".to_owned());
