@@ -101,7 +101,7 @@ pub struct NodeConfig {
     pub max_decompressed_batch_bytes: u32,
     /// The values of Kafka's broker settings that were given, by name. They are valid.
     pub broker: BTreeMap<&'static str, String>,
-    /// The given settings and variables that have no effect in Chronik.
+    /// The given settings and variables that have no effect on this node.
     pub without_effect: Vec<String>,
 }
 

@@ -48,7 +48,7 @@ pub async fn run(config: NodeConfig, log_level: LogLevelHandle) -> Result<(), No
     system::raise_file_limit();
     system::disable_huge_pages();
     for name in &config.without_effect {
-        tracing::warn!(setting = name, "this setting has no effect in Chronik");
+        tracing::warn!(setting = name, "this setting has no effect on this node");
     }
     let mut server = tokio::select! {
         server = Server::start(config, log_level) => server?,

@@ -92,6 +92,30 @@ listener.name.a.ssl.keystore.type: PEM
 }
 
 #[test]
+fn a_setting_that_protects_nothing_is_reported() {
+    let sasl_ssl =
+        "listeners: SASL_SSL://:1\nssl.keystore.location: /k\nsasl.enabled.mechanisms: PLAIN\n";
+    assert!(
+        load_from(sasl_ssl, &[], &[])
+            .unwrap()
+            .without_effect
+            .is_empty()
+    );
+    for (others, name, value) in [
+        ("", "ssl.client.auth", "required"),
+        ("", "ssl.key.location", "/k"),
+        ("", "sasl.enabled.mechanisms", "PLAIN"),
+        ("", "listener.name.plaintext.ssl.client.auth", "required"),
+        ("", "super.users", "User:admin"),
+        (sasl_ssl, "ssl.client.auth", "required"),
+    ] {
+        let yaml = format!("{others}{name}: '{value}'");
+        let config = load_from(&yaml, &[], &[]).unwrap();
+        assert_eq!(config.without_effect, [name], "{yaml}");
+    }
+}
+
+#[test]
 fn a_private_key_is_not_in_the_description_of_a_listener() {
     let yaml = "listeners: SSL://:1\nssl.keystore.key: hunter2\nssl.keystore.certificate.chain: c";
     let config = load_from(yaml, &[], &[]).unwrap();

@@ -90,7 +90,53 @@ pub(super) fn listeners(
         .map_err(|why| format!("listener {name}: {why}"))
     };
     let listeners: Result<_, String> = opened.into_iter().enumerate().map(build).collect();
-    listeners.map_err(ConfigError::Listener)
+    let listeners: Vec<ListenerConfig> = listeners.map_err(ConfigError::Listener)?;
+    without_effect.extend(unused_general_settings(&general, &listeners));
+    without_effect.extend(unused_prefixed_settings(prefixed, &known, &listeners));
+    Ok(listeners)
+}
+
+fn unused_general_settings(general: &SettingValues, listeners: &[ListenerConfig]) -> Vec<String> {
+    let mut unused = Vec::new();
+    for &name in general.keys() {
+        // On a SASL listener, `ssl.client.auth` counts only with the prefix.
+        let protocols = listeners
+            .iter()
+            .map(|it| it.protocol)
+            .filter(|it| name != "ssl.client.auth" || !it.has_sasl());
+        if is_unused(name, protocols) {
+            unused.push(name.to_owned());
+        }
+    }
+    unused
+}
+
+fn unused_prefixed_settings(
+    prefixed: &[RawSetting],
+    known: &[&str],
+    listeners: &[ListenerConfig],
+) -> Vec<String> {
+    let unused = prefixed.iter().filter(|raw| {
+        split_name(&raw.name, known).is_some_and(|(listener, _, name)| {
+            let named = listeners.iter().filter(|it| it.name() == listener);
+            is_unused(name, named.map(|it| it.protocol))
+        })
+    });
+    unused.map(|raw| raw.name.clone()).collect()
+}
+
+/// Whether a setting is for TLS or for SASL, and none of these protocols has that. Settings that
+/// never have an effect are reported elsewhere.
+fn is_unused(name: &str, mut protocols: impl Iterator<Item = SecurityProtocol>) -> bool {
+    if ONLY_FOR_THE_NODE.contains(&name)
+        || broker_definition(name).is_some_and(|it| !it.has_effect())
+    {
+        false
+    } else if name.starts_with("ssl.") {
+        !protocols.any(SecurityProtocol::has_tls)
+    } else {
+        !protocols.any(SecurityProtocol::has_sasl)
+    }
 }
 
 /// The listeners that Kafka's controllers use. Chronik's nodes have ports of their own for that.

@@ -172,6 +172,12 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
         .filter(|name| broker_definition(name).is_some_and(|it| !it.has_effect()))
         .map(ToString::to_string)
         .collect();
+    let authorizer = authorizer(&settings)?;
+    if authorizer.is_none() {
+        let names = ["super.users", "allow.everyone.if.no.acl.found"].into_iter();
+        let given = names.filter(|name| settings.contains_key(*name));
+        without_effect.extend(given.map(str::to_owned));
+    }
     let config = NodeConfig {
         listeners: listeners::listeners(&settings, &prefixed, &mut without_effect)?,
         without_effect,
@@ -187,7 +193,7 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
         rack_file: rack_file(&settings)?,
         cluster_id: optional_setting(&settings, "cluster_id", parse::cluster_id)?,
         cluster: cluster_config(&settings)?,
-        authorizer: authorizer(&settings)?,
+        authorizer,
         durability: setting(&settings, "chronik.durability", parse::durability)?,
         max_decompressed_batch_bytes: setting(
             &settings,
