@@ -22,7 +22,12 @@ pub(super) fn read(
     let mut settings = Settings(environment.iter().filter_map(as_setting).collect());
     let is_own = |name: &str| own.iter().any(|it| canonical_name(&it.name) == Some(name));
     let addresses = ["kafka_addr", "advertised_addr"];
-    if addresses.into_iter().any(is_own) || addresses.iter().all(|it| settings.get(it).is_none()) {
+    if addresses.iter().all(|it| settings.get(it).is_none()) {
+        return Vec::new();
+    }
+    if addresses.into_iter().any(is_own) {
+        // They may ask for TLS or an authorizer, so the log must say that they are not read.
+        without_effect.extend(settings.0.into_iter().filter_map(variable_name));
         return Vec::new();
     }
     settings.derive_listeners();
@@ -31,11 +36,15 @@ pub(super) fn read(
         raw.name.starts_with(PREFIX) || canonical_name(&raw.name).is_some_and(|name| !is_own(name))
     };
     let (used, unused): (Vec<_>, Vec<_>) = settings.0.into_iter().partition(is_used);
-    without_effect.extend(unused.into_iter().filter_map(|raw| match raw.origin {
+    without_effect.extend(unused.into_iter().filter_map(variable_name));
+    used
+}
+
+fn variable_name(raw: RawSetting) -> Option<String> {
+    match raw.origin {
         ConfigOrigin::Environment(variable) => Some(variable),
         _ => None,
-    }));
-    used
+    }
 }
 
 fn as_setting((variable, value): &(String, String)) -> Option<RawSetting> {

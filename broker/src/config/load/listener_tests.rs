@@ -260,8 +260,10 @@ fn kafkas_variables_are_ignored_unless_only_they_configure_the_listeners() {
     let default = load_from("", &[], &[]).unwrap();
     let unrelated = [("KAFKA_NODE_ID", "x"), ("CLUSTER_ID", "y")];
     assert_eq!(load_from("", &unrelated, &[]).unwrap(), default);
-    assert_eq!(
-        container("1@a:1,2@b:1,3@c:1", "kafka_addr: 0.0.0.0:9092"),
-        default
-    );
+    let mut config = container("1@a:1,2@b:1,3@c:1", "kafka_addr: 0.0.0.0:9092");
+    let reported = std::mem::take(&mut config.without_effect);
+    assert_eq!(config, default);
+    for (variable, _) in CONTAINER {
+        assert!(reported.contains(&variable.to_owned()), "{variable}");
+    }
 }
