@@ -9,6 +9,7 @@ use crate::config::listeners::parse_protocol_map;
 use crate::config::origin::ConfigOrigin;
 use crate::config::{HostPort, NamedAddress, SecurityProtocol};
 
+const AUTHORIZER: &str = "authorizer.class.name";
 /// The cluster id of several nodes whose variables have none.
 const DEFAULT_CLUSTER_ID: &str = "kafka-cluster";
 
@@ -31,7 +32,9 @@ pub(super) fn read(
         return Vec::new();
     }
     settings.derive_listeners();
-    settings.derive_cluster(is_own("tls_dir"));
+    // The admin service has no ACLs, so a node with an authorizer does not open it to the network.
+    let has_authorizer = is_own(AUTHORIZER) || !settings.value(AUTHORIZER).is_empty();
+    settings.derive_cluster(!is_own("tls_dir") && !has_authorizer);
     let is_used = |raw: &RawSetting| {
         raw.name.starts_with(PREFIX) || canonical_name(&raw.name).is_some_and(|name| !is_own(name))
     };
@@ -110,7 +113,7 @@ impl Settings {
 
     /// Kafka's controllers become the initial voters, on the same ports. Without this, each
     /// container of a cluster would form a cluster by itself.
-    fn derive_cluster(&mut self, has_tls_dir: bool) {
+    fn derive_cluster(&mut self, may_be_plaintext: bool) {
         let Some(quorum) = self.get("controller.quorum.voters").cloned() else {
             return;
         };
@@ -126,7 +129,7 @@ impl Settings {
         self.derive(&quorum, "cluster_id", DEFAULT_CLUSTER_ID.to_owned());
         let controller = self.value("controller.listener.names").to_ascii_uppercase();
         let controller = controller.split(',').next().unwrap_or_default().trim();
-        if !has_tls_dir && self.is_plaintext(controller) {
+        if may_be_plaintext && self.is_plaintext(controller) {
             self.derive(&quorum, "insecure_links", "true".to_owned());
         }
         if is_voter {

@@ -267,3 +267,17 @@ fn kafkas_variables_are_ignored_unless_only_they_configure_the_listeners() {
         assert!(reported.contains(&variable.to_owned()), "{variable}");
     }
 }
+
+#[test]
+fn containers_with_an_authorizer_do_not_open_their_admin_service() {
+    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let more = [
+        (
+            "KAFKA_CONTROLLER_QUORUM_VOTERS",
+            "1@a:9093,2@b:9093,3@c:9093",
+        ),
+        ("KAFKA_AUTHORIZER_CLASS_NAME", class),
+    ];
+    let error = load_from("", &[&CONTAINER[..], &more].concat(), &[]).unwrap_err();
+    assert!(error.to_string().contains("tls_dir"), "{error}");
+}

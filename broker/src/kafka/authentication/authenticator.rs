@@ -114,7 +114,7 @@ impl Authenticator {
             State::Rejected(message) => return self.fail(error_response(&message)).await,
             State::Idle => unreachable!("a token is only passed on after a handshake"),
         };
-        let failure = match self.acceptor.step(exchange, token).await {
+        let failure = match self.acceptor.step(exchange, token, self.peer).await {
             Step::Challenge { challenge, next } => {
                 self.state = State::Exchanging(mechanism, next);
                 return Reply::Send(token_response(challenge.into()));
@@ -200,8 +200,9 @@ fn error_response(message: &str) -> SaslAuthenticateResponse {
 impl SaslAcceptor {
     /// Takes a step without blocking the network thread. A token that the known keys don't verify is
     /// checked again after the next download, because the provider may just have changed its key.
-    async fn step(self: &Arc<Self>, exchange: Exchange, token: Bytes) -> Step {
+    async fn step(self: &Arc<Self>, exchange: Exchange, token: Bytes, peer: SocketAddr) -> Step {
         if exchange.hashes_password() {
+            let _turn = self.hashing.lock(peer.ip()).await;
             let acceptor = Arc::clone(self);
             let step = move || acceptor.step_now(&exchange, &token);
             return self.broker.offload.passwords.run(step).await;

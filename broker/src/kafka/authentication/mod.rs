@@ -4,6 +4,7 @@
 //! ends the session later. Both pass the client's messages to an `Authenticator`, which drives the
 //! mechanisms of `security::sasl`. `jwks` downloads the keys that sign tokens.
 
+mod address_locks;
 mod audit;
 mod authenticator;
 mod jwks;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
+use self::address_locks::AddressLocks;
 use self::jwks::SigningKeys;
 use self::login::{LOGIN_TIMEOUT, MAX_LARGE_FRAMES};
 pub(super) use self::metrics::AuthenticationMetrics;
@@ -37,6 +39,8 @@ pub(super) struct SaslAcceptor {
     keys: SigningKeys,
     /// Limits the memory of clients that have not logged in.
     large_frames: Semaphore,
+    /// An address has one password hashed at a time.
+    hashing: AddressLocks,
 }
 
 impl SaslAcceptor {
@@ -54,6 +58,7 @@ impl SaslAcceptor {
             metrics,
             keys: SigningKeys::default(),
             large_frames: Semaphore::new(MAX_LARGE_FRAMES),
+            hashing: AddressLocks::default(),
         })
     }
 

@@ -20,6 +20,10 @@ use crate::protocol::fields::TopicRef;
 use crate::security::acl::{AclOperation, Acls, ResourceType};
 use crate::security::authorizer::{Authorizer, AuthorizerConfig, Resource};
 
+/// No topic has a name this long. Produce and Fetch ask for each partition, so the rest of a name
+/// would only cost time.
+const MAX_NAME_BYTES: usize = 256;
+
 impl RequestContext {
     pub(super) fn access(&self) -> Access<'_> {
         let config = self.broker.settings.config().authorizer.as_ref();
@@ -112,7 +116,9 @@ impl Access<'_> {
         let Some(client) = self.0 else { return Ok(()) };
         let image = client.image();
         let name = match requested {
-            TopicRef::Name(name) => name.as_str(),
+            TopicRef::Name(name) => {
+                &name.as_str()[..name.as_str().floor_char_boundary(MAX_NAME_BYTES)]
+            }
             TopicRef::Id(id) => &topic(&image, "", *id, true)?.name,
         };
         client.authorize(&image, operation, Resource::Topic(name))
