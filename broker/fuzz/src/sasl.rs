@@ -12,7 +12,7 @@ use chronik_broker::security::scram::{
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 
-use crate::seeds::Seed;
+use super::seeds::Seed;
 
 /// Separates the messages of an exchange. It never occurs in UTF-8.
 const SEPARATOR: u8 = 0xff;

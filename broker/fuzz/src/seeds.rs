@@ -19,7 +19,7 @@ pub fn seeds() -> Vec<Seed> {
         .chain(batches())
         .chain(files())
         .chain(link_frames())
-        .chain(crate::sasl::seeds())
+        .chain(super::sasl::seeds())
         .collect()
 }
 
