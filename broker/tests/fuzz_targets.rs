@@ -70,6 +70,11 @@ fn request() {
 }
 
 #[test]
+fn certificate() {
+    run_target("certificate", targets::certificate::certificate);
+}
+
+#[test]
 fn batch() {
     run_target("batch", targets::batch);
 }

@@ -19,6 +19,7 @@ pub fn seeds() -> Vec<Seed> {
         .chain(batches())
         .chain(files())
         .chain(link_frames())
+        .chain(super::certificate::seeds())
         .chain(super::sasl::seeds())
         .collect()
 }
