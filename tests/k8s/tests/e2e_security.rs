@@ -243,7 +243,8 @@ fn applications_inside_and_outside_use_tls_and_scram_while_certificates_are_rene
     let client = OutsideClient::new(&cluster, USER);
     // The brokers read the pods' annotations a moment after the operator has written them.
     wait_until("the addresses of all nodes", TIMEOUT, || {
-        client.run(&["consume", TOPIC, "--exit-at-end"], "").code == 0
+        let consume = ["consume", TOPIC, "--from-beginning", "--exit-at-end"];
+        client.run(&consume, "").code == 0
     });
 
     let refused = OutsideClient::new(&cluster, GUEST).run(&["produce", TOPIC], "forbidden\n");
