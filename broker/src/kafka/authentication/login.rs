@@ -24,6 +24,9 @@ use crate::security::Principal;
 
 /// The time for a login, without the failure delay.
 pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a client has to read why its login failed. kafka-python drops a response that
+/// arrives together with the end of the connection, and reports a disconnect instead of the error.
+pub(super) const TIME_TO_READ_ERROR: Duration = Duration::from_secs(1);
 /// The most frames of a login. Clients need up to five.
 const MAX_FRAMES: usize = 16;
 /// A frame that is longer than this is large. Only unusually long tokens are.
@@ -175,7 +178,11 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin> LoginDriver<'a, T> {
     ) -> Result<(), CloseReason> {
         match reply {
             Reply::Send(response) => return Ok(self.respond(request, response).await?),
-            Reply::SendAndClose(response) => self.respond(request, response).await?,
+            Reply::SendAndClose(response) => {
+                self.respond(request, response).await?;
+                // The connection ends in any case: if the client closes it, sends more, or waits.
+                let _ = tokio::time::timeout(TIME_TO_READ_ERROR, self.stream.read_u8()).await;
+            }
             Reply::Close => {}
         }
         Err(self.close_after_failure().await)

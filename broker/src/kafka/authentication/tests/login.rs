@@ -10,7 +10,9 @@ use tokio::time::{Instant, sleep};
 use super::client::{error, handshake_request, token_request};
 use super::*;
 use crate::kafka::api::{APIS, api_versions, sasl_handshake};
-use crate::kafka::authentication::login::{LOGIN_TIMEOUT, MAX_LARGE_FRAMES, SMALL_FRAME_BYTES};
+use crate::kafka::authentication::login::{
+    LOGIN_TIMEOUT, MAX_LARGE_FRAMES, SMALL_FRAME_BYTES, TIME_TO_READ_ERROR,
+};
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
@@ -57,6 +59,21 @@ async fn a_wrong_password_and_an_unknown_user_get_the_same_answer_after_the_dela
         listener.assert_metric(&format!(
             r#"kafka_authentications_total{{listener="TEST",mechanism="{mechanism}",result="failure"}} 2"#
         ));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_client_has_time_to_read_the_error_but_no_second_try() {
+    let listener = TestListener::start(config(None)).await;
+    for (tries_again, open_for) in [(false, TIME_TO_READ_ERROR), (true, Duration::ZERO)] {
+        let mut client = listener.connect();
+        assert_eq!(client.login("PLAIN", "alice", "wrong").await.error_code, 58);
+        let start = Instant::now();
+        if tries_again {
+            client.send(&token_request("\0alice\0secret"), 2).await;
+        }
+        assert_eq!(client.closed().await, "authentication failed");
+        assert_eq!(start.elapsed(), open_for);
     }
 }
 
