@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "node kafka share coordinator client logging stream raft log wal metadata security io",
+        "node kafka share coordinator client logging stream raft log wal metadata security io ids",
     ),
     (
         "node",

@@ -237,7 +237,7 @@ mod tests {
     }
 
     /// A broker that leads topic `here`. Topic `there` is led by a node with these ports.
-    fn broker_with_peer(
+    async fn broker_with_peer(
         newest_version: ClusterVersion,
         kafka: &TcpListener,
         grpc: &TcpListener,
@@ -247,7 +247,7 @@ mod tests {
         let partition = broker.node.partition("here");
         append(&partition, batch(3), Acks::Leader).expect("it is taken");
         broker.node.flush();
-        broker.node.command(Command::RegisterNode {
+        let register = Command::RegisterNode {
             node: Node {
                 host: address.ip().to_string(),
                 port: address.port(),
@@ -255,26 +255,30 @@ mod tests {
                 ..node(1)
             },
             acked_may_be_lost: false,
-        });
-        broker.node.command(Command::AdmitMember {
+        };
+        let admit = Command::AdmitMember {
             node: node(1).id,
             directory: node(1).directory,
             address: grpc.local_addr().expect("it listens").to_string(),
             vote: false,
-        });
-        broker.node.command(Command::CreateTopic(NewTopic {
+        };
+        let create = Command::CreateTopic(NewTopic {
             name: "there".to_owned(),
             id: Cluster::topic_id(7),
             assignment: vec![ids(&[1])],
             configs: vec![],
-        }));
+        });
+        for command in [register, admit, create] {
+            let outcome = broker.broker.metadata.propose(command).await;
+            assert_eq!(outcome.expect("applied at once").refused(), None);
+        }
         broker
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_of_this_release_is_not_asked_at_its_listener_for_clients() {
         let (kafka, grpc) = (silent_port(), silent_port());
-        let broker = broker_with_peer(ClusterVersion::SECURITY, &kafka, &grpc);
+        let broker = broker_with_peer(ClusterVersion::SECURITY, &kafka, &grpc).await;
         let (offsets, start) = (LatestOffsets::default(), Instant::now());
         let consumed = BTreeSet::from([("there".into(), 0)]);
         assert!(offsets.list(&broker.broker, consumed).await.is_empty());
@@ -285,7 +289,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_does_not_answer_is_asked_once_a_second_and_delays_nothing_for_longer() {
         let silent = silent_port();
-        let broker = broker_with_peer(ClusterVersion::FIRST, &silent, &silent_port());
+        let broker = broker_with_peer(ClusterVersion::FIRST, &silent, &silent_port()).await;
         let here: TopicPartition = ("here".into(), 0);
         let consumed = BTreeSet::from([here.clone(), ("there".into(), 0)]);
         let offsets = LatestOffsets::default();
