@@ -98,3 +98,18 @@ fn raft_storage() {
 fn link_frames() {
     run_target("link_frames", targets::link_frames);
 }
+
+#[test]
+fn sasl() {
+    run_target("sasl", targets::sasl::sasl);
+}
+
+#[test]
+fn jwt() {
+    run_target("jwt", targets::sasl::jwt);
+}
+
+#[test]
+fn jwks() {
+    run_target("jwks", targets::sasl::jwks);
+}
