@@ -51,7 +51,10 @@ async fn users_and_topics_follow_their_resources() {
         users,
         topics,
     };
-    entities.await_ready(&entities.topics, "kept").await;
+    // The brokers refuse this topic until all three have joined, and the status says so until the
+    // operator has tried again.
+    let is_ready = async || ready_condition(&entities.topics, "kept").await["status"] == "True";
+    entities.test.until("kept is ready", is_ready).await;
     entities.with_kills("create", entities.create()).await;
     entities.with_kills("change", entities.change()).await;
     entities.repair().await;
@@ -77,6 +80,17 @@ async fn connect(test: &CrashTest) -> AdminClient<Channel> {
     let address = format!("https://{}:{}", test.environment.ip(0), names::GRPC_PORT);
     let endpoint = Endpoint::from_shared(address).and_then(|it| it.tls_config(tls));
     AdminClient::new(endpoint.expect("an address").connect_lazy())
+}
+
+/// The condition `Ready` of a resource; `null` until the operator has seen its newest spec.
+async fn ready_condition(resources: &Resources, name: &str) -> Value {
+    let object = resources.api.get(name).await.expect("the resource exists");
+    let status = &object.data["status"];
+    if status["observedGeneration"].as_i64() == object.metadata.generation {
+        status["conditions"][0].clone()
+    } else {
+        Value::Null
+    }
 }
 
 impl EntityTest {
@@ -197,12 +211,9 @@ impl EntityTest {
 
     async fn await_ready(&self, resources: &Resources, name: &str) {
         let is_ready = async || {
-            let object = resources.api.get(name).await.expect("the resource exists");
-            let status = &object.data["status"];
-            let condition = &status["conditions"][0];
+            let condition = ready_condition(resources, name).await;
             assert_ne!(condition["reason"], "Refused", "{condition}");
-            status["observedGeneration"].as_i64() == object.metadata.generation
-                && condition["status"] == "True"
+            condition["status"] == "True"
         };
         self.test.until(&format!("{name} is ready"), is_ready).await;
     }
