@@ -14,9 +14,14 @@ const DEFAULT_ADDRESSES: [&str; 3] = [
     "CHRONIK_WAL_RECEIVER_ADDR",
 ];
 
-/// A dynamic setting that the first operators wrote into the configuration file. When its value changes, the
-/// pods that they have created are replaced once.
-const FORMERLY_STATIC: &str = "log.roll.jitter.ms";
+/// The dynamic settings that earlier operators wrote into the configuration file, with one list for each
+/// version. When such a value changes, the pods that they have created are replaced once.
+const FORMERLY_STATIC: [&[&str]; 2] = [
+    &["log.roll.jitter.ms", CREATION_RATE, IP_OVERRIDES],
+    &[CREATION_RATE, IP_OVERRIDES],
+];
+const CREATION_RATE: &str = "max.connection.creation.rate";
+const IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 /// The templates that earlier operators built in place of `current`.
 pub(super) fn templates(
@@ -25,9 +30,13 @@ pub(super) fn templates(
     pool: &DesiredPool,
 ) -> Vec<Value> {
     let mut templates = vec![with_former_fields(current.clone(), desired, pool)];
-    if let Some(value) = desired.spec.config.get(FORMERLY_STATIC) {
-        let mut settings = config::static_settings(&desired.spec.config);
-        settings.insert(FORMERLY_STATIC.to_owned(), value.clone());
+    for formerly_static in FORMERLY_STATIC {
+        let mut settings = desired.spec.config.clone();
+        settings.retain(|name, _| formerly_static.contains(&name.as_str()));
+        if settings.is_empty() {
+            continue;
+        }
+        settings.extend(config::static_settings(&desired.spec.config));
         let hash = config_hash(config::file_with(&settings));
         for mut template in [templates[0].clone(), current.clone()] {
             template["metadata"]["annotations"][CONFIG_HASH] = json!(hash);

@@ -64,6 +64,31 @@ fn a_setting_that_has_become_dynamic_restarts_nothing() {
     assert_eq!(hash_of(&desired), "80f1dad60e396bd0");
 }
 
+/// Earlier operators wrote these limits into the configuration file, and the first ones also the jitter.
+#[test]
+fn connection_limits_that_have_become_dynamic_restart_nothing() {
+    use crate::build::pod::{CONFIG_HASH, config_hash, template};
+
+    let settings = json!({
+        "log.roll.jitter.ms": "60000",
+        "max.connection.creation.rate": "100",
+        "max.connections.per.ip.overrides": "proxy:10",
+        "num.partitions": "3",
+    });
+    for has_jitter in [true, false] {
+        let mut desired = upgraded(json!({ "pools": [main_pool()], "config": settings }));
+        let mut in_file = desired.spec.config.clone();
+        in_file.retain(|name, _| has_jitter || name != "log.roll.jitter.ms");
+        let mut former = template(&desired, &desired.pools[0]);
+        former["metadata"]["annotations"][CONFIG_HASH] =
+            json!(config_hash(config::file_with(&in_file)));
+        let former_hash = template_hash(&former);
+        assert_ne!(hash_of(&desired), former_hash);
+        desired.existing = existing(&former_hash, 9092);
+        assert_eq!(hash_of(&desired), former_hash);
+    }
+}
+
 /// The same for clusters that this version has created.
 #[test]
 fn templates_of_new_clusters_stay_as_they_are() {
