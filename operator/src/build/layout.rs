@@ -9,7 +9,8 @@ use super::listener_settings::{AUTHORIZER_VARIABLE, LISTENERS_VARIABLE};
 use crate::crd::{AuthenticationType, Authorization, Listener};
 use crate::names;
 
-/// The cluster version from which brokers have several listeners, TLS, users and ACLs.
+/// The cluster version from which brokers have several listeners, TLS, users, ACLs and quotas, and let the
+/// operator change topics.
 pub const SECURITY_VERSION: i32 = 3;
 
 /// The profile of a listener that is internal, and has neither TLS nor authentication.

@@ -7,14 +7,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::Resource;
 use serde_json::{Value, json};
 
+use crate::build::SECURITY_VERSION;
 use crate::crd::{ChronikCluster, ClusterObject, READY};
 use crate::reconcile::ReconcileError;
 use crate::reconcile::error::is_refusal;
 use crate::reconcile::pause::is_paused;
-
-/// The first cluster version with users, ACLs and quotas. Its brokers also let the operator change
-/// topics.
-const MIN_CLUSTER_VERSION: i32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::reconcile) enum Readiness {
@@ -164,9 +161,9 @@ pub(super) fn available(
     ) else {
         return waiting("ClusterNotReady", "does not serve now; its status says why");
     };
-    if metadata.cluster_version < MIN_CLUSTER_VERSION {
+    if metadata.cluster_version < SECURITY_VERSION {
         let what = format!(
-            "has cluster version {}, and users and topics need version {MIN_CLUSTER_VERSION}. Set its spec.image to a newer \
+            "has cluster version {}, and users and topics need version {SECURITY_VERSION}. Set its spec.image to a newer \
              release: the operator raises the version when all nodes run it",
             metadata.cluster_version
         );
