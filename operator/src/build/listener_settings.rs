@@ -155,11 +155,12 @@ fn authorizer(authorization: &Authorization) -> Vec<Variable> {
         format!("User:{}", escaped(name))
     };
     let super_users: Vec<String> = authorization.super_users.iter().map(principal).collect();
-    let mut variables = vec![(AUTHORIZER_VARIABLE.to_owned(), AUTHORIZER.to_owned())];
-    if !super_users.is_empty() {
-        variables.push(("CHRONIK_SUPER_USERS".to_owned(), super_users.join(";")));
-    }
-    variables
+    // Brokers of earlier releases ignore the first variable, and would serve every client. They refuse
+    // to start with the second one, so it is there even if it is empty.
+    vec![
+        (AUTHORIZER_VARIABLE.to_owned(), AUTHORIZER.to_owned()),
+        ("CHRONIK_SUPER_USERS".to_owned(), super_users.join(";")),
+    ]
 }
 
 fn path(entry: &str) -> String {

@@ -89,19 +89,21 @@ impl Stores {
             let writer = reflector::store::Writer::new(resource.clone());
             objects.insert(kind, writer.as_reader());
             let api = scope.dynamic(client, &resource);
-            triggers.push(cache(watcher(api, managed_objects()), writer));
+            let events = watch(api);
+            triggers.push(if kind == Kind::Ingress {
+                cache(empty_if_forbidden(events), writer)
+            } else {
+                cache(events, writer)
+            });
         }
         let (pods, writer) = reflector::store();
         let pods_changed = Arc::new(Notify::new());
         let changed = Arc::clone(&pods_changed);
-        let pod_triggers = cache(watcher(scope.api::<Pod>(client), managed_objects()), writer);
+        let pod_triggers = cache(watch(scope.api::<Pod>(client)), writer);
         triggers.push(pod_triggers.inspect(move |_| changed.notify_one()).boxed());
         let (claims, writer) = reflector::store();
         triggers.push(cache(
-            watcher(
-                scope.api::<PersistentVolumeClaim>(client),
-                managed_objects(),
-            ),
+            watch(scope.api::<PersistentVolumeClaim>(client)),
             writer,
         ));
         (
@@ -170,9 +172,30 @@ impl Stores {
     }
 }
 
-/// Selects the objects that the operator manages.
-fn managed_objects() -> watcher::Config {
-    watcher::Config::default().labels(&format!("{}={}", names::MANAGED_BY, names::MANAGER))
+/// Watches the objects that the operator manages, and retries after errors.
+fn watch<K>(api: Api<K>) -> BoxStream<'static, watcher::Result<watcher::Event<K>>>
+where
+    K: Resource + Clone + DeserializeOwned + std::fmt::Debug + Send + 'static,
+{
+    let managed = format!("{}={}", names::MANAGED_BY, names::MANAGER);
+    watcher(api, watcher::Config::default().labels(&managed))
+        .default_backoff()
+        .boxed()
+}
+
+/// Treats a list that is forbidden as an empty one. The Role of an earlier release does not allow
+/// Ingresses, and clusters without any must not wait for them.
+fn empty_if_forbidden<K: Send + 'static>(
+    events: impl Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static,
+) -> impl Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static {
+    events.flat_map(|event| {
+        let is_forbidden = matches!(
+            &event,
+            Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 403
+        );
+        let end_of_list = is_forbidden.then_some(Ok(watcher::Event::InitDone));
+        futures::stream::iter(std::iter::once(event).chain(end_of_list))
+    })
 }
 
 /// Fills a cache from a watch.
@@ -185,7 +208,6 @@ where
     K::DynamicType: Eq + std::hash::Hash + Clone + Send + Sync,
 {
     events
-        .default_backoff()
         .modify(|object| object.managed_fields_mut().clear())
         .reflect(writer)
         .touched_objects()
@@ -214,9 +236,28 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test]
+    async fn only_a_forbidden_list_counts_as_empty() {
+        use futures::FutureExt as _;
+        for (code, is_filled) in [(403, true), (500, false)] {
+            let status = kube::core::Status::failure("", "").with_code(code).boxed();
+            let failed = watcher::Error::InitialListFailed(kube::Error::Api(status));
+            let events = futures::stream::iter([Ok(watcher::Event::Init), Err(failed)]);
+            let (pods, writer) = reflector::store::<Pod>();
+            let mut triggers = cache(empty_if_forbidden(events), writer);
+            assert!(triggers.next().await.is_none());
+            let ready = pods.wait_until_ready().now_or_never();
+            assert_eq!(
+                ready.is_some_and(|ready| ready.is_ok()),
+                is_filled,
+                "{code}"
+            );
+        }
+    }
+
     /// A starting operator reconciles many clusters before its caches are filled.
     #[tokio::test]
-    async fn all_who_wait_for_the_caches_go_on_once_they_are_filled() {
+    async fn all_tasks_that_wait_for_the_caches_continue_once_they_are_filled() {
         let (pods, mut pods_writer) = reflector::store();
         let (claims, mut claims_writer) = reflector::store();
         let stores = Arc::new(Stores {

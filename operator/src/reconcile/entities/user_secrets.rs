@@ -76,6 +76,15 @@ impl<'a> UserSecrets<'a> {
     pub(super) async fn password(&self, source: &SecretKeyRef) -> Result<String, Outcome> {
         let SecretKeyRef { name, key } = source;
         let missing = |message| Outcome::failed("PasswordNotFound", message);
+        // The password is copied to the user's Secret.
+        if key
+            .rsplit_once('.')
+            .is_some_and(|(_, extension)| extension == "key")
+        {
+            let message =
+                format!("The entry {key} is a private key by its name, and can't be a password.");
+            return Err(Outcome::failed("InvalidPassword", message));
+        }
         let found = self.read(name).await?;
         let found = found.ok_or_else(|| {
             missing(format!(

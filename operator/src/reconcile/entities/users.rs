@@ -71,10 +71,12 @@ impl Entity for ChronikUser {
     }
 
     async fn remove(user: &str, record: &UserRecord, brokers: &Brokers<'_>) -> Result<(), Outcome> {
+        // The rights go first, because that stops the user's open connections, too.
+        let revoked = set_rights(user, &[], &UserQuotas::default(), brokers).await;
         if record.password {
             set_password(user, None, brokers).await?;
         }
-        set_rights(user, &[], &UserQuotas::default(), brokers).await?;
+        revoked?;
         log(brokers, user, "removed a user");
         Ok(())
     }

@@ -177,6 +177,17 @@ async fn a_password_follows_the_secret_that_it_is_from() {
 }
 
 #[tokio::test]
+async fn the_key_of_an_authority_is_no_password() {
+    let mut fixture = Fixture::start().await;
+    put_authority(&fixture);
+    let mut spec = password_from("events-clients-authority");
+    spec["authentication"]["password"]["valueFrom"]["secretKeyRef"]["key"] = "ca.key".into();
+    fixture.apply("app", spec).await;
+    assert_eq!(fixture.ready("app"), "False InvalidPassword");
+    assert!(fixture.server.get("secrets", "app").is_none());
+}
+
+#[tokio::test]
 async fn a_secret_that_the_operator_has_not_made_is_never_changed() {
     let mut fixture = Fixture::start().await;
     put_password(&fixture, "app", "theirs");
