@@ -108,9 +108,21 @@ fn alice_may(right: &str) -> AclBinding {
     acl(&format!("allow alice * {right}"))
 }
 
+/// Runs `work`, and meanwhile flushes the WAL and applies new metadata, as a node does.
 async fn in_time<T>(test: &TestBroker, work: impl Future<Output = T>) -> T {
+    let mut images = test.broker.metadata.subscribe();
+    let apply = async {
+        while images.changed().await.is_ok() {
+            let image = Arc::clone(&images.borrow());
+            test.node.partitions.apply(&image).unwrap();
+        }
+    };
     let work = tokio::time::timeout(Duration::from_mins(1), work);
-    test.flushed(work).await.expect("it ends in time")
+    tokio::select! {
+        biased;
+        () = apply => unreachable!("the broker keeps its metadata plane"),
+        outcome = test.flushed(work) => outcome.expect("it ends in time"),
+    }
 }
 
 impl<'a> Client<'a> {

@@ -80,23 +80,8 @@ async fn a_topic_is_created_only_with_create_on_it_or_on_the_cluster() {
     assert!(!exists("a"));
 
     f.allow(&["create topic a"]);
-    // The response waits until this node has applied the new topic, which only the test does.
-    let apply = async {
-        loop {
-            f.test
-                .node
-                .partitions
-                .apply(&f.test.broker.metadata.image())
-                .unwrap();
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::select! {
-        errors = alice.errors(12, Requests::metadata(&["a", "b"])) => {
-            assert_eq!(errors, [UNKNOWN_TOPIC, TOPIC_DENIED]);
-        }
-        () = apply => unreachable!(),
-    }
+    let errors = alice.errors(12, Requests::metadata(&["a", "b"])).await;
+    assert_eq!(errors, [UNKNOWN_TOPIC, TOPIC_DENIED]);
     assert_eq!((exists("a"), exists("b")), (true, false));
 
     f.allow(&["create cluster kafka-cluster", "describe-configs topic c"]);
