@@ -304,7 +304,7 @@ fn a_command_outlives_its_session() {
     let metrics = node.metrics();
     let renewals: Vec<&str> = metrics
         .lines()
-        .filter(|line| line.contains("reauthentications_total{"))
+        .filter(|line| line.contains("reauthentications_total{") && !line.ends_with(" 0"))
         .collect();
     assert!(
         renewals.len() == 1 && renewals[0].contains("success"),
