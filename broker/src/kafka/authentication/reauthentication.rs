@@ -20,6 +20,10 @@ use crate::protocol::{DecodeRequest, EncodeResponse};
 /// The shortest time between two re-authentications. Otherwise a client could keep the broker busy
 /// with hashing.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between the responses to earlier requests and the response to a handshake. If the Java
+/// client reads them from a TLS connection at once, it overlooks the last one until its next record
+/// or its request timeout.
+pub(super) const HANDSHAKE_DELAY: Duration = Duration::from_millis(50);
 
 /// The expiry of a session, and the means to renew it.
 pub(in crate::kafka) struct Reauthentication(Arc<Mutex<State>>);
@@ -72,6 +76,8 @@ impl Reauthentication {
             let request: SaslHandshakeRequest = state.decode(api, version, body)?;
             state.last_handshake = Some(now);
             return Ok(Some(Box::pin(async move {
+                // The connection polls this only after the earlier requests are answered.
+                tokio::time::sleep(HANDSHAKE_DELAY).await;
                 api_response(
                     state.authenticator.handshake(&request.mechanism).await,
                     version,

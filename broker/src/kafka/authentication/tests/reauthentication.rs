@@ -1,10 +1,14 @@
 //! Sessions that expire, and their renewal.
 
-use kafka_wire::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use kafka_wire::{
+    MetadataRequest, MetadataResponse, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
+};
 use tokio::time::{Instant, sleep};
 
 use super::client::{error, handshake_request, token_request};
 use super::*;
+use crate::kafka::authentication::reauthentication::HANDSHAKE_DELAY;
 
 const LIFETIME: Duration = Duration::from_mins(1);
 
@@ -42,6 +46,17 @@ async fn a_session_lasts_as_long_as_it_is_renewed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_response_to_a_handshake_arrives_apart_from_earlier_responses() {
+    let (_listener, mut client) = logged_in("PLAIN").await;
+    client.send(&MetadataRequest::default(), 4).await;
+    client.send(&handshake_request("PLAIN"), 1).await;
+    let _: MetadataResponse = client.receive::<MetadataRequest, _>(4).await;
+    let start = Instant::now();
+    let response: SaslHandshakeResponse = client.receive::<SaslHandshakeRequest, _>(1).await;
+    assert_eq!((response.error_code, start.elapsed()), (0, HANDSHAKE_DELAY));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_session_of_an_old_client_expires_too() {
     let listener = TestListener::start(config(Some(LIFETIME))).await;
     let mut client = listener.connect();
@@ -74,7 +89,7 @@ async fn a_changed_password_ends_a_session_at_its_renewal() {
         "{message}"
     );
     assert_eq!(client.closed().await, "User:alice: authentication failed");
-    assert_eq!(start.elapsed(), FAILURE_DELAY);
+    assert_eq!(start.elapsed(), HANDSHAKE_DELAY + FAILURE_DELAY);
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,7 +114,7 @@ async fn user_and_mechanism_cannot_change() {
 async fn a_session_is_renewed_at_most_once_a_second() {
     let (_listener, mut client) = logged_in("PLAIN").await;
     assert_eq!(client.login("PLAIN", "alice", "secret").await.error_code, 0);
-    sleep(Duration::from_millis(999)).await;
+    sleep(Duration::from_millis(999) - HANDSHAKE_DELAY).await;
     assert_eq!(client.handshake("PLAIN").await.error_code, 34);
     assert_eq!(client.token("\0alice\0secret").await.error_code, 34);
     sleep(Duration::from_millis(1)).await;
