@@ -114,7 +114,10 @@ async fn in_time<T>(test: &TestBroker, work: impl Future<Output = T>) -> T {
     let apply = async {
         while images.changed().await.is_ok() {
             let image = Arc::clone(&images.borrow());
-            test.node.partitions.apply(&image).unwrap();
+            // Removing a replica waits for the WAL, which only this thread flushes.
+            if image.topic("t").is_some() && image.node(test.broker.node).is_some() {
+                test.node.partitions.apply(&image).unwrap();
+            }
         }
     };
     let work = tokio::time::timeout(Duration::from_mins(1), work);
