@@ -174,19 +174,19 @@ fn access_advice(code: i16) -> Option<&'static str> {
     const ADVICE: [(ErrorCode, &str); 5] = [
         (
             ErrorCode::TopicAuthorizationFailed,
-            "not authorized for the topic; an administrator can allow it with: chronik acl add --topic",
+            "not authorized for the topic; an administrator can see why with: chronik acl list",
         ),
         (
             ErrorCode::GroupAuthorizationFailed,
-            "not authorized for the group; an administrator can allow it with: chronik acl add --group",
+            "not authorized for the group; an administrator can see why with: chronik acl list",
         ),
         (
             ErrorCode::ClusterAuthorizationFailed,
-            "not authorized for the cluster; an administrator can allow it with: chronik acl add --cluster",
+            "not authorized for the cluster; an administrator can see why with: chronik acl list",
         ),
         (
             ErrorCode::TransactionalIdAuthorizationFailed,
-            "not authorized for the transactional id; an administrator can allow it with: chronik acl add --transactional-id",
+            "not authorized for the transactional id; an administrator can see why with: chronik acl list",
         ),
         (
             ErrorCode::SecurityDisabled,
@@ -200,7 +200,7 @@ fn access_advice(code: i16) -> Option<&'static str> {
 /// Says what an error code means, and what to do if that is not clear. Codes that users rarely meet
 /// keep their number.
 fn explain(code: i16) -> String {
-    const EXPLANATIONS: [(ErrorCode, &str); 19] = [
+    const EXPLANATIONS: [(ErrorCode, &str); 20] = [
         (
             ErrorCode::TransactionalIdNotFound,
             "there is no such transactional id",
@@ -263,6 +263,10 @@ fn explain(code: i16) -> String {
         (
             ErrorCode::CoordinatorLoadInProgress,
             "its coordinator is still loading",
+        ),
+        (
+            ErrorCode::NotLeaderOrFollower,
+            "its leader is moving to another node",
         ),
         (
             ErrorCode::NotCoordinator,

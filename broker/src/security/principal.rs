@@ -30,6 +30,17 @@ impl Principal {
         Self(Arc::default())
     }
 
+    /// Parses a principal that a person has typed. Unlike `parse`, it refuses mistakes that would
+    /// match no client: `user:NAME`, and a list with commas.
+    pub fn parse_typed(text: &str) -> Result<Self, InvalidPrincipal> {
+        let kind = text.split(':').next().unwrap_or_default();
+        let is_miscased = kind != USER_TYPE && kind.eq_ignore_ascii_case(USER_TYPE);
+        if is_miscased || text.replace(' ', "").contains(",User:") {
+            return Err(InvalidPrincipal(text.to_owned()));
+        }
+        text.parse()
+    }
+
     /// The name without the type.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, name)| name)
@@ -73,5 +84,13 @@ mod tests {
         assert_eq!(principal, Principal::user("spiffe://a/b"));
         assert_eq!(principal.name(), "spiffe://a/b");
         assert!("alice".parse::<Principal>().is_err());
+    }
+
+    #[test]
+    fn typing_mistakes_are_refused() {
+        for text in ["user:alice", "User:alice, User:bob", "alice"] {
+            assert!(Principal::parse_typed(text).is_err(), "{text}");
+        }
+        assert!(Principal::parse_typed("User:CN=alice,O=Shop").is_ok());
     }
 }

@@ -14,7 +14,7 @@ use crate::security::acl::{
 #[derive(Debug, Args)]
 pub(super) struct AclSelection {
     /// User:NAME, or User:* for all users; may be repeated
-    #[arg(long, value_name = "PRINCIPAL")]
+    #[arg(long, value_name = "PRINCIPAL", value_parser = Principal::parse_typed)]
     principal: Vec<Principal>,
     /// Name of a topic, or * for all; may be repeated
     #[arg(long, value_name = "NAME")]

@@ -68,6 +68,9 @@ impl TlsConfig {
                         rustls::Error::InconsistentKeys(_) => {
                             "the key is not that of the first certificate".to_owned()
                         }
+                        rustls::Error::InvalidCertificate(why) => format!(
+                            "the certificate must be X.509 version 3, which it is with any extension: {why}"
+                        ),
                         other => format!("the key or its certificate can't be used: {other}"),
                     };
                     PropertyError::new(name, why)

@@ -4,7 +4,7 @@
 //! may have `KAFKA_` variables for other programs.
 
 use super::listeners::PREFIX;
-use super::sources::{RawSetting, canonical_name};
+use super::sources::{RawSetting, canonical_name, similar_name};
 use crate::config::listeners::parse_protocol_map;
 use crate::config::origin::ConfigOrigin;
 use crate::config::{HostPort, NamedAddress, SecurityProtocol};
@@ -36,11 +36,21 @@ pub(super) fn read(
     let has_authorizer = is_own(AUTHORIZER) || !settings.value(AUTHORIZER).is_empty();
     settings.derive_cluster(!is_own("tls_dir") && !has_authorizer);
     let is_used = |raw: &RawSetting| {
-        raw.name.starts_with(PREFIX) || canonical_name(&raw.name).is_some_and(|name| !is_own(name))
+        match canonical_name(&raw.name) {
+            Some(name) => !is_own(name),
+            // A mistyped name is kept, and so refused, if ignoring it could leave the node open.
+            None => raw.name.starts_with(PREFIX) || similar_name(&raw.name).is_some_and(protects),
+        }
     };
     let (used, unused): (Vec<_>, Vec<_>) = settings.0.into_iter().partition(is_used);
     without_effect.extend(unused.into_iter().filter_map(variable_name));
     used
+}
+
+fn protects(setting: &str) -> bool {
+    ["authorizer.", "listener.", "ssl.", "sasl."]
+        .iter()
+        .any(|prefix| setting.starts_with(prefix))
 }
 
 fn variable_name(raw: RawSetting) -> Option<String> {
@@ -126,6 +136,8 @@ impl Settings {
         if ids.is_empty() || is_voter && ids.len() == 1 {
             return;
         }
+        // It has an effect here, so the log must not say otherwise.
+        self.0.retain(|raw| raw.name != quorum.name);
         self.derive(&quorum, "cluster_id", DEFAULT_CLUSTER_ID.to_owned());
         let controller = self.value("controller.listener.names").to_ascii_uppercase();
         let controller = controller.split(',').next().unwrap_or_default().trim();

@@ -281,3 +281,13 @@ fn containers_with_an_authorizer_do_not_open_their_admin_service() {
     let error = load_from("", &[&CONTAINER[..], &more].concat(), &[]).unwrap_err();
     assert!(error.to_string().contains("tls_dir"), "{error}");
 }
+
+#[test]
+fn a_mistyped_variable_does_not_leave_a_container_open() {
+    let environment = [&CONTAINER[..], &[("KAFKA_AUTHORIZER_CLAS_NAME", "a")]].concat();
+    let error = load_from("", &environment, &[]).unwrap_err().to_string();
+    assert!(
+        error.contains("did you mean authorizer.class.name?"),
+        "{error}"
+    );
+}

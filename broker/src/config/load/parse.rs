@@ -135,7 +135,9 @@ pub(super) fn principals(text: &str) -> Result<Vec<Principal>, String> {
     text.split(';')
         .map(str::trim)
         .filter(|item| !item.is_empty())
-        .map(|item| item.parse().map_err(|error| format!("{error}")))
+        .map(|item| {
+            Principal::parse_typed(item).map_err(|error| format!("{error}, with ; between several"))
+        })
         .collect()
 }
 

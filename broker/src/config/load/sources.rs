@@ -61,7 +61,11 @@ pub(super) fn read_yaml(
     let top_level = match document {
         serde_yaml::Value::Null => return Ok(()),
         serde_yaml::Value::Mapping(map) => map,
-        _ => return Err(invalid("it has no names at the top level".to_owned())),
+        _ => {
+            return Err(invalid(
+                "it must be YAML, with lines such as `name: value`".to_owned(),
+            ));
+        }
     };
     let mut add = |name: &serde_yaml::Value,
                    value: &serde_yaml::Value,

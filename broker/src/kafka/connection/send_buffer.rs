@@ -110,7 +110,7 @@ impl SendBuffer {
         cx: &mut Context<'_>,
         sent: &mut usize,
     ) -> Poll<io::Result<()>> {
-        while self.len() > 0 {
+        while !self.chunks.is_empty() || !self.tail.is_empty() {
             let written = if self.chunks.is_empty() {
                 stream.as_mut().poll_write(cx, &self.tail)
             } else {

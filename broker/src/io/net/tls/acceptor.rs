@@ -146,6 +146,9 @@ fn explain(error: &io::Error) -> String {
                 "is X.509 version 1; issue it with an extension, which makes it version 3",
             )
         }
+        Some(InvalidCertificate(other)) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
+            of_certificate("is that of an authority; issue it with basicConstraints=CA:FALSE")
+        }
         Some(InvalidCertificate(other)) => of_certificate(&format!("is invalid: {other}")),
         Some(AlertReceived(alert)) => {
             format!(
