@@ -77,12 +77,12 @@ impl Files {
 
 fn as_operator(node: &Node, command: &str, input: &str) -> CommandOutput {
     let line = format!("{command} --admin {}", node.grpc_address());
-    run_chronik_with_input(&Vec::from_iter(line.split(' ')), input)
+    run_chronik_with_input(&line.split(' ').collect::<Vec<_>>(), input)
 }
 
 fn as_client(node: &Node, properties: &str, command: &str, input: &str) -> CommandOutput {
     let arguments = command.split(' ').chain(["--command-config", properties]);
-    node.run_with_input(&Vec::from_iter(arguments), input)
+    node.run_with_input(&arguments.collect::<Vec<_>>(), input)
 }
 
 /// Asserts that the command ended without retries, with this exit code and reason.

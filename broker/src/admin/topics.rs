@@ -254,7 +254,7 @@ impl TopicPlanner {
             .iter()
             .map(|it| it.target().iter().map(|node| node.get()).collect())
             .collect();
-        let planned = plan_replicas(&current, &Vec::from_iter(candidates), Some(wanted))
+        let planned = plan_replicas(&current, &candidates.collect::<Vec<_>>(), Some(wanted))
             .map_err(|why| Status::failed_precondition(format!("{}: {why}", self.attempt)))?;
         let moves = topic
             .indexed()

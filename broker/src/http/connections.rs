@@ -133,7 +133,7 @@ impl HttpConnection {
         match stop.run_until_cancelled(Box::pin(tls.accept(stream))).await {
             Some(Ok(stream)) => self.serve(Box::new(stream), stop).await,
             Some(Err(error)) => {
-                tracing::debug!(client = %self.client, "HTTP connection failed: {error}")
+                tracing::debug!(client = %self.client, "HTTP connection failed: {error}");
             }
             None => {}
         }

@@ -18,6 +18,8 @@ impl PartialEq for SslPrincipalMapper {
     }
 }
 
+type CaseChange = fn(&str) -> String;
+
 #[derive(Debug, Clone)]
 enum Rule {
     /// `DEFAULT`: the name is the subject.
@@ -28,7 +30,7 @@ enum Rule {
         whole: Regex,
         pattern: Regex,
         replacement: String,
-        change_case: Option<fn(&str) -> String>,
+        change_case: Option<CaseChange>,
     },
 }
 
@@ -85,7 +87,7 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
     let rest = text.strip_prefix("RULE:").ok_or_else(invalid)?;
     let (pattern, rest) = split_at_slash(rest).ok_or_else(invalid)?;
     let (replacement, rest) = split_at_slash(rest).ok_or_else(invalid)?;
-    let (change_case, rest): (Option<fn(&str) -> String>, _) = match rest.split_at_checked(1) {
+    let (change_case, rest): (Option<CaseChange>, _) = match rest.split_at_checked(1) {
         Some(("L", rest)) => (Some(str::to_lowercase), rest),
         Some(("U", rest)) => (Some(str::to_uppercase), rest),
         _ => (None, rest),

@@ -12,6 +12,7 @@ use crate::security::acl::{
 };
 
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct AclSelection {
     /// User:NAME, or User:* for all users; may be repeated
     #[arg(long, value_name = "PRINCIPAL", value_parser = Principal::parse_typed)]

@@ -229,7 +229,7 @@ fn print(users: &[ScramUser], global: &GlobalArgs) -> Result<(), Failure> {
     let headings = ["NAME", "MECHANISMS", "ITERATIONS"];
     global
         .stdout()
-        .print_table(&headings, &Vec::from_iter(rows), |row| {
+        .print_table(&headings, &rows.collect::<Vec<_>>(), |row| {
             let join = |cell: fn(&CredentialRow) -> String| {
                 row.credentials
                     .iter()

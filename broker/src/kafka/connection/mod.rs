@@ -337,7 +337,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
             // Most clients close a TLS connection without announcing it. A frame has its length,
             // so a request that is cut off is never taken for a whole one.
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                self.eof = true
+                self.eof = true;
             }
             Poll::Ready(Err(error)) => return Err(error),
             Poll::Pending => {

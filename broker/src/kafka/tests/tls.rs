@@ -204,7 +204,7 @@ async fn a_refused_client_reads_the_alert_although_it_has_sent_a_request() {
     let mut client = connect(server.addr, &fixture.authority, Some(&expired))
         .await
         .unwrap();
-    let error = echo(&mut client, &[0; 20_000]).await.unwrap_err();
+    let error = echo(&mut client, &vec![0; 20_000]).await.unwrap_err();
     assert!(error.to_string().contains("CertificateExpired"), "{error}");
 }
 

@@ -114,7 +114,7 @@ async fn user_and_mechanism_cannot_change() {
 async fn a_session_is_renewed_at_most_once_a_second() {
     let (_listener, mut client) = logged_in("PLAIN").await;
     assert_eq!(client.login("PLAIN", "alice", "secret").await.error_code, 0);
-    sleep(Duration::from_millis(999) - HANDSHAKE_DELAY).await;
+    sleep(Duration::from_millis(999).saturating_sub(HANDSHAKE_DELAY)).await;
     assert_eq!(client.handshake("PLAIN").await.error_code, 34);
     assert_eq!(client.token("\0alice\0secret").await.error_code, 34);
     sleep(Duration::from_millis(1)).await;
