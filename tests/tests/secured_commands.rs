@@ -335,7 +335,7 @@ fn the_lag_of_a_group_is_known_although_nodes_have_no_login() {
     cluster.nodes().for_each(|node| {
         wait_until("each node knows the topic", || {
             as_client(node, &admin, "topic describe t", "").code == 0
-        })
+        });
     });
     as_client(
         &cluster[0],
