@@ -80,7 +80,7 @@ impl PendingConnections {
                 tokio::time::sleep_until(since + MIN_AGE).await;
                 evicted.cancel();
             }
-            std::future::pending().await;
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             biased;
