@@ -63,7 +63,7 @@ pub(super) fn read_yaml(
         serde_yaml::Value::Mapping(map) => map,
         _ => {
             return Err(invalid(
-                "it must be YAML, with lines such as `name: value`".to_owned(),
+                "it has no names at the top level; it must be YAML, with lines such as `name: value`".to_owned(),
             ));
         }
     };
