@@ -20,6 +20,8 @@ use tokio::task::block_in_place;
 const NEW_APIS: [i16; 2] = [26, 68];
 /// This API is new too, but concerns only the node that is asked. So it is not hidden.
 const ALTER_REPLICA_LOG_DIRS: i16 = 34;
+/// The APIs of SASL, ACLs, quotas and credentials. They are not hidden, and refuse changes until the raise.
+const SECURITY_APIS: [i16; 9] = [17, 29, 30, 31, 36, 48, 49, 50, 51];
 /// A topic with one partition, and the group that reads it before and after the upgrade.
 const ORDERS: &str = "orders";
 const GROUP: &str = "billing";
@@ -125,6 +127,7 @@ async fn a_rolling_upgrade_from_an_earlier_build_loses_no_record() {
     let mut cluster = start_cluster(&earlier, &[0, 1, 2]);
     let mut old_apis = api_keys(&mut RawConnection::open(&cluster[0]));
     old_apis.insert(ALTER_REPLICA_LOG_DIRS);
+    old_apis.extend(SECURITY_APIS);
     let load = WriteLoad::start(&cluster).await;
     create_topic(&cluster, ORDERS, 1, 3, &[]).await;
     let producer = create_producer(&cluster, &[]);
@@ -150,7 +153,16 @@ async fn a_rolling_upgrade_from_an_earlier_build_loses_no_record() {
         });
     }
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
-    block_in_place(|| raise_version(&cluster));
+    block_in_place(|| {
+        let create_user = || cluster[0].run_with_input(&["user", "create", "ann"], "secret\n");
+        let refused = create_user();
+        assert!(
+            refused.code != 0 && refused.stderr.contains("version"),
+            "{refused:?}"
+        );
+        raise_version(&cluster);
+        create_user().expect_success();
+    });
     assert_new_apis_work(&cluster).await;
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     load.stop_and_verify(&cluster).await;
