@@ -1,5 +1,6 @@
 """The driver (see drivers.py) of librdkafka or of kafka-python, as its argument says."""
 
+import faulthandler
 import json
 import logging
 import sys
@@ -153,7 +154,10 @@ class KafkaPython(Client):
     @cached_property
     def consumer(self):
         own = {"group_id": self.topic, "auto_offset_reset": "earliest", "fetch_max_wait_ms": 100}
-        return self.connect(kafka.KafkaConsumer, self.topic, **own)
+        consumer = self.connect(kafka.KafkaConsumer, self.topic, **own)
+        # If the group forms before the library has the topic's metadata, it assigns nothing and never joins again.
+        consumer.partitions_for_topic(self.topic)
+        return consumer
 
     def produce(self, values):
         self.refusals.messages.clear()
@@ -194,6 +198,8 @@ def main():
     clients = {}
     for line in sys.stdin:
         command, answer = json.loads(line), {}
+        # Shows where a command hangs, before the test gives up.
+        faulthandler.dump_traceback_later(20)
         try:
             match command["do"]:
                 case "open":
@@ -206,6 +212,7 @@ def main():
                     clients.pop(command["id"]).close()
         except (confluent_kafka.KafkaException, kafka.errors.KafkaError) as error:
             answer = {"error": f"{type(error).__name__}: {error}"}
+        faulthandler.cancel_dump_traceback_later()
         print(json.dumps(answer), flush=True)
 
 
