@@ -1,4 +1,4 @@
-//! Listeners with TLS: who gets in, as whom, and what a renewed certificate changes.
+//! Listeners with TLS: which clients are accepted, their principals, and renewed certificates.
 
 use std::io;
 use std::net::SocketAddr;

@@ -134,7 +134,7 @@ impl Exchange {
 struct Gs2Header<'a> {
     /// The whole header, with both commas.
     text: &'a str,
-    /// The user as whom the client wants to act.
+    /// The authorization identity (RFC 4422): the user whose rights the client asks for.
     authorization_id: Option<String>,
 }
 
