@@ -3,6 +3,7 @@
 //!
 //! In reading order:
 //! - [`topology`]: the nodes, topics and partitions of a cluster
+//! - [`partitions`]: how a topic keeps its partitions
 //! - [`topic_names`]: the names that topics may have
 //! - [`command`] and [`outcome`]: the changes that can be proposed, and their results
 //! - `propose`: proposes a command and waits for its outcome
@@ -34,6 +35,7 @@ pub mod heartbeat;
 pub mod image;
 pub mod membership;
 pub mod outcome;
+pub mod partitions;
 pub mod placement;
 pub(crate) mod propose;
 mod proto;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::partitions::Partitions;
 use crate::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
 };
@@ -213,29 +214,35 @@ impl PartitionRegistration {
 pub struct Topic {
     pub id: TopicId,
     pub name: Arc<str>,
-    /// The partitions, by index.
-    pub partitions: Vec<Arc<PartitionRegistration>>,
+    pub partitions: Partitions,
 }
 
 impl Topic {
     /// The partitions with their ids.
     pub fn indexed(&self) -> impl Iterator<Item = (TopicPartition, &Arc<PartitionRegistration>)> {
-        let identified = |(index, partition)| {
-            let index = i32::try_from(index)
-                .ok()
-                .and_then(|index| PartitionIndex::try_from(index).ok());
-            let index = index.expect(
-                "partitions are counted by an i32, because a command creates them with one",
-            );
-            (
-                TopicPartition {
-                    topic: self.id,
-                    partition: index,
-                },
-                partition,
-            )
-        };
-        self.partitions.iter().enumerate().map(identified)
+        let partitions = self.partitions.iter().enumerate();
+        partitions.map(|(index, partition)| (self.partition_id(index), partition))
+    }
+
+    /// The partitions that are new or differ from those of an `earlier` state of this topic. The
+    /// cost depends only on the differences.
+    pub fn changed_since<'a>(
+        &'a self,
+        earlier: &'a Self,
+    ) -> impl Iterator<Item = (TopicPartition, &'a Arc<PartitionRegistration>)> {
+        let changed = self.partitions.changed_since(&earlier.partitions);
+        changed.map(|(index, partition)| (self.partition_id(index), partition))
+    }
+
+    fn partition_id(&self, index: usize) -> TopicPartition {
+        let index = i32::try_from(index)
+            .ok()
+            .and_then(|index| PartitionIndex::try_from(index).ok())
+            .expect("partitions are counted by an i32, because a command creates them with one");
+        TopicPartition {
+            topic: self.id,
+            partition: index,
+        }
     }
 }
 

@@ -105,9 +105,7 @@ impl Controller {
             options,
             image: Arc::clone(&image),
         };
-        for (id, partition) in image.partitions() {
-            controller.track_partition(id, partition);
-        }
+        controller.track_partitions(image.partitions());
         controller
     }
 
@@ -115,8 +113,10 @@ impl Controller {
         let before = std::mem::replace(&mut self.image, Arc::clone(&image));
         for change in image.changed_topics(&before) {
             match change {
-                TopicChange::Created(topic) => self.track_topic(topic, None),
-                TopicChange::Changed { before, after } => self.track_topic(after, Some(before)),
+                TopicChange::Created(topic) => self.track_partitions(topic.indexed()),
+                TopicChange::Changed { before, after } => {
+                    self.track_partitions(after.changed_since(before));
+                }
                 TopicChange::Deleted(topic) => self.untrack_topic(topic),
             }
         }
@@ -366,12 +366,12 @@ impl Controller {
             && self.image.node(*preferred).is_some_and(stays)
     }
 
-    fn track_topic(&mut self, after: &Topic, before: Option<&Arc<Topic>>) {
-        for (id, partition) in after.indexed() {
-            let index = id.partition.get() as usize;
-            if before.and_then(|before| before.partitions.get(index)) != Some(partition) {
-                self.track_partition(id, partition);
-            }
+    fn track_partitions<'a>(
+        &mut self,
+        partitions: impl Iterator<Item = (TopicPartition, &'a Arc<PartitionRegistration>)>,
+    ) {
+        for (id, partition) in partitions {
+            self.track_partition(id, partition);
         }
     }
 

@@ -199,7 +199,8 @@ impl State {
                     after.partition_epoch = after.partition_epoch.next();
                     updated
                         .get_or_insert_with(|| Topic::clone(topic))
-                        .partitions[index] = Arc::new(after);
+                        .partitions
+                        .replace(index, after);
                 }
             }
             changed.extend(updated);
@@ -236,7 +237,7 @@ impl State {
         if after != **before {
             after.partition_epoch = before.partition_epoch.next();
             let mut topic = Topic::clone(topic);
-            topic.partitions[index] = Arc::new(after);
+            topic.partitions.replace(index, after);
             self.insert_topic(topic);
         }
         Ok(done)

@@ -23,7 +23,7 @@ impl State {
         self.insert_topic(Topic {
             id: new.id,
             name: Arc::clone(&name),
-            partitions,
+            partitions: partitions.into_iter().collect(),
         });
         if !new.configs.is_empty() {
             let settings: BTreeMap<String, String> = new.configs.into_iter().collect();
@@ -65,8 +65,8 @@ impl State {
         if topic.partitions.len() != existing.get() as usize {
             return Err(Refused::PartitionCountChanged);
         }
-        let new = self.initial_registrations(assignment)?;
-        let partitions = topic.partitions.iter().cloned().chain(new).collect();
+        let mut partitions = topic.partitions.clone();
+        partitions.extend(self.initial_registrations(assignment)?);
         self.insert_topic(Topic {
             id,
             name: Arc::clone(&topic.name),
