@@ -1,10 +1,10 @@
 //! Applies what differs between two metadata images to the replicas of this node.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use super::{LeadershipEvent, ReplicaManager, ReplicaMap, TopicReplicas};
-use crate::ids::{TopicId, TopicPartition};
+use crate::ids::{PartitionIndex, TopicId, TopicPartition};
 use crate::log::{LogConfig, LogError};
 use crate::metadata::{ConfigResource, Image, PartitionRegistration, Topic, TopicChange};
 use crate::stream::Partition;
@@ -125,49 +125,67 @@ impl<'a> ImageChanges<'a> {
             && registration.leader_broker_epoch == Some(self.manager.broker_epoch)
     }
 
-    /// Opens the replicas of a topic that are new, and applies the registrations that changed.
+    /// Opens the replicas of a topic that are new, and applies the registrations that changed. The
+    /// list of the topic's replicas is copied only if one is added or removed.
     fn update_topic(&mut self, topic: &Topic, before: Option<&Topic>) -> Result<(), LogError> {
         let known = self.replicas.by_id.get(&topic.id).cloned();
-        let name = known.as_ref().map_or(&topic.name, |known| &known.name);
-        let config = self.manager.settings.log_config(self.image, name);
-        let min_insync = self.manager.settings.min_insync_replicas(self.image, name);
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for (index, (id, registration)) in topic.indexed().enumerate() {
-            let existing = known
-                .as_ref()
-                .and_then(|known| known.partitions.get(index)?.as_ref());
+        let mut replicas = known.unwrap_or_else(|| {
+            Arc::new(TopicReplicas {
+                name: Arc::clone(&topic.name),
+                partitions: Vec::with_capacity(topic.partitions.len()),
+            })
+        });
+        let name = Arc::clone(&replicas.name);
+        let config = self.manager.settings.log_config(self.image, &name);
+        let min_insync = self.manager.settings.min_insync_replicas(self.image, &name);
+        for (id, registration) in self.partitions_to_update(topic, before) {
+            let existing = replicas.get(id.partition.get()).cloned();
             let was_offline = self.replicas.offline.remove(&id).is_some();
-            let before = before.and_then(|before| before.partitions.get(index));
-            // Compared by value: an image from a snapshot shares no memory with the one before.
-            if before == Some(registration) && !was_offline {
-                partitions.push(existing.cloned());
-                continue;
-            }
             if !self.hosts(registration) {
                 if let Some(existing) = existing {
-                    self.delete_replica(existing)?;
+                    self.delete_replica(&existing)?;
+                    Arc::make_mut(&mut replicas).set(id.partition, None);
                 }
-                partitions.push(None);
                 continue;
             }
-            let partition = match existing {
-                Some(existing) => Some(Arc::clone(existing)),
-                None => self.open_replica(id, name, &config, was_offline)?,
+            let partition = if let Some(existing) = existing {
+                existing
+            } else if let Some(opened) = self.open_replica(id, &name, &config, was_offline)? {
+                Arc::make_mut(&mut replicas).set(id.partition, Some(Arc::clone(&opened)));
+                opened
+            } else {
+                continue;
             };
-            if let Some(partition) = &partition {
-                self.followers_changed |=
-                    before.is_some_and(|before| before.replicas != registration.replicas);
-                self.register(partition, registration, min_insync);
-            }
-            partitions.push(partition);
+            let before =
+                before.and_then(|before| before.partitions.get(id.partition.get() as usize));
+            self.followers_changed |=
+                before.is_some_and(|before| before.replicas != registration.replicas);
+            self.register(&partition, registration, min_insync);
         }
-        let replicas = Arc::new(TopicReplicas {
-            name: Arc::clone(name),
-            partitions,
-        });
         self.replicas.by_id.insert(topic.id, Arc::clone(&replicas));
-        self.replicas.by_name.insert(Arc::clone(name), replicas);
+        self.replicas.by_name.insert(name, replicas);
         Ok(())
+    }
+
+    /// The partitions of a topic that are new or have changed, and those whose replica is offline.
+    fn partitions_to_update<'t>(
+        &self,
+        topic: &'t Topic,
+        before: Option<&'t Topic>,
+    ) -> BTreeMap<TopicPartition, &'t Arc<PartitionRegistration>> {
+        let Some(before) = before else {
+            return topic.indexed().collect();
+        };
+        let first = TopicPartition {
+            topic: topic.id,
+            partition: PartitionIndex::FIRST,
+        };
+        let offline = self.replicas.offline.range(first..);
+        offline
+            .take_while(|id| id.topic == topic.id)
+            .map(|id| (*id, &topic.partitions[id.partition.get() as usize]))
+            .chain(topic.changed_since(before))
+            .collect()
     }
 
     /// Opens a replica's log, or creates it. `None` if the disk is full: the replica is offline.

@@ -18,7 +18,7 @@ use self::image_changes::ImageChanges;
 pub use self::offline::resign_offline_replicas;
 use super::signals::ReplicaSignals;
 use super::{LeadershipListener, Partition, TopicSettings};
-use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, TopicId, TopicPartition};
+use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
 use crate::log::{LogError, LogManager};
 use crate::metadata::Image;
 use crate::wal::GroupCommitWal;
@@ -52,6 +52,7 @@ struct ReplicaMap {
 }
 
 /// The replicas of one topic by partition index; `None` where this node has none.
+#[derive(Clone)]
 struct TopicReplicas {
     name: Arc<str>,
     partitions: Vec<Option<Arc<Partition>>>,
@@ -62,6 +63,14 @@ impl TopicReplicas {
         self.partitions
             .get(usize::try_from(partition).ok()?)?
             .as_ref()
+    }
+
+    fn set(&mut self, partition: PartitionIndex, replica: Option<Arc<Partition>>) {
+        let index = partition.get() as usize;
+        if self.partitions.len() <= index {
+            self.partitions.resize(index + 1, None);
+        }
+        self.partitions[index] = replica;
     }
 }
 

@@ -730,6 +730,19 @@ fn propose_to_join(node: &TestNode, partition: &Partition) -> AlterPartition {
 }
 
 #[test]
+fn a_change_of_an_isr_does_not_copy_the_topics_replicas() {
+    let node = TestNode::stepped();
+    let [changed, _] = two_partitions_with_a_follower(&node);
+    let replicas = || Arc::clone(&node.partitions.replicas.load().by_id[&changed.topic]);
+    let before = replicas();
+    let partition = node.partitions.get(&changed).expect("it was created");
+    let proposal = propose_to_join(&node, &partition);
+    node.command(Command::AlterPartition(proposal.clone()));
+    assert!(!partition.is_open(&proposal), "the change is applied");
+    assert!(Arc::ptr_eq(&before, &replicas()));
+}
+
+#[test]
 fn rule_6_a_snapshot_in_which_a_partition_has_not_changed_ends_no_proposal_of_it() {
     let node = TestNode::stepped();
     let [changed, proposed] = two_partitions_with_a_follower(&node);
