@@ -1,6 +1,7 @@
 //! Keeps the ISRs of the partitions that this node leads up to date. Proposes the changes that
 //! `isr_planner` decides on to the metadata plane, and follows each until its outcome is known.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::{Partition, ReplicaManager};
 use crate::io::clock::Clock;
 use crate::metadata::{AlterPartition, Command, MetadataPlane, Outcome, ProposeError};
 
-/// Open proposals at a time. The others follow with the next check.
+/// Open proposals at a time. The others follow as these end.
 const MAX_PROPOSALS: usize = 1000;
 /// The time after which a proposal with an unknown outcome is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -32,27 +33,26 @@ pub async fn maintain_isrs(
     let interval = (lag_max / 10).clamp(Duration::from_millis(10), MAX_CHECK_INTERVAL);
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut to_check: VecDeque<Arc<Partition>> = VecDeque::new();
     loop {
-        let to_check: Vec<Arc<Partition>> = tokio::select! {
+        tokio::select! {
             biased;
-            Some(()) = proposals.next() => continue,
-            () = partitions.signals.isr_check_requested() => {
+            Some(()) = proposals.next() => {}
+            () = partitions.signals.isr_check_requested(), if to_check.is_empty() => {
                 let requested = partitions.signals.take_isr_checks();
-                requested.iter().filter_map(|id| partitions.get(id)).collect()
+                to_check = requested.iter().filter_map(|id| partitions.get(id)).collect();
             }
             _ = ticks.tick() => {
-                let all = partitions.all();
+                to_check = partitions.all().into();
                 let now = clock.monotonic();
-                for partition in &all {
+                for partition in &to_check {
                     partition.tick(now, lag_max);
                 }
-                all
             }
-        };
-        for partition in to_check {
-            if proposals.len() == MAX_PROPOSALS {
-                break;
-            }
+        }
+        while proposals.len() < MAX_PROPOSALS
+            && let Some(partition) = to_check.pop_front()
+        {
             if let Some(proposal) = partitions.propose_isr(&partition, clock.monotonic(), lag_max) {
                 proposals.push(complete_proposal(&partitions, partition, &*plane, proposal));
             }
@@ -134,8 +134,8 @@ mod tests {
     const FOLLOWER: NodeId = NodeId::new(1);
     const FOR_EVER: Duration = Duration::from_hours(1);
 
-    /// Node 0, which leads a partition whose follower on node 1 is out of sync.
-    fn without_follower() -> (TestNode, LedPartition) {
+    /// Node 0, which leads partitions whose follower on node 1 is out of sync.
+    fn without_follower(partitions: usize) -> (TestNode, Vec<LedPartition>) {
         let node_0 = TestNode::stepped();
         node_0.command(Command::RegisterNode {
             node: node(1),
@@ -145,7 +145,7 @@ mod tests {
         let topic = NewTopic {
             name: "t".to_owned(),
             id,
-            assignment: vec![vec![NODE, FOLLOWER]],
+            assignment: vec![vec![NODE, FOLLOWER]; partitions],
             configs: vec![],
         };
         node_0.command(Command::CreateTopic(topic));
@@ -163,7 +163,7 @@ mod tests {
             node: node(1),
             acked_may_be_lost: false,
         });
-        let led = node_0.partitions.led_partitions_for(FOLLOWER)[0];
+        let led = node_0.partitions.led_partitions_for(FOLLOWER);
         (node_0, led)
     }
 
@@ -196,6 +196,28 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn proposals_beyond_the_limit_do_not_wait_for_the_next_periodic_check() {
+        let (node_0, led) = without_follower(2 * MAX_PROPOSALS + 1);
+        let plane = node_0.plane.clone();
+        let epoch = plane.image().node(FOLLOWER).expect("registered").epoch;
+        for led in &led {
+            let offsets = FollowerOffsets::flushed_to(crate::ids::Offset::FIRST);
+            node_0.partitions.acked(*led, FOLLOWER, epoch, offsets);
+        }
+        let start = tokio::time::Instant::now();
+        let clock = Arc::new(SystemClock::start());
+        let maintenance = maintain_isrs(node_0.partitions.clone(), plane.clone(), clock, FOR_EVER);
+        let have_joined = || plane.image().partitions().all(|(_, it)| it.isr.len() == 2);
+        tokio::select! {
+            () = maintenance => unreachable!("it runs until it is dropped"),
+            () = follow(node_0.partitions.clone(), plane.subscribe()) => unreachable!("the plane exists until the end"),
+            () = until(&*plane, have_joined) => {}
+        }
+        // The clock is paused. It only moves while all tasks wait for a timer.
+        assert!(start.elapsed() < MAX_CHECK_INTERVAL);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_follower_that_has_caught_up_joins_though_answers_are_lost() {
         for (lost, loss) in [
             (0, Loss::Reply),
@@ -204,7 +226,8 @@ mod tests {
             (1, Loss::CommandAndReply),
         ] {
             let start = tokio::time::Instant::now();
-            let (node_0, led) = without_follower();
+            let (node_0, led) = without_follower(1);
+            let led = led[0];
             let plane = Arc::new(LossyPlane::new(node_0.plane.clone(), lost, loss));
             assert_eq!(isr(&*plane, led), [0]);
             let clock = Arc::new(SystemClock::start());
