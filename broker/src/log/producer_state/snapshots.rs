@@ -85,8 +85,10 @@ impl ProducerSnapshots {
         let bytes = producers.encode();
         disk.open(&path, OpenMode::Create)
             .and_then(|file| {
-                file.set_len(0)?;
-                file.write_all_at(&[IoSlice::new(&bytes)], 0)
+                // The file is not emptied first. ext4 would write it to the disk when it is closed,
+                // which is one request for each partition.
+                file.write_all_at(&[IoSlice::new(&bytes)], 0)?;
+                file.set_len(bytes.len() as u64)
             })
             .map_err(LogError::io("writing", &path))?;
         // The snapshot before is removed by a later call. The checkpoint on disk still names it.
