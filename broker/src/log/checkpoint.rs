@@ -2,9 +2,11 @@
 //! log, below which everything is intact, and what would otherwise have to be read from the log at
 //! the next start.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use crate::io::disk::{Disk, OpenMode};
@@ -173,12 +175,11 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
 }
 
 /// Replaces the file atomically: after a crash it has either the old or the new content.
-pub fn store(disk: &dyn Disk, path: &Path, checkpoint: &Checkpoint) -> io::Result<()> {
+fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
-    let bytes = encode(checkpoint);
     let file = disk.open(&temporary, OpenMode::Create)?;
     file.set_len(0)?;
-    file.write_all_at(&[IoSlice::new(&bytes)], 0)?;
+    file.write_all_at(&[IoSlice::new(bytes)], 0)?;
     file.sync_all()?;
     disk.rename(&temporary, path)?;
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
@@ -196,68 +197,117 @@ pub fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checkpoint>> {
     Ok(checkpoint)
 }
 
-/// The checkpoint file, and the checkpoint in memory that will replace it.
-#[derive(Debug)]
-pub struct CheckpointFile {
-    path: PathBuf,
-    current: Checkpoint,
-    /// Deleted logs that the file on disk still contains. A new log with the same id must not be
-    /// created before the file is replaced.
-    deleted: HashSet<TopicPartition>,
-    /// Whether `current` differs from the file on disk.
-    unsaved: bool,
+/// The checkpoint in memory, which will replace the file.
+#[derive(Debug, Default)]
+pub struct CurrentCheckpoint {
+    logs: Checkpoint,
+    /// Counts the changes of `logs`.
+    changes: u64,
+    /// How many of the changes the file on disk contains.
+    saved_changes: u64,
+    /// Deleted logs that the file on disk may still contain, each with the number of that change. A
+    /// new log with the same id must not be created before the file is replaced.
+    deleted: HashMap<TopicPartition, u64>,
 }
 
-impl CheckpointFile {
-    pub fn new(path: PathBuf, current: Checkpoint) -> Self {
+impl CurrentCheckpoint {
+    /// The checkpoint that the file on disk contains.
+    pub fn loaded(logs: Checkpoint) -> Self {
         Self {
-            path,
-            current,
-            deleted: HashSet::new(),
-            unsaved: false,
+            logs,
+            ..Self::default()
         }
     }
 
     pub fn get(&self, id: &TopicPartition) -> Option<&LogCheckpoint> {
-        self.current.get(id)
+        self.logs.get(id)
     }
 
     pub fn ids(&self) -> impl Iterator<Item = TopicPartition> {
-        self.current.keys().copied()
+        self.logs.keys().copied()
     }
 
-    /// Updates a log's checkpoint in memory; `store` writes it.
+    /// Updates a log's checkpoint in memory; `CheckpointFile::store` writes it.
     pub fn set(&mut self, id: TopicPartition, log: LogCheckpoint) {
-        self.current.insert(id, log);
-        self.unsaved = true;
+        self.logs.insert(id, log);
+        self.changes += 1;
     }
 
-    /// Whether `store` has something to write.
+    /// Whether the file on disk lacks a change.
     pub fn is_unsaved(&self) -> bool {
-        self.unsaved
+        self.saved_changes < self.changes
     }
 
     /// Removes a deleted log from the checkpoint in memory.
     pub fn remove(&mut self, id: &TopicPartition) {
-        if self.current.remove(id).is_some() {
-            self.deleted.insert(*id);
-            self.unsaved = true;
+        if self.logs.remove(id).is_some() {
+            self.changes += 1;
+            self.deleted.insert(*id, self.changes);
+        }
+    }
+}
+
+/// The checkpoint file, and the checkpoint in memory that will replace it.
+///
+/// Each write contains all logs, and thousands of logs may be truncated after a failover. So the
+/// changes that are made during one write share the next one.
+#[derive(Debug)]
+pub struct CheckpointFile {
+    /// Locked while the file is written, and before `current`.
+    path: Mutex<PathBuf>,
+    current: Mutex<CurrentCheckpoint>,
+}
+
+impl CheckpointFile {
+    pub fn new(path: PathBuf) -> Self {
+        Self {
+            path: Mutex::new(path),
+            current: Mutex::default(),
         }
     }
 
+    /// Locks the checkpoint in memory. The other methods must not be called meanwhile.
+    pub fn current(&self) -> MutexGuard<'_, CurrentCheckpoint> {
+        self.current.lock()
+    }
+
     /// Replaces the file on disk.
-    pub fn store(&mut self, disk: &dyn Disk) -> Result<(), LogError> {
-        store(disk, &self.path, &self.current).map_err(LogError::io("writing", &self.path))?;
-        self.deleted.clear();
-        self.unsaved = false;
+    pub fn store(&self, disk: &dyn Disk) -> Result<(), LogError> {
+        self.write(disk, &self.path.lock())
+    }
+
+    /// Makes the changes so far durable. Writes nothing if another thread has done that.
+    fn save_changes(&self, disk: &dyn Disk) -> Result<(), LogError> {
+        let changes = self.current().changes;
+        let path = self.path.lock();
+        if self.current().saved_changes >= changes {
+            return Ok(());
+        }
+        self.write(disk, &path)
+    }
+
+    /// The caller holds the lock of `path`.
+    fn write(&self, disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
+        let (bytes, changes) = {
+            let current = self.current();
+            (encode(&current.logs), current.changes)
+        };
+        replace_file(disk, path, &bytes).map_err(LogError::io("writing", path))?;
+        let mut current = self.current();
+        current.saved_changes = changes;
+        current.deleted.retain(|_, change| *change > changes);
         Ok(())
     }
 
     /// Removes a log from the file on disk too. Needed before a log with this id is created.
-    pub fn remove_durably(&mut self, disk: &dyn Disk, id: &TopicPartition) -> Result<(), LogError> {
-        self.remove(id);
-        if self.deleted.contains(id) {
-            self.store(disk)
+    pub fn remove_durably(&self, disk: &dyn Disk, id: &TopicPartition) -> Result<(), LogError> {
+        let is_in_file = {
+            let mut current = self.current();
+            current.remove(id);
+            current.deleted.contains_key(id)
+        };
+        if is_in_file {
+            self.save_changes(disk)
         } else {
             Ok(())
         }
@@ -266,7 +316,7 @@ impl CheckpointFile {
     /// Stores that a log is empty and begins at `start`. The name of its first segment alone does
     /// not prove that, because a power loss may have removed the segments before it.
     pub fn store_empty_log(
-        &mut self,
+        &self,
         disk: &dyn Disk,
         id: TopicPartition,
         start: Offset,
@@ -280,20 +330,21 @@ impl CheckpointFile {
             epochs: LeaderEpochCache::default(),
             segments: Vec::new(),
         };
-        self.set(id, log);
-        self.store(disk)
+        self.current().set(id, log);
+        self.save_changes(disk)
     }
 
     /// Removes segments from the file, and everything from `end` on. Needed before segments are
     /// replaced or the log is truncated, so that recovery does not rely on their old content.
     pub fn invalidate(
-        &mut self,
+        &self,
         disk: &dyn Disk,
         id: &TopicPartition,
         is_invalid: impl Fn(&SegmentCheckpoint) -> bool,
         end: Option<Offset>,
     ) -> Result<(), LogError> {
-        let Some(log) = self.current.get_mut(id) else {
+        let mut current = self.current();
+        let Some(log) = current.logs.get_mut(id) else {
             return Ok(());
         };
         let before = log.clone();
@@ -304,13 +355,12 @@ impl CheckpointFile {
             log.cleaned_end = log.cleaned_end.min(end);
             log.epochs.truncate_from_end(end);
         }
-        // An earlier attempt may have changed `current` and failed to write it, on a full disk.
-        self.unsaved |= *log != before;
-        if self.unsaved {
-            self.store(disk)
-        } else {
-            Ok(())
+        if *log != before {
+            current.changes += 1;
         }
+        drop(current);
+        // Also without a change: an earlier attempt may have failed to write it, on a full disk.
+        self.save_changes(disk)
     }
 }
 
@@ -359,9 +409,9 @@ mod tests {
             let disk = SimDisk::new();
             disk.create_dir_all(Path::new("d")).expect("made");
             disk.sync_dir(Path::new("")).expect("synced");
-            store(&disk, path, &Checkpoint::new()).expect("stored");
+            replace_file(&disk, path, &encode(&Checkpoint::new())).expect("stored");
             disk.crash_at(point);
-            let stored = store(&disk, path, &example());
+            let stored = replace_file(&disk, path, &encode(&example()));
             for seed in 0..8 {
                 let found = load(&disk.crash(seed), path)
                     .expect("readable")
@@ -376,6 +426,39 @@ mod tests {
                 break;
             }
         }
+    }
+
+    #[test]
+    fn changes_that_are_made_during_a_write_share_the_next_one() {
+        const LOGS: i32 = 8;
+        let (disk, path) = (SimDisk::new(), Path::new("log-checkpoint"));
+        let file = CheckpointFile::new(path.to_owned());
+        file.store(&disk).expect("stored");
+        let before = disk.fault_points();
+        file.store(&disk).expect("stored");
+        let points_per_write = disk.fault_points() - before;
+
+        let before = disk.fault_points();
+        std::thread::scope(|scope| {
+            let _writing = file.path.lock();
+            for index in 0..LOGS {
+                let id = TopicPartition {
+                    topic: TopicId::from_bytes([7; 16]).expect("not zero"),
+                    partition: PartitionIndex::new(index),
+                };
+                let (file, disk) = (&file, &disk);
+                scope.spawn(move || {
+                    file.store_empty_log(disk, id, Offset::new(5))
+                        .expect("stored");
+                    let found = load(disk, path).expect("readable").expect("whole");
+                    assert!(found.contains_key(&id));
+                });
+            }
+            while file.current().ids().count() < LOGS as usize {
+                std::thread::yield_now();
+            }
+        });
+        assert_eq!(disk.fault_points() - before, points_per_write);
     }
 
     proptest! {

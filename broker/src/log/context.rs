@@ -22,7 +22,7 @@ pub(super) struct LogContext {
     pub clock: Arc<dyn Clock>,
     pub counters: Arc<LogCounters>,
     pub topic_stats: BrokerTopicStats,
-    pub checkpoints: Mutex<CheckpointFile>,
+    pub checkpoints: CheckpointFile,
     /// Folder for the logs of partitions that this node should not have.
     pub stray_dir: PathBuf,
     pub delayed_deletions: Mutex<Vec<DelayedDeletion>>,

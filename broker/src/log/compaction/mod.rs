@@ -80,7 +80,7 @@ fn run(
     let config = log.config();
     let context = log.context();
     let recovery_point = {
-        let checkpoints = context.checkpoints.lock();
+        let checkpoints = context.checkpoints.current();
         checkpoints.get(&log.id()).map(|it| it.recovery_point)
     };
     let Some(recovery_point) = recovery_point else {
@@ -296,7 +296,6 @@ fn replace_group(
     let is_replaced = |segment: &SegmentCheckpoint| replaced.contains(&segment.base);
     context
         .checkpoints
-        .lock()
         .invalidate(disk, &log.id(), is_replaced, None)?;
     for segment in group {
         context.wal.retire(segment.file().wal_file())?;

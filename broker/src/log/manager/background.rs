@@ -144,15 +144,14 @@ impl LogManager {
             .into_iter()
             .filter_map(|log| log.capture_checkpoint().map(|capture| (log, capture)))
             .collect();
-        if captures.is_empty() && !self.context.checkpoints.lock().is_unsaved() {
+        if captures.is_empty() && !self.context.checkpoints.current().is_unsaved() {
             return Ok(());
         }
         self.context.wal.sync_all()?;
         for (log, capture) in captures {
             log.store_capture(capture, is_closing)?;
         }
-        let mut checkpoints = self.context.checkpoints.lock();
-        checkpoints.store(&*self.context.disk)
+        self.context.checkpoints.store(&*self.context.disk)
     }
 
     /// Deletes the files and folders whose delay has passed. If the disk is full, deletes all. After

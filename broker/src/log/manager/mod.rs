@@ -17,7 +17,7 @@ use crate::io::disk::Disk;
 use crate::wal::GroupCommitWal;
 
 use super::broker_topic_stats::{BrokerTopicStats, TopicTotals};
-use super::checkpoint::{self, Checkpoint, CheckpointFile};
+use super::checkpoint::{self, CheckpointFile, CurrentCheckpoint};
 use super::config::{LogConfig, LogManagerOptions};
 use super::context::{LogContext, LogCounters};
 use super::error::LogError;
@@ -107,7 +107,7 @@ impl LogManager {
             clock,
             counters: Arc::default(),
             topic_stats: BrokerTopicStats::default(),
-            checkpoints: Mutex::new(CheckpointFile::new(path.clone(), Checkpoint::new())),
+            checkpoints: CheckpointFile::new(path),
             stray_dir: data_dir.join(STRAY_DIR),
             delayed_deletions: Mutex::default(),
             shutdown: ShutdownSignal::default(),
@@ -129,7 +129,7 @@ impl LogManager {
         for log in open_logs(&context, &folders, &loaded, mode)? {
             logs.insert(log);
         }
-        *context.checkpoints.lock() = CheckpointFile::new(path, loaded);
+        *context.checkpoints.current() = CurrentCheckpoint::loaded(loaded);
         let manager = Arc::new(Self {
             context,
             options: Mutex::new(options),
@@ -150,15 +150,15 @@ impl LogManager {
     /// missing, the first one that is written must have all logs.
     fn checkpoint_after_recovery(&self, status: CheckpointStatus) -> Result<(), LogError> {
         let is_missing = status == CheckpointStatus::Missing;
+        if is_missing && self.logs.read().by_id.is_empty() {
+            return self.context.checkpoints.store(&*self.context.disk);
+        }
         let is_wrong = {
             let logs = self.logs.read();
-            let mut checkpoints = self.context.checkpoints.lock();
+            let mut checkpoints = self.context.checkpoints.current();
             let ids: Vec<TopicPartition> = checkpoints.ids().collect();
             for id in ids.iter().filter(|id| !logs.by_id.contains_key(id)) {
                 checkpoints.remove(id);
-            }
-            if is_missing && logs.by_id.is_empty() {
-                return checkpoints.store(&*self.context.disk);
             }
             logs.by_id.values().any(|log| {
                 checkpoints
@@ -206,7 +206,6 @@ impl LogManager {
         }
         self.context
             .checkpoints
-            .lock()
             .remove_durably(&*self.context.disk, &id)?;
         let listener = Arc::new(SegmentListenerCell::default());
         let (state, maintenance) = recover(
@@ -290,7 +289,7 @@ impl LogManager {
         }
         // Last, because a folder that could not be moved needs its entry at the next start. Without
         // it the log counts as new, and recovery removes records of it.
-        self.context.checkpoints.lock().remove(&id);
+        self.context.checkpoints.current().remove(&id);
         Ok(())
     }
 

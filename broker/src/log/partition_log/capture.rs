@@ -53,7 +53,7 @@ impl Log {
         drop(state);
         let is_unchanged = are_indexes_stored
             && capture.unsaved_producers.is_none()
-            && self.context.checkpoints.lock().get(&self.id) == Some(&capture.checkpoint);
+            && self.context.checkpoints.current().get(&self.id) == Some(&capture.checkpoint);
         (!is_unchanged).then_some(capture)
     }
 
@@ -110,13 +110,13 @@ impl Log {
                 .set_no_producers_until(checkpoint.recovery_point);
         }
         let has_grown = {
-            let checkpoints = self.context.checkpoints.lock();
+            let checkpoints = self.context.checkpoints.current();
             let last = checkpoints.get(&self.id);
             last.is_none_or(|last| last.recovery_point < checkpoint.recovery_point)
         };
         self.store_indexes(is_closing || !has_grown)?;
         self.store_transaction_indexes(checkpoint.recovery_point)?;
-        self.context.checkpoints.lock().set(self.id, checkpoint);
+        self.context.checkpoints.current().set(self.id, checkpoint);
         Ok(true)
     }
 

@@ -75,7 +75,7 @@ impl Log {
         let Some(log_start) = self
             .context
             .checkpoints
-            .lock()
+            .current()
             .get(&self.id)
             .map(|checkpoint| checkpoint.log_start)
         else {

@@ -56,7 +56,7 @@ impl Log {
         // Also an empty segment that begins at `to`: it is removed, and the one before it is active
         // again.
         let is_changed = |segment: &SegmentCheckpoint| segment.end > to || segment.base >= to;
-        self.context.checkpoints.lock().invalidate(
+        self.context.checkpoints.invalidate(
             &*self.context.disk,
             &self.id,
             is_changed,
@@ -93,7 +93,6 @@ impl Log {
         }
         self.context
             .checkpoints
-            .lock()
             .remove_durably(&*self.context.disk, &self.id)?;
         let (bases, had_records) = {
             let state = self.state.lock();
@@ -150,8 +149,9 @@ impl Log {
         disk.create_dir_all(&self.folder)
             .map_err(LogError::io("creating", &self.folder))?;
         self.create_empty_segment_file(start)?;
-        let mut checkpoints = self.context.checkpoints.lock();
-        checkpoints.store_empty_log(disk, self.id, start)?;
+        self.context
+            .checkpoints
+            .store_empty_log(disk, self.id, start)?;
         maintenance.snapshots.set_no_producers_until(start);
         maintenance.cleaned_end = start;
         Ok(())

@@ -243,7 +243,7 @@ fn a_checkpoint_taken_before_a_deletion_says_nothing_of_the_log() {
         node.manager
             .context()
             .checkpoints
-            .lock()
+            .current()
             .get(&id(1, 0))
             .is_none()
     );

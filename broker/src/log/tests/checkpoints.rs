@@ -104,7 +104,7 @@ fn a_log_matches_a_checkpoint_if_it_has_each_segment_of_it() {
         .manager
         .context()
         .checkpoints
-        .lock()
+        .current()
         .get(&id(1, 0))
         .cloned();
     let stored = stored.expect("it was checkpointed");
