@@ -19,9 +19,10 @@ use crate::security::acl::AclOperation;
 use crate::share::{
     AcknowledgeType, Acknowledgement, ShareError, ShareOptions, SharePartition, ShareSessionKey,
 };
+use crate::stream::Partition;
 
 /// As in Kafka: the length of a UUID.
-const MAX_MEMBER_ID_CHARS: usize = 36;
+pub(super) const MAX_MEMBER_ID_CHARS: usize = 36;
 /// For one partition. It never has as many records in flight.
 const MAX_ACKNOWLEDGEMENTS: usize = 100_000;
 
@@ -113,10 +114,13 @@ impl<'a> ShareMember<'a> {
         self.authorize(id)
     }
 
-    pub(super) fn partition(&self, id: TopicIdPartition) -> Result<Arc<SharePartition>, ApiError> {
+    pub(super) fn replica(&self, id: TopicIdPartition) -> Result<Arc<Partition>, ApiError> {
         self.authorize(id)?;
-        let replica = find_replica(self.broker, &topic_ref(id), id.index)
-            .map_err(ApiError::without_message)?;
+        find_replica(self.broker, &topic_ref(id), id.index).map_err(ApiError::without_message)
+    }
+
+    pub(super) fn partition(&self, id: TopicIdPartition) -> Result<Arc<SharePartition>, ApiError> {
+        let replica = self.replica(id)?;
         Ok(self
             .broker
             .shares

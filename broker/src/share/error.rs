@@ -14,6 +14,8 @@ pub enum ShareError {
     NotInitialized,
     #[error("The share coordinator is not available.")]
     CoordinatorNotAvailable,
+    #[error("The group has not fetched the partition from this leader.")]
+    NotFetched,
     #[error("The member does not hold the record. Its lock may have expired.")]
     NotAcquired,
     #[error("The acknowledged offsets reach beyond the records that were delivered.")]
@@ -28,6 +30,7 @@ impl ShareError {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
             Self::NotInitialized => ErrorCode::UnknownServerError,
             Self::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,
+            Self::NotFetched => ErrorCode::UnknownTopicOrPartition,
             Self::NotAcquired | Self::RenewDisabled => ErrorCode::InvalidRecordState,
             Self::BeyondAcquired => ErrorCode::InvalidRequest,
         }

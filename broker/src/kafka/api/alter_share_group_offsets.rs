@@ -18,8 +18,8 @@ use crate::message;
 use crate::protocol::{ErrorCode, Uuid};
 use crate::security::acl::AclOperation;
 
-/// Creates the group if it does not exist. Its in-flight records and their delivery counts are
-/// forgotten.
+/// Creates the group if it does not exist and one of the partitions does. Its in-flight records and
+/// their delivery counts are forgotten.
 pub async fn handle(
     context: &RequestContext,
     request: AlterShareGroupOffsetsRequest,
@@ -79,8 +79,12 @@ async fn alter(
         }));
     }
     let groups = &context.broker.share_groups;
-    groups
+    let is_empty = offsets.is_empty();
+    match groups
         .change_state(&group, StateRequest::Reset(offsets))
-        .await?;
-    Ok(responses)
+        .await
+    {
+        Err(error) if !is_empty || error != GroupError::not_found(&group) => Err(error),
+        _ => Ok(responses),
+    }
 }

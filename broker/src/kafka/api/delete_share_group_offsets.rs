@@ -1,5 +1,7 @@
 //! DeleteShareGroupOffsets (KIP-932): lets a share group without members forget topics.
 
+use std::collections::HashSet;
+
 use kafka_wire::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as ResponseTopic;
 use kafka_wire::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
@@ -39,7 +41,9 @@ async fn delete(
     let group = joinable_group(&request.group_id)?;
     let image = context.broker.metadata.image();
     let id_of = |name: &str| image.topic(name).map(|topic| topic.id);
-    let (allowed, denied): (Vec<_>, Vec<_>) = request.topics.iter().partition(|topic| {
+    let mut seen = HashSet::new();
+    let named = (request.topics.iter()).filter(|topic| seen.insert(topic.topic_name.clone()));
+    let (allowed, denied): (Vec<_>, Vec<_>) = named.partition(|topic| {
         access
             .authorize_topic(AclOperation::Read, &topic.topic_name)
             .is_ok()

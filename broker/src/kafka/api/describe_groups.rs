@@ -33,25 +33,24 @@ pub async fn handle(
             let describe = |reply| GroupRequest::Describe(group, reply);
             context.broker.groups.request(id, describe).await
         };
-        groups.push(match found.await {
-            Ok(Ok(group)) => {
-                let operations = request
-                    .include_authorized_operations
-                    .then(|| access.operations(Resource::Group(id)));
-                described(id, group, operations)
-            }
+        let mut group = match found.await {
+            Ok(Ok(group)) => described(id, group),
             Ok(Err(error)) => not_found(id, error, context.version),
             Err(error) => message!(DescribedGroup {
                 group_id: id.clone(),
                 error_code: error.code(),
                 authorized_operations: OPERATIONS_NOT_REQUESTED,
             }),
-        });
+        };
+        if request.include_authorized_operations && group.error_code == 0 {
+            group.authorized_operations = access.operations(Resource::Group(id));
+        }
+        groups.push(group);
     }
     message!(DescribeGroupsResponse { groups: groups })
 }
 
-fn described(id: &StrBytes, group: GroupDescription, operations: Option<i32>) -> DescribedGroup {
+fn described(id: &StrBytes, group: GroupDescription) -> DescribedGroup {
     let member = |member: MemberDescription| {
         message!(DescribedGroupMember {
             member_id: wire(&member.member_id),
@@ -68,7 +67,7 @@ fn described(id: &StrBytes, group: GroupDescription, operations: Option<i32>) ->
         protocol_type: wire(&group.protocol_type),
         protocol_data: wire(&group.protocol),
         members: group.members.into_iter().map(member).collect(),
-        authorized_operations: operations.unwrap_or(OPERATIONS_NOT_REQUESTED),
+        authorized_operations: OPERATIONS_NOT_REQUESTED,
     })
 }
 

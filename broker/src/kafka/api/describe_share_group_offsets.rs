@@ -72,7 +72,9 @@ async fn describe(
         .await?;
     let offsets: BTreeMap<_, _> = asked.into_iter().zip(offsets).collect();
     let topics = topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|&partition_index| {
+        let mut seen = BTreeSet::new();
+        let indexes = topic.partitions.iter().filter(|index| seen.insert(**index));
+        let partitions = indexes.map(|&partition_index| {
             let id = existing_partition(&image, &topic.topic_name, partition_index);
             let offset = id.map(|id| offsets[&id]).unwrap_or_default();
             message!(ResponsePartition {

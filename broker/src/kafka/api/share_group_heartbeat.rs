@@ -7,7 +7,7 @@ use crate::coordinator::group::share::ShareHeartbeatRequest;
 use crate::coordinator::group::{GroupError, JOIN_EPOCH, LEAVE_EPOCH};
 use crate::kafka::RequestContext;
 use crate::kafka::group_requests::{client_host, client_id, owned, owned_option, wire, wire_error};
-use crate::kafka::share_requests::check_enabled;
+use crate::kafka::share_requests::{MAX_MEMBER_ID_CHARS, check_enabled};
 use crate::message;
 use crate::protocol::{ErrorCode, StrBytes, Uuid};
 use crate::security::acl::AclOperation;
@@ -77,6 +77,8 @@ fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), &'static str> {
     let topics = request.subscribed_topic_names.as_ref();
     if ids.any(|id| id.trim().is_empty()) {
         Err("The group id, the member id and the rack id must not be empty.")
+    } else if request.member_id.chars().count() > MAX_MEMBER_ID_CHARS {
+        Err("The member id must not be longer than a UUID.")
     } else if request.member_epoch < LEAVE_EPOCH {
         Err("The member epoch must be at least -1.")
     } else if request.member_epoch == JOIN_EPOCH && topics.is_none_or(Vec::is_empty) {

@@ -35,7 +35,7 @@ pub async fn handle(
     let plain = without_transaction(&request);
     let commit = |offsets| async {
         let group = joinable_group(&request.group_id)?;
-        let commit = commit_request(&plain, offsets, true)?;
+        let commit = commit_request(&plain, offsets, context.version >= TOPIC_IDS_VERSION)?;
         let transaction = join_transaction(context, &request).await?;
         let commit = |reply| GroupRequest::CommitTransactionalOffsets(commit, transaction, reply);
         context
@@ -143,9 +143,7 @@ fn client_error(error: ErrorCode, version: i16) -> ErrorCode {
         ErrorCode::ConcurrentTransactions if version < TRANSACTION_V2_VERSION => {
             ErrorCode::CoordinatorNotAvailable
         }
-        ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound if version < TOPIC_IDS_VERSION => {
-            ErrorCode::IllegalGeneration
-        }
+        ErrorCode::StaleMemberEpoch if version < TOPIC_IDS_VERSION => ErrorCode::IllegalGeneration,
         error => error,
     }
 }

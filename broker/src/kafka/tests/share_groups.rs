@@ -5,15 +5,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use kafka_wire::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use kafka_wire::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
 use kafka_wire::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::share_fetch_response::PartitionData;
-use kafka_wire::{DeleteGroupsRequest, ShareFetchRequest, ShareFetchResponse};
+use kafka_wire::{
+    AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, ShareFetchRequest, ShareFetchResponse,
+    ShareGroupHeartbeatRequest,
+};
 
 use crate::coordinator::OFFSETS_TOPIC;
 use crate::coordinator::group::share::StateRequest;
 use crate::coordinator::share::SHARE_STATE_TOPIC;
 use crate::ids::Offset;
-use crate::kafka::api::{delete_groups, share_fetch};
+use crate::kafka::api::{
+    alter_share_group_offsets, delete_groups, delete_share_group_offsets, describe_groups,
+    describe_share_group_offsets, share_fetch, share_group_heartbeat,
+};
 use crate::kafka::request_handler::{
     ApiRequest, ApiRequestHandler as _, ApiResponse, StartedRequest,
 };
@@ -312,6 +323,113 @@ async fn the_state_is_deleted_with_its_topic() {
     let groups = &queue.test.broker.share_groups;
     let offsets = queue.flushing(groups.offsets(&"g".into(), vec![id])).await;
     assert_eq!(offsets.map(|it| it[0].start_offset), Ok(None));
+}
+
+#[tokio::test]
+async fn a_partition_that_was_never_fetched_takes_no_acknowledgement() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let mut request = queue.request("a");
+    request.topics.clear();
+    assert_eq!(queue.send(request).await.error_code, 0);
+    assert_eq!(
+        queue.acknowledge("a", 0, &[ACCEPT]).await,
+        ErrorCode::UnknownTopicOrPartition.code()
+    );
+}
+
+#[tokio::test]
+async fn a_fetch_that_wants_no_records_reports_unknown_partitions() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let mut request = queue.request("a");
+    request.max_records = 0;
+    let unknown = message!(FetchPartition { partition_index: 9 });
+    request.topics[0].partitions.push(unknown);
+    let response = queue.send(request).await;
+    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    let errors: Vec<_> = partitions
+        .map(|it| (it.partition_index, it.error_code))
+        .collect();
+    assert_eq!(errors, [(9, ErrorCode::UnknownTopicOrPartition.code())]);
+}
+
+#[tokio::test]
+async fn a_member_cannot_join_with_an_id_that_is_too_long_for_fetches() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let context = queue.test.context::<ShareGroupHeartbeatRequest>(1);
+    for (length, error) in [(36, ErrorCode::None), (37, ErrorCode::InvalidRequest)] {
+        let request = message!(ShareGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "m".repeat(length).as_str().into(),
+            subscribed_topic_names: Some(vec!["t".into()]),
+        });
+        let response = share_group_heartbeat::handle(&context, request);
+        assert_eq!(queue.flushing(response).await.error_code, error.code());
+    }
+}
+
+#[tokio::test]
+async fn a_reset_without_partitions_creates_no_group() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let context = queue.test.context::<AlterShareGroupOffsetsRequest>(0);
+    let request = message!(AlterShareGroupOffsetsRequest {
+        group_id: "new".into()
+    });
+    let response = alter_share_group_offsets::handle(&context, request);
+    assert_eq!(queue.flushing(response).await.error_code, 0);
+    let groups = &queue.test.broker.share_groups;
+    let described = queue.flushing(groups.describe(&"new".into())).await;
+    assert_eq!(
+        described.err().map(|error| error.code),
+        Some(ErrorCode::GroupIdNotFound)
+    );
+}
+
+#[tokio::test]
+async fn the_offset_of_a_repeated_partition_is_described_once() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let context = queue.test.context::<DescribeShareGroupOffsetsRequest>(1);
+    let topic = message!(DescribeShareGroupOffsetsRequestTopic {
+        topic_name: "t".into(),
+        partitions: vec![0, 0],
+    });
+    let groups = vec![message!(DescribeShareGroupOffsetsRequestGroup {
+        group_id: "g".into(),
+        topics: Some(vec![topic]),
+    })];
+    let request = message!(DescribeShareGroupOffsetsRequest { groups });
+    let response = describe_share_group_offsets::handle(&context, request);
+    let response = queue.flushing(response).await;
+    assert_eq!(response.groups[0].topics[0].partitions.len(), 1);
+}
+
+#[tokio::test]
+async fn the_deletion_of_a_repeated_topic_is_answered_once() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let context = queue.test.context::<DeleteShareGroupOffsetsRequest>(0);
+    let topic = message!(DeleteShareGroupOffsetsRequestTopic {
+        topic_name: "t".into()
+    });
+    let request = message!(DeleteShareGroupOffsetsRequest {
+        group_id: "g".into(),
+        topics: vec![topic; 2],
+    });
+    let response = delete_share_group_offsets::handle(&context, request);
+    assert_eq!(queue.flushing(response).await.responses.len(), 1);
+}
+
+#[tokio::test]
+async fn a_group_that_is_described_as_dead_has_authorized_operations() {
+    let queue = Queue::starting_at(Some(0)).await;
+    for (version, has_operations) in [(5, true), (6, false)] {
+        let context = queue.test.context::<DescribeGroupsRequest>(version);
+        let request = message!(DescribeGroupsRequest {
+            groups: vec!["g".into()],
+            include_authorized_operations: true,
+        });
+        let response = describe_groups::handle(&context, request);
+        let operations = queue.flushing(response).await.groups[0].authorized_operations;
+        assert_eq!(operations > 0, has_operations, "version {version}");
+    }
 }
 
 #[tokio::test]

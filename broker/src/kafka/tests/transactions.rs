@@ -426,6 +426,22 @@ async fn administrators_see_an_open_transaction() {
 }
 
 #[tokio::test]
+async fn a_share_group_is_not_found_by_any_version_of_a_transactional_commit() {
+    let f = Fixture::start().await;
+    let join = message!(ShareGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        subscribed_topic_names: Some(vec!["missing".into()]),
+    });
+    let joined: ShareGroupHeartbeatResponse = f.call(1, join).await;
+    assert_eq!(joined.error_code, 0);
+    for version in [6, 5, 0] {
+        let error = f.commit_offset(version, 1).await;
+        assert_eq!(error, ErrorCode::GroupIdNotFound.code(), "{version}");
+    }
+}
+
+#[tokio::test]
 async fn the_topic_of_transactions_is_neither_deleted_nor_extended() {
     let f = Fixture::start().await;
     let request = message!(DeleteTopicsRequest {

@@ -190,6 +190,9 @@ impl SharePartition {
     ) -> Result<impl Future<Output = Result<(), ShareError>> + use<>, ShareError> {
         let now = self.context.clock.monotonic();
         let state = &mut *self.state.lock();
+        if state.state_epoch.is_none() && !acknowledgements.is_empty() {
+            return Err(ShareError::NotFetched);
+        }
         state.is_active()?;
         let must_write =
             state

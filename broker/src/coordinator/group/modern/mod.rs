@@ -108,7 +108,7 @@ pub(crate) struct Committer<'a> {
     pub epoch: i32,
     /// Whether the request is TxnOffsetCommit.
     pub is_transactional: bool,
-    /// Whether the request is OffsetCommit 9 or later.
+    /// Whether the request is at least OffsetCommit 9 or TxnOffsetCommit 6.
     pub supports_member_epoch: bool,
 }
 

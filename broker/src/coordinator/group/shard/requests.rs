@@ -31,7 +31,8 @@ pub(crate) struct CommitOffsetsRequest {
     pub member_id: Arc<str>,
     pub instance_id: Option<Arc<str>>,
     pub offsets: Vec<(OffsetKey, CommittedOffset)>,
-    /// Whether the request has version 9 or a later one, which know consumer groups (KIP-848).
+    /// Whether the request is at least OffsetCommit 9 or TxnOffsetCommit 6, which know the errors
+    /// of consumer groups (KIP-848).
     pub supports_member_epoch: bool,
 }
 

@@ -56,7 +56,8 @@ impl GroupCoordinatorShard {
                 });
             }
             ShareGroupRequest::StartStateChange(request, reply) => {
-                let create = matches!(request, StateRequest::Reset(_));
+                let create =
+                    matches!(&request, StateRequest::Reset(offsets) if !offsets.is_empty());
                 self.write_modern(id, create, now, reply, |group: &mut ShareGroup, cx| {
                     group.request_state_change(cx, request)
                 });

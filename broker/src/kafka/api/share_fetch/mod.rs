@@ -53,6 +53,8 @@ async fn fetch(
     let written = member.acknowledge(acknowledgements);
     if request.share_session_epoch == FINAL_EPOCH {
         shares.close_session(&member.key);
+    }
+    if request.share_session_epoch == FINAL_EPOCH || request.is_renew_ack {
         partitions.clear();
     }
     drop(request);
@@ -70,7 +72,13 @@ async fn fetch(
             data.acknowledge_error_message = error.message;
         }
     }
-    if params.max_bytes > 0 && params.acquire.max_records > 0 && context.throttle.admit_fetch() {
+    if params.max_bytes == 0 || params.acquire.max_records <= 0 {
+        for &SessionPartition { id, .. } in &partitions {
+            if let Err(error) = member.replica(id) {
+                add_error(&member, id, error, &mut response);
+            }
+        }
+    } else if context.throttle.admit_fetch() {
         acquire(&member, params, &partitions, deadline, &mut response).await;
         context.throttle.record_fetch(response.record_bytes());
         let answered = response
