@@ -9,14 +9,12 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use tracing::Level;
 
+use super::shortened;
 use crate::kafka::RequestContext;
 use crate::kafka::api::APIS;
 use crate::security::acl::{AclOperation, ResourceType};
 use crate::security::audit::AuditLimiter;
 use crate::security::authorizer::{Resource, Rule};
-
-/// Longer resource names are cut off.
-const MAX_NAME_BYTES: usize = 256;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct DenialLabels {
@@ -113,8 +111,4 @@ pub(super) fn log_allowed(
         rule,
         "allowed an operation"
     );
-}
-
-fn shortened(name: &str) -> &str {
-    &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
 }

@@ -20,9 +20,13 @@ use crate::protocol::fields::TopicRef;
 use crate::security::acl::{AclOperation, Acls, ResourceType};
 use crate::security::authorizer::{Authorizer, AuthorizerConfig, Resource};
 
-/// No topic has a name this long. Produce and Fetch ask for each partition, so the rest of a name
-/// would only cost time.
+/// No topic has a name this long. The rest of a name would only cost time in Produce and Fetch, which
+/// ask for each partition, and room in the audit log.
 const MAX_NAME_BYTES: usize = 256;
+
+fn shortened(name: &str) -> &str {
+    &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
+}
 
 impl RequestContext {
     pub(super) fn access(&self) -> Access<'_> {
@@ -116,9 +120,7 @@ impl Access<'_> {
         let Some(client) = self.0 else { return Ok(()) };
         let image = client.image();
         let name = match requested {
-            TopicRef::Name(name) => {
-                &name.as_str()[..name.as_str().floor_char_boundary(MAX_NAME_BYTES)]
-            }
+            TopicRef::Name(name) => shortened(name.as_str()),
             TopicRef::Id(id) => &topic(&image, "", *id, true)?.name,
         };
         client.authorize(&image, operation, Resource::Topic(name))
