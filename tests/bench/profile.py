@@ -1,0 +1,143 @@
+#!/usr/bin/env python3
+"""Profiles one node under the loads of docs/performance.md, and prints a table with a column for each load.
+
+    profile.py [LOAD...]
+
+Needs perf, the rights of root, a release build (CHRONIK_BIN), and the load generator in CHRONIK_PEER. Each load runs
+three times, because counting disturbs the samples: for the CPU time by part, for system calls, and for allocations.
+"""
+
+import collections
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import urllib.request
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+PORT = int(os.environ.get("PORT", "19092"))
+SECONDS = 3
+LOADS = {
+    "128 tasks": f"produce --acks 1 --tasks 128 --seconds {SECONDS} --topic tasks",
+    "flood 256 B": f"produce --acks 1 --linger-ms 5 --seconds {SECONDS} --topic flood",
+    "flood 1 KiB": f"produce --acks 1 --linger-ms 5 --seconds {SECONDS} --topic flood --size 1024",
+    "consume": "consume --topic fill",
+}
+FILL = "produce --acks 1 --linger-ms 5 --size 1024 --count 600000 --topic fill"
+# A sample belongs to the first part that matches one of its functions. For this process that is only the innermost one.
+PARTS = {
+    "segment writeback": r"ext4_do_writepages|file_write_and_wait_range.*wal-sync",
+    "segment writes and reads": r"ext4_buffered_write_iter|filemap_read|openat",
+    "journal writes and flushes": r"iomap_dio_rw|ext4_file_write_iter|fdatasync|__libc_pwrite",
+    "sockets": r"sys_(sendto|recvfrom|writev|sendfile)|^(__send|__libc_recv|writev)",
+    "waiting and waking": r"epoll|futex|eventfd|schedule|^syscall |^__GI___libc_write",
+    "copies": r"^__mem(move|cpy|set)",
+    "CRC": r"^crc_fast",
+    "allocator": r"^_?mi_",
+}
+OTHER = "protocol, validation, log, the rest"
+ALLOCATORS = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"]
+
+
+def run(*command):
+    return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE).stdout
+
+
+class Node:
+    """A running node, and the load generator."""
+
+    def __init__(self, work):
+        self.work = work
+        self.pid = run(HERE / "side", "up", "--dir", work, "--base-port", str(PORT)).split()[-1]
+
+    def load(self, arguments):
+        own = ["--brokers", f"127.0.0.1:{PORT}", "--pid", self.pid]
+        return json.loads(run(self.work / "bin/bench", *arguments.split(), *own))
+
+    def requests(self):
+        with urllib.request.urlopen(f"http://127.0.0.1:{PORT + 50}/metrics", timeout=10) as response:
+            counts = re.findall(
+                r"^chronik_kafka_request_latency_seconds_count\S* (\d+)", response.read().decode(), re.M
+            )
+        return sum(map(int, counts))
+
+    def under_perf(self, arguments, *perf):
+        """Returns the report of the load generator, and the number of requests."""
+        before = self.requests()
+        control, ready = self.work / "control", self.work / "ready"
+        for fifo in (control, ready):
+            fifo.unlink(missing_ok=True)
+            os.mkfifo(fifo)
+        command = ["perf", *perf, "-p", self.pid, "-D", "-1", "--control", f"fifo:{control},{ready}"]
+        with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
+            try:
+                control.write_text("enable\n")
+                with ready.open() as answer:
+                    answer.readline()
+                report = self.load(arguments)
+            finally:
+                process.send_signal(signal.SIGINT)
+        return report, self.requests() - before
+
+    def count(self, arguments, events):
+        """Returns the number of each event for one request."""
+        output = self.work / "counts"
+        _, requests = self.under_perf(arguments, "stat", "-x,", "-o", output, "-e", ",".join(events))
+        rows = [line.split(",") for line in output.read_text().splitlines() if "," in line]
+        return [float(row[0]) / requests for row in rows]
+
+
+def shares(samples):
+    """The share of each part in the output of `perf script`."""
+    counts = collections.Counter()
+    for sample in samples.strip().split("\n\n"):
+        thread, *frames = [line.split(maxsplit=1)[-1] if line[0].isspace() else line for line in sample.splitlines()]
+        stack = " ".join([*frames, thread.strip()])
+        counts[next((part for part, pattern in PARTS.items() if re.search(pattern, stack)), OTHER)] += 1
+    return {part: counts[part] / counts.total() for part in [*PARTS, OTHER]}
+
+
+def profile(node, arguments, probes):
+    data = node.work / "perf.data"
+    report, requests = node.under_perf(arguments, "record", "-g", "--kernel-callchains", "-F", "1999", "-o", data)
+    cpu = report["broker"]["us_per_msg"]
+    column = {"CPU for a record, µs": f"{cpu:.2f}"}
+    for part, share in shares(run("perf", "script", "-i", data, "-F", "comm,ip,sym", "--no-inline")).items():
+        column[f"… {part}"] = f"{share * cpu:.2f}"
+    column["records in a request"] = f"{report['records'] / requests:.0f}"
+    calls, switches = node.count(arguments, ["raw_syscalls:sys_enter", "context-switches"])
+    column["system calls for a request"] = f"{calls:.1f}"
+    column["context switches for a request"] = f"{switches:.1f}"
+    column["allocations for a request"] = f"{sum(node.count(arguments, probes)):.0f}"
+    return column
+
+
+def main():
+    names = sys.argv[1:] or list(LOADS)
+    if unknown := set(names) - set(LOADS):
+        sys.exit(f"no load {', '.join(unknown)}; there are: {', '.join(LOADS)}")
+    group = f"chronik_{os.getpid()}"
+    with tempfile.TemporaryDirectory() as folder:
+        work = Path(folder)
+        run("go", "build", "-C", os.environ["CHRONIK_PEER"], "-o", f"{work}/bin/", "./cmd/...")
+        try:
+            node = Node(work)
+            binary = Path(f"/proc/{node.pid}/exe").resolve()
+            run("perf", "probe", "-q", "-x", binary, *(f"--add={group}:{name}={name}" for name in ALLOCATORS))
+            node.load(FILL)
+            os.sync()
+            columns = [profile(node, LOADS[name], [f"{group}:*"]) for name in names]
+        finally:
+            subprocess.run(["perf", "probe", "-q", "--del", f"{group}:*"], check=False)
+            run(HERE / "side", "down", "--dir", work, "--wipe")
+    print("| |", " | ".join(names), "|\n|" + " --- |" * (len(names) + 1))
+    for row in columns[0]:
+        print("|", " | ".join([row, *(column[row] for column in columns)]), "|")
+
+
+if __name__ == "__main__":
+    main()
