@@ -46,7 +46,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("wal", "io"),
     ("metadata", "security ids"),
     ("security", ""),
-    ("protocol", "record ids"),
+    ("protocol", "record io ids"),
     ("record", "ids"),
     ("io", ""),
     ("ids", ""),

@@ -8,7 +8,7 @@ use tokio_util::task::TaskTracker;
 
 use super::peers::Peers;
 use crate::config::Settings;
-use crate::ids::NodeId;
+use crate::ids::{NodeId, PartitionIndex};
 use crate::io::clock::Clock;
 use crate::io::rng::Rng;
 use crate::metadata::MetadataPlane;
@@ -24,12 +24,24 @@ pub struct CoordinatorContext {
     pub settings: Arc<Settings>,
     pub peers: Arc<Peers>,
     pub tasks: CoordinatorTasks,
+    /// The runtimes that share the shards of the transaction coordinator. At least one.
+    pub transaction_runtimes: Vec<Handle>,
+}
+
+impl CoordinatorContext {
+    /// The same context, but its tasks run on `transaction_runtimes`.
+    pub(super) fn for_transactions(&self) -> Self {
+        let mut context = self.clone();
+        context.tasks.runtimes = self.transaction_runtimes.as_slice().into();
+        context
+    }
 }
 
 /// The tasks of the coordinators. They are cancelled together.
 #[derive(Clone)]
 pub struct CoordinatorTasks {
-    runtime: Handle,
+    /// At least one.
+    runtimes: Arc<[Handle]>,
     tracker: TaskTracker,
     stopping: CancellationToken,
 }
@@ -38,7 +50,7 @@ impl CoordinatorTasks {
     /// The tasks will run on the current Tokio runtime.
     pub fn on_current_runtime() -> Self {
         Self {
-            runtime: Handle::current(),
+            runtimes: Arc::new([Handle::current()]),
             tracker: TaskTracker::new(),
             stopping: CancellationToken::new(),
         }
@@ -46,8 +58,24 @@ impl CoordinatorTasks {
 
     /// Runs a task until it ends or the coordinators stop. Can be called from any thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_on(task, &self.runtimes[0]);
+    }
+
+    /// Like [`Self::spawn`], but the partitions are spread over all runtimes.
+    pub(super) fn spawn_shard(
+        &self,
+        partition: PartitionIndex,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        self.spawn_on(
+            task,
+            &self.runtimes[partition.get() as usize % self.runtimes.len()],
+        );
+    }
+
+    fn spawn_on(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
         let task = self.stopping.clone().run_until_cancelled_owned(task);
-        self.tracker.spawn_on(task, &self.runtime);
+        self.tracker.spawn_on(task, runtime);
     }
 
     pub(super) fn drop_guard(&self) -> DropGuard {

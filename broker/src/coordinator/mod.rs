@@ -52,7 +52,7 @@ impl Coordinators {
         let groups = GroupCoordinator::start(context);
         Self {
             transactions: TransactionCoordinator::start(
-                context,
+                &context.for_transactions(),
                 Arc::clone(&groups),
                 producer_ids.clone(),
             ),

@@ -18,7 +18,6 @@ use super::handshake::{ClientStream, Handshake};
 use super::limits::ConnectionLimits;
 use super::listener_context::{ListenerContext, ListenerEvent};
 use super::metrics::{ListenerMetrics, ReasonLabel};
-use super::network_threads::NetworkThreads;
 use super::pending_connections::{PendingConnection, PendingConnections};
 use super::request_handler::{ApiRequestHandler, ResponseFuture};
 use super::request_memory::RequestMemory;
@@ -26,6 +25,7 @@ use crate::config::BrokerConfig;
 use crate::io::flood::RateLimitedLog;
 use crate::io::net::listen::{ListenOptions, listen};
 use crate::io::propagate_panic;
+use crate::wal::EventLoops;
 
 static ACCEPT_FAILURES: RateLimitedLog =
     RateLimitedLog::new("connections that could not be accepted");
@@ -103,7 +103,7 @@ pub async fn serve<H: ApiRequestHandler>(
 ) -> io::Result<()> {
     let mut connections = Connections {
         tasks: JoinSet::new(),
-        threads: NetworkThreads::start()?,
+        threads: EventLoops::start("kafka", usize::MAX)?,
         pending: PendingConnections::new(limits.max_pending_connections),
         held: Arc::new(Semaphore::new(MAX_HELD_CONNECTIONS)),
         quotas: Arc::clone(&quotas),
@@ -188,7 +188,7 @@ async fn accept(listeners: &mut [Listener], quotas: &ConnectionQuotas) -> io::Re
 /// The open connections of all listeners.
 struct Connections<H> {
     tasks: JoinSet<()>,
-    threads: NetworkThreads,
+    threads: EventLoops,
     pending: Arc<PendingConnections>,
     held: Arc<Semaphore>,
     quotas: Arc<ConnectionQuotas>,
@@ -281,6 +281,7 @@ impl<H: ApiRequestHandler> Connections<H> {
             tracing::warn!("some requests did not finish before the shutdown timeout");
             self.tasks.shutdown().await;
         }
+        self.threads.stop();
     }
 }
 

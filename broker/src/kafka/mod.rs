@@ -24,7 +24,6 @@ pub mod listener;
 mod listener_context;
 mod listener_view;
 pub mod metrics;
-mod network_threads;
 pub mod offload;
 mod partition_reads;
 mod pending_connections;

@@ -97,6 +97,7 @@ impl TestBroker {
             settings: Arc::clone(&settings),
             peers: Peers::new(Arc::new(RealNetwork), Arc::clone(&metadata)),
             tasks: CoordinatorTasks::on_current_runtime(),
+            transaction_runtimes: vec![tokio::runtime::Handle::current()],
         };
         let coordinators = Coordinators::start(&context);
         let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use crate::io::disk::FileRegion;
 use crate::record::TransactionVersion;
 use crate::wal::Admission;
 
@@ -173,6 +174,9 @@ pub struct LogReadRequest {
     /// Whether the calling thread may wait for the disk. If not, a read of something that is not in
     /// the page cache fails with [`super::ReadError::WouldBlock`].
     pub may_block: bool,
+    /// Batches of at least this size that are in the page cache are returned as
+    /// [`ReadBatches::region`]. With `None` all batches are copied to memory.
+    pub min_region_bytes: Option<usize>,
 }
 
 /// Batches as they are stored, which is also how they are sent.
@@ -180,6 +184,8 @@ pub struct LogReadRequest {
 pub struct ReadBatches {
     /// Whole batches, back to back.
     pub data: Vec<Bytes>,
+    /// The same, but not read from their file. `data` is empty then.
+    pub region: Option<FileRegion>,
     /// Transactions that were aborted in this range: producer id and first offset. Only with
     /// [`FetchIsolation::TxnCommitted`].
     pub aborted: Vec<(ProducerId, Offset)>,

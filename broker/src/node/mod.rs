@@ -76,6 +76,8 @@ pub struct Io {
     pub rng: Rng,
     pub raft_run_mode: RaftRunMode,
     pub wal_run_mode: wal::WalRunMode,
+    /// The runtimes that share the shards of the transaction coordinator. At least one.
+    pub transaction_runtimes: Vec<tokio::runtime::Handle>,
 }
 
 /// The reason why a node did not start or could not continue, in one line.
@@ -265,6 +267,7 @@ impl Planes {
             settings: settings.clone(),
             peers: Peers::new(io.network.clone(), raft.clone()),
             tasks: CoordinatorTasks::on_current_runtime(),
+            transaction_runtimes: io.transaction_runtimes.clone(),
         };
         let coordinators = Coordinators::start(&context);
         let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);

@@ -85,6 +85,7 @@ pub fn wal_options(config: &NodeConfig, open_files: usize) -> WalOptions {
         reserve_bytes: 64 << 20,
         open_files,
         durability: config.durability,
+        inline_commit_time: Duration::from_millis(1),
     }
 }
 

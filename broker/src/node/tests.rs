@@ -44,6 +44,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
             network: Arc::new(RealNetwork),
             rng: rng.clone(),
             raft_run_mode: RaftRunMode::Task,
+            transaction_runtimes: vec![tokio::runtime::Handle::current()],
             wal_run_mode: WalRunMode::Task(Arc::new(|| Duration::ZERO)),
         },
         wal: WalOptions {
@@ -55,6 +56,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
             reserve_bytes: 0,
             open_files: 32,
             durability: Durability::Fsync,
+            inline_commit_time: std::time::Duration::ZERO,
         },
         raft: RaftLimits {
             reserve_bytes: 0,

@@ -14,7 +14,7 @@ pub mod streams_group_describe;
 pub use error_code::ErrorCode;
 pub use header::RequestHeader;
 pub use kafka_wire_core::{DecodeError, EncodeError, StrBytes, Uuid};
-pub use response_body::ResponseBody;
+pub use response_body::{Chunk, ResponseBody};
 
 use bytes::Bytes;
 use kafka_wire::{KafkaRequest, KafkaResponse};

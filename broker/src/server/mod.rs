@@ -39,6 +39,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 /// stopping.
 const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(3);
 const DATA_DIR_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The transaction coordinator does little work for a request, so a few threads are enough.
+const MAX_TRANSACTION_THREADS: usize = 4;
 
 /// Runs a node until it fails or receives SIGTERM or SIGINT. A second signal ends the shutdown at
 /// once.
@@ -99,6 +101,7 @@ struct Server {
     kafka_tasks: TaskGroup,
     /// Serve health and metrics. They stop last.
     http_tasks: TaskGroup,
+    transaction_threads: wal::EventLoops,
 }
 
 impl Server {
@@ -140,6 +143,8 @@ impl Server {
         let files = system::FileBudget::for_process();
         let (advertised_addr, endpoints) =
             listeners::advertised_addresses(settings.config(), &kafka_listeners).await;
+        let transaction_threads =
+            wal::EventLoops::start("txn", MAX_TRANSACTION_THREADS).map_err(failed)?;
         let planes = Planes::start(PlanesOptions {
             io: Io {
                 disk,
@@ -148,6 +153,7 @@ impl Server {
                 rng: Rng::from_os(),
                 raft_run_mode: RaftRunMode::Thread,
                 wal_run_mode: wal::WalRunMode::Threads,
+                transaction_runtimes: transaction_threads.runtimes(),
             },
             wal: wal_options(settings.config(), files.log_files),
             raft: raft::RaftLimits::default(),
@@ -181,6 +187,7 @@ impl Server {
             readiness,
             kafka_tasks,
             http_tasks,
+            transaction_threads,
         })
     }
 
@@ -220,6 +227,7 @@ impl Server {
         self.planes.coordinators.groups.release();
         self.kafka_tasks.stop().await;
         let dir = self.planes.stop().await?;
+        self.transaction_threads.stop();
         self.http_tasks.stop().await;
         // This unlocks the data folder. All ports are free by now, so the next process can start.
         drop(dir);

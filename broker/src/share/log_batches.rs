@@ -78,6 +78,7 @@ mod tests {
             data: vec![data.collect()],
             aborted: vec![(one, Offset::new(2))],
             end: Some(Offset::new(7)),
+            region: None,
         };
         let (batches, _) = split_batches(read).expect("the batches are valid");
         let deliverable = batches.iter().filter(|batch| batch.is_deliverable);

@@ -417,6 +417,7 @@ pub(super) fn read_records(
             at_least_one: true,
             isolation: FetchIsolation::HighWatermark,
             may_block: true,
+            min_region_bytes: None,
         })
         .map_err(|error| error.to_string())?;
     let mut records = Vec::new();

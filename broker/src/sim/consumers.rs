@@ -106,6 +106,7 @@ fn fetch(
         at_least_one: true,
         read_committed: false,
         may_block: true,
+        min_region_bytes: None,
     };
     match replica.read(&request) {
         Err(PartitionError::Read(ReadError::OutOfRange { start, .. })) => {

@@ -442,6 +442,7 @@ impl NodeProcess {
                 network: machine.env.net.attach(id),
                 rng,
                 raft_run_mode: RaftRunMode::Task,
+                transaction_runtimes: vec![tokio::runtime::Handle::current()],
                 wal_run_mode: wal::WalRunMode::Task(Arc::new(flush_duration)),
             },
             wal: WalOptions {
@@ -453,6 +454,7 @@ impl NodeProcess {
                 reserve_bytes: RESERVE_BYTES,
                 open_files: 32,
                 durability: Durability::Fsync,
+                inline_commit_time: Duration::ZERO,
             },
             raft: if machine.env.scenario.small_raft_limits {
                 SMALL_RAFT_LIMITS

@@ -142,7 +142,7 @@ pub enum RejectReason {
     Storage(String),
 }
 
-/// Sends a follower's acknowledgements to its leader. Called on the WAL thread, so implementations
+/// Sends a follower's acknowledgements to its leader. Called in a commit round, so implementations
 /// must not block.
 pub trait AckSink: Send + Sync {
     /// Acknowledges everything up to `offsets.flushed_end`.

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::ids::TopicPartition;
 
-/// Partitions signal here, also from the WAL thread. The WAL senders and the ISR maintenance wait
+/// Partitions signal here, also in a commit round. The WAL senders and the ISR maintenance wait
 /// here.
 #[derive(Debug)]
 pub(super) struct ReplicaSignals {

@@ -200,6 +200,7 @@ fn wal_options() -> WalOptions {
         reserve_bytes: 0,
         open_files: 100,
         durability: Durability::Fsync,
+        inline_commit_time: std::time::Duration::ZERO,
     }
 }
 
@@ -295,6 +296,7 @@ pub(crate) fn read(partition: &Partition, from: i64) -> Result<ReadBatches, Part
         at_least_one: true,
         read_committed: false,
         may_block: true,
+        min_region_bytes: None,
     };
     partition.read(&request)
 }

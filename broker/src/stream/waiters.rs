@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::PartitionError;
 use crate::ids::Offset;
 
-/// Waits for acknowledgements. Called on the WAL thread, so implementations must not block.
+/// Waits for acknowledgements. Called in a commit round, so implementations must not block.
 pub trait AckWaiter: Send + Sync {
     /// The append that was registered as `slot` is acknowledged, or has failed. Called once for
     /// each slot.
@@ -24,7 +24,7 @@ pub trait AckWaiter: Send + Sync {
     }
 }
 
-/// Waits for data. Called on the WAL thread, so implementations must not block.
+/// Waits for data. Called in a commit round, so implementations must not block.
 pub trait DataWaiter: Send + Sync {
     /// There is more to read, or the leader changed.
     fn changed(&self);

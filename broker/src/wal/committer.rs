@@ -88,6 +88,11 @@ impl Committer {
         }
     }
 
+    /// Whether another step is needed, even if no further operation is queued.
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty() || self.shutdown_waiter.is_some()
+    }
+
     fn handle_job_result(&mut self, result: JobResult) {
         match result {
             JobResult::Prepared(file) => self.ring.prepared(file),

@@ -6,6 +6,27 @@
 
 use std::io::IoSlice;
 
+use smallvec::SmallVec;
+
+/// The parts of one write.
+pub(super) type Slices<'a> = SmallVec<[IoSlice<'a>; 32]>;
+
+pub(super) fn total_len(parts: &[IoSlice<'_>]) -> usize {
+    parts.iter().map(|part| part.len()).sum()
+}
+
+/// The first `bytes` bytes of `parts`, and the rest.
+pub(super) fn split_at<'a>(parts: &'a [IoSlice<'_>], mut bytes: usize) -> (Slices<'a>, Slices<'a>) {
+    let (mut first, mut rest) = (Slices::new(), Slices::new());
+    for part in parts {
+        let (before, after) = part.split_at(bytes.min(part.len()));
+        bytes -= before.len();
+        first.extend((!before.is_empty()).then(|| IoSlice::new(before)));
+        rest.extend((!after.is_empty()).then(|| IoSlice::new(after)));
+    }
+    (first, rest)
+}
+
 /// Appends to one file that are not yet written to it.
 #[derive(Default)]
 pub(super) struct DeferredWrites {

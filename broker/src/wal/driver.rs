@@ -1,10 +1,10 @@
-//! Runs the committer and its background jobs: on two threads, as a task, or step by step.
+//! Runs the committer and its background jobs: as a task, or step by step. `threads` has the way
+//! of a real node.
 
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread::JoinHandle;
+use std::sync::mpsc;
 
 use parking_lot::Mutex;
 
@@ -59,96 +59,18 @@ pub(super) fn open(
     Ok((context, committer))
 }
 
-/// State that the commit thread, the background thread and the WAL share.
-struct WorkerContext {
-    context: Arc<WalContext>,
-    on_fatal: OnFatal,
+/// State that the workers and the WAL share.
+pub(super) struct WorkerContext {
+    pub(super) context: Arc<WalContext>,
+    pub(super) on_fatal: OnFatal,
 }
 
 impl WorkerContext {
     /// Calls `on_fatal` before closing the queue, so that the cause is known before any waiter gets
     /// `WalError::Ended`.
-    fn fail(&self, error: &WalError) {
+    pub(super) fn fail(&self, error: &WalError) {
         (self.on_fatal)(error);
         self.context.queue.close();
-    }
-}
-
-/// The commit thread and the background thread.
-pub(super) struct WalThreads {
-    shared: Arc<WorkerContext>,
-    handles: Mutex<Vec<JoinHandle<()>>>,
-}
-
-impl WalThreads {
-    pub(super) fn start(context: Arc<WalContext>, committer: Committer, on_fatal: OnFatal) -> Self {
-        let shared = Arc::new(WorkerContext { context, on_fatal });
-        let (jobs, work) = mpsc::channel();
-        let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
-            let thread = std::thread::Builder::new()
-                .name(name.to_owned())
-                .spawn(body);
-            thread.expect("a starting process can create two threads")
-        };
-        let (committing, syncing) = (shared.clone(), shared.clone());
-        let handles = vec![
-            spawn(
-                "wal-commit",
-                Box::new(move || run_commits(&committing, committer, &jobs)),
-            ),
-            spawn("wal-sync", Box::new(move || run_jobs(&syncing, &work))),
-        ];
-        Self {
-            shared,
-            handles: Mutex::new(handles),
-        }
-    }
-
-    pub(super) fn fail(&self, error: &WalError) {
-        self.shared.fail(error);
-    }
-
-    /// Waits for the threads to end. Skips the current thread: a listener may drop the WAL on one
-    /// of them.
-    pub(super) fn join(&self) {
-        let handles = std::mem::take(&mut *self.handles.lock());
-        for handle in handles {
-            if handle.thread().id() != std::thread::current().id() {
-                // A panic of the thread needs no handling: what it had not acknowledged may be
-                // lost.
-                drop(handle.join());
-            }
-        }
-    }
-}
-
-fn run_commits(shared: &WorkerContext, mut committer: Committer, jobs: &Sender<BackgroundJob>) {
-    let mut taken = Vec::new();
-    let mut wait = true;
-    while shared.context.queue.take_all(&mut taken, wait) {
-        committer.enqueue(&mut taken);
-        let result = match committer.step() {
-            Ok(result) => result,
-            Err(error) => return shared.fail(&error),
-        };
-        for job in committer.jobs.drain(..) {
-            if jobs.send(job).is_err() {
-                return;
-            }
-        }
-        if result == StepResult::Closed {
-            return shared.context.queue.close();
-        }
-        wait = result != StepResult::Committed;
-    }
-}
-
-fn run_jobs(shared: &WorkerContext, work: &Receiver<BackgroundJob>) {
-    for mut job in work {
-        match job.run(&shared.context) {
-            Ok(result) => shared.context.queue.push(Operation::JobFinished(result)),
-            Err(error) => return shared.fail(&error),
-        }
     }
 }
 
@@ -175,7 +97,7 @@ impl Stepper {
     /// Commits one round of the queued operations. Returns whether there may be more to do right
     /// away. An error is fatal.
     pub fn commit(&mut self) -> Result<bool, WalError> {
-        self.context.queue.take_all(&mut self.taken, false);
+        self.context.queue.take_all(&mut self.taken);
         self.committer.enqueue(&mut self.taken);
         let result = self.committer.step()?;
         self.jobs.append(&mut self.committer.jobs);

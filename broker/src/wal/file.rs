@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use smallvec::SmallVec;
 
-use super::deferred_writes::DeferredWrites;
+use super::deferred_writes::{DeferredWrites, Slices, split_at, total_len};
 use super::handle_cache::{CachedFile, EvictionPolicy, HandleCache};
 use super::journal::{FileId, Position};
 use super::reserve_file::{DeferringFile, ReserveFile, disk_space_for};
 use super::{FlushListener, IoContext, Refusal, WalError};
 use crate::io::disk::{DiskFile, OpenMode, ReadAt, is_full_error, is_out_of_descriptors};
 
-/// Maximum size of a file's deferred writes. For larger writes the cost of the system call hardly
-/// matters.
-const MAX_DEFERRED_BYTES: usize = 64 << 10;
+/// Appends are deferred until they reach the next multiple of this position. The kernel caches a
+/// write between two such positions in one large folio. Any other write needs several, and a third
+/// more CPU time.
+const WRITE_UNIT_BYTES: u64 = 64 << 10;
 
 /// A file that is written through the WAL.
 ///
@@ -26,11 +26,13 @@ const MAX_DEFERRED_BYTES: usize = 64 << 10;
 /// was moved to the path (as a compaction does), register the path again.
 pub struct WalFile {
     path: PathBuf,
-    cache: Arc<HandleCache>,
+    pub(super) cache: Arc<HandleCache>,
     weak_self: Weak<WalFile>,
     pub(super) listener: Weak<dyn FlushListener>,
     /// Whether the handle was used since the cache last checked.
     recently_used: AtomicBool,
+    /// The number of calls of `invalidate_regions`.
+    pub(super) truncations: AtomicU64,
     reserve_file: Arc<ReserveFile>,
     /// Locked after the reserve file's `space` and before `state`; held while the deferred writes
     /// are written.
@@ -107,6 +109,7 @@ impl WalFile {
             weak_self: weak_self.clone(),
             listener,
             recently_used: AtomicBool::new(false),
+            truncations: AtomicU64::new(0),
             reserve_file,
             deferred: Mutex::default(),
             state: Mutex::default(),
@@ -118,10 +121,16 @@ impl WalFile {
         &self.path
     }
 
-    /// The open file, for changes after a `retire`. Opens it if the cache has closed it. To read,
-    /// use the `WalFile` itself, which includes the deferred writes.
+    /// The open file, without the deferred writes. Opens it if the cache has closed it. To read, use
+    /// the `WalFile` itself. It may be changed only after a `retire`.
     pub fn handle(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.open(OpenMode::Write, false)
+    }
+
+    /// The position of the first byte that is deferred. `None` if the file itself has all bytes.
+    pub fn deferred_from(&self) -> Option<u64> {
+        let deferred = self.deferred.lock();
+        (!deferred.is_empty()).then(|| deferred.start())
     }
 
     fn open(&self, mode: OpenMode, to_write: bool) -> io::Result<Arc<dyn DiskFile>> {
@@ -164,8 +173,8 @@ impl WalFile {
         self.state.lock().handle.is_some()
     }
 
-    /// Writes appends that begin at `start`, the end of the file, or defers them if they are small.
-    /// If there is no space or no file descriptor, the appends are refused. Then the file is
+    /// Writes appends that begin at `start`, the end of the file. Defers what does not fill a write
+    /// unit. If there is no space or no file descriptor, the appends are refused. Then the file is
     /// truncated to its old length and synced, because refused appends must not come back after a
     /// crash.
     pub(super) fn write(
@@ -173,12 +182,38 @@ impl WalFile {
         parts: &[IoSlice<'_>],
         start: u64,
     ) -> Result<Option<Refusal>, WalError> {
-        let path = self.path.as_path();
         let _ordinary_write = self.reserve_file.begin_write();
         let mut deferred = self.deferred.lock();
-        if self.defer(&mut deferred, parts, start) {
-            return Ok(None);
+        let end = start + total_len(parts) as u64;
+        let last_unit = end - end % WRITE_UNIT_BYTES;
+        if last_unit <= start {
+            if self.defer(&mut deferred, parts, start) {
+                return Ok(None);
+            }
+            return self.write_now(&mut deferred, parts, start, start);
         }
+        let rest_bytes = (end - last_unit) as usize;
+        if rest_bytes == 0 || !self.reserve_file.has_room(disk_space_for(rest_bytes)) {
+            return self.write_now(&mut deferred, parts, start, start);
+        }
+        let (units, rest) = split_at(parts, (last_unit - start) as usize);
+        let refusal = self.write_now(&mut deferred, &units, start, start)?;
+        if refusal.is_some() || self.defer(&mut deferred, &rest, last_unit) {
+            return Ok(refusal);
+        }
+        self.write_now(&mut deferred, &rest, last_unit, start)
+    }
+
+    /// Writes the deferred writes and `parts`, which begin at `start`. A refusal removes everything
+    /// from `refused_from` on.
+    fn write_now(
+        &self,
+        deferred: &mut DeferredWrites,
+        parts: &[IoSlice<'_>],
+        start: u64,
+        refused_from: u64,
+    ) -> Result<Option<Refusal>, WalError> {
+        let path = self.path.as_path();
         let handle = match self.open(OpenMode::Create, true) {
             Err(error) if is_full_error(&error) => {
                 return Ok(Some(Refusal::DiskFull(path.to_owned())));
@@ -194,8 +229,7 @@ impl WalFile {
             deferred.start()
         };
         let before = (!deferred.is_empty()).then(|| IoSlice::new(deferred.bytes()));
-        let all: SmallVec<[IoSlice<'_>; 32]> =
-            before.into_iter().chain(parts.iter().copied()).collect();
+        let all: Slices<'_> = before.into_iter().chain(parts.iter().copied()).collect();
         let written = handle.write_all_at(&all, from);
         drop(all);
         {
@@ -205,13 +239,15 @@ impl WalFile {
         }
         match written {
             Err(error) if is_full_error(&error) => {
-                handle.set_len(from).context("truncate", path)?;
+                handle
+                    .set_len(from.min(refused_from))
+                    .context("truncate", path)?;
                 handle.sync_all().context("sync", path)?;
                 Ok(Some(Refusal::DiskFull(path.to_owned())))
             }
             other => {
                 other.context("write", path)?;
-                self.clear_deferred(&mut deferred);
+                self.clear_deferred(deferred);
                 Ok(None)
             }
         }
@@ -221,10 +257,9 @@ impl WalFile {
     /// writing it later needs neither a descriptor nor a new directory entry. Counts as a write,
     /// which keeps the file open until it is synced.
     fn defer(&self, deferred: &mut DeferredWrites, parts: &[IoSlice<'_>], start: u64) -> bool {
-        let bytes = deferred.len() + parts.iter().map(|part| part.len()).sum::<usize>();
+        let bytes = deferred.len() + total_len(parts);
         let mut state = self.state.lock();
-        if bytes > MAX_DEFERRED_BYTES
-            || state.handle.is_none()
+        if state.handle.is_none()
             || !self.reserve_file.reserve(
                 disk_space_for(bytes) - disk_space_for(deferred.len()),
                 &self.weak_self,

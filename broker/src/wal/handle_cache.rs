@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -32,6 +33,8 @@ pub(super) struct HandleCache {
     limit: usize,
     keep_unsynced: bool,
     files: Mutex<VecDeque<Weak<dyn CachedFile>>>,
+    /// Handles that stay open even if their file closes its own. They count towards the limit.
+    pinned: AtomicUsize,
 }
 
 impl HandleCache {
@@ -41,7 +44,21 @@ impl HandleCache {
             limit: limit.max(1),
             keep_unsynced,
             files: Mutex::default(),
+            pinned: AtomicUsize::new(0),
         })
+    }
+
+    /// Counts a handle that stays open until `unpin`. Returns false if such handles have a quarter
+    /// of the limit already.
+    pub(super) fn try_pin(&self) -> bool {
+        let add = |pinned| (pinned < self.limit / 4).then_some(pinned + 1);
+        self.pinned
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .is_ok()
+    }
+
+    pub(super) fn unpin(&self) {
+        self.pinned.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Adds a file that was opened, and closes others if there are too many.
@@ -50,7 +67,7 @@ impl HandleCache {
         files.push_back(file);
         // The first pass clears the flags of recently used files, the second one closes some.
         for _ in 0..files.len() * 2 {
-            if files.len() <= self.limit {
+            if files.len() + self.pinned.load(Ordering::Relaxed) <= self.limit {
                 break;
             }
             let oldest = files.pop_front().expect("there are more than the limit");

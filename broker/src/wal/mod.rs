@@ -13,16 +13,20 @@
 //! acknowledgement), `round` (the appends of a round, grouped by file), `file` and
 //! `deferred_writes` (a file and its unwritten end), `journal` (the format) and `journal::ring`
 //! (the journal's files), `background` (syncing files), `reserve_file` (disk space for deferred
-//! writes), `recovery` (replay), `driver` (the threads).
+//! writes), `recovery` (replay), `threads` and `driver` (what runs the rounds), `event_loops` and `inline_commit`
+//! (threads of callers that commit small rounds themselves).
 
 mod background;
 mod committer;
 mod context;
 mod deferred_writes;
 mod driver;
+mod event_loops;
 mod file;
 mod handle_cache;
+mod inline_commit;
 pub mod journal;
+mod pinned_file;
 mod queue;
 mod recovery;
 mod reserve_file;
@@ -30,6 +34,7 @@ mod round;
 mod stats;
 #[cfg(test)]
 mod tests;
+mod threads;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -37,14 +42,18 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::runtime::Runtime;
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::context::WalContext;
 pub use self::driver::Stepper;
-use self::driver::{WalTask, WalThreads};
+use self::driver::WalTask;
+pub use self::event_loops::EventLoops;
 pub use self::file::WalFile;
+pub use self::pinned_file::PinnedFile;
 use self::queue::{Completion, Operation};
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
+use self::threads::WalThreads;
 use crate::io::disk::Disk;
 
 /// When an append counts as flushed (`chronik.durability`).
@@ -78,6 +87,9 @@ pub struct WalOptions {
     /// are written and not synced, because such files must stay open.
     pub open_files: usize,
     pub durability: Durability,
+    /// Event loops commit their own appends while a round takes less than this on average. Their
+    /// other tasks wait that long. Zero disables inline commits.
+    pub inline_commit_time: Duration,
 }
 
 /// Why an append was refused. The file's length is the same as before the append.
@@ -131,8 +143,8 @@ impl<T> IoContext<T> for io::Result<T> {
     }
 }
 
-/// Receives the results of a file's appends. Called on the WAL thread, so it must return at once
-/// and never block.
+/// Receives the results of a file's appends. Called on the thread that commits the round, so it
+/// must return at once and never block.
 pub trait FlushListener: Send + Sync {
     /// All appends up to and including this token are durable and readable. The tokens of a file
     /// increase.
@@ -172,6 +184,7 @@ impl Admission {
 pub struct GroupCommitWal {
     context: Arc<WalContext>,
     worker: Worker,
+    weak_self: Weak<Self>,
 }
 
 /// Where commit rounds and background jobs run.
@@ -247,7 +260,7 @@ impl GroupCommitWal {
                 round_delay,
             )),
         };
-        Ok(Arc::new(Self { context, worker }))
+        Ok(Self::new(context, worker))
     }
 
     /// Like `open`, but without threads: the returned stepper does the work when it is called. For
@@ -260,13 +273,15 @@ impl GroupCommitWal {
     ) -> Result<(Arc<Self>, Stepper), WalError> {
         let (context, committer) = driver::open(disk, &dir, options)?;
         let stepper = Stepper::new(context.clone(), committer);
-        Ok((
-            Arc::new(Self {
-                context,
-                worker: Worker::Stepped,
-            }),
-            stepper,
-        ))
+        Ok((Self::new(context, Worker::Stepped), stepper))
+    }
+
+    fn new(context: Arc<WalContext>, worker: Worker) -> Arc<Self> {
+        Arc::new_cyclic(|weak_self| Self {
+            context,
+            worker,
+            weak_self: weak_self.clone(),
+        })
     }
 
     /// Registers a file. If it does not exist, the first append creates it, and its directory entry
@@ -314,9 +329,21 @@ impl GroupCommitWal {
 
     /// Queues an append. The appends of a file are written in the order of these calls.
     pub fn append(&self, file: &Arc<WalFile>, append: Append) {
-        self.context
-            .queue
-            .push(Operation::Append(file.clone(), append));
+        let is_inline = matches!(&self.worker, Worker::Threads(threads) if threads.is_disk_fast())
+            && inline_commit::request(&self.weak_self, append.data.len());
+        let operation = Operation::Append(file.clone(), append);
+        if is_inline {
+            self.context.queue.push_without_waking(operation);
+        } else {
+            self.context.queue.push(operation);
+        }
+    }
+
+    /// Commits a round on this thread, which has left `runtime` for that.
+    fn commit_inline(&self, runtime: &Arc<Runtime>) {
+        if let Worker::Threads(threads) = &self.worker {
+            threads.commit_inline(runtime);
+        }
     }
 
     /// Accepts appends to a file again after a refusal. The next append must start at the current

@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use tokio::sync::{Notify, Semaphore};
+use tokio::runtime::Runtime;
+use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::background::JobResult;
 use super::file::WalFile;
 use super::{Admission, Append};
+
+/// An inline commit that lasts this long counts as stalled. It is noticed within twice this time.
+const STALL_TIME: Duration = Duration::from_millis(10);
 
 /// Notifies a caller that its operation is complete. Dropped without a message if the WAL ends
 /// first.
@@ -23,14 +28,62 @@ pub(super) enum Operation {
     JobFinished(JobResult),
 }
 
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum ReaderState {
+    /// It will look at the queue without another wake-up.
+    #[default]
+    Busy,
+    /// The next operation must wake it, or begin an inline commit.
+    Idle,
+    /// An inline commit has left operations in the committer.
+    Backlog,
+}
+
 #[derive(Default)]
 struct QueueState {
     operations: Vec<Operation>,
-    reader_waits: bool,
+    reader: ReaderState,
     closed: bool,
+    inline_commit: Option<InlineCommit>,
+    /// The number of inline commits so far.
+    inline_commits: u64,
+    /// Whether the commit thread wakes up regularly to look for a stalled inline commit.
+    is_watching: bool,
 }
 
-/// A queue with many writers and one reader, which is a thread or a task.
+impl QueueState {
+    /// Whether the commit thread has something to do.
+    fn has_work(&self) -> bool {
+        self.reader == ReaderState::Backlog || self.closed || !self.operations.is_empty()
+    }
+
+    /// Marks an idle reader as busy. Returns whether it was idle.
+    fn take_idle_reader(&mut self) -> bool {
+        let is_idle = self.reader == ReaderState::Idle;
+        if is_idle {
+            self.reader = ReaderState::Busy;
+        }
+        is_idle
+    }
+}
+
+/// A round that an event loop is committing.
+struct InlineCommit {
+    /// The runtime of the event loop.
+    runtime: Arc<Runtime>,
+    /// Set once the round has stalled.
+    ended: Option<oneshot::Sender<()>>,
+}
+
+/// An inline commit that takes too long. The tasks of its event loop need another thread.
+pub(super) struct StalledCommit {
+    pub(super) runtime: Arc<Runtime>,
+    /// Closed when the round has ended.
+    pub(super) ended: oneshot::Receiver<()>,
+}
+
+/// A queue with many writers and one reader, which is a thread or a task. While that thread waits, an
+/// event loop may take its place for one round.
 #[derive(Default)]
 pub(super) struct OperationQueue {
     state: Mutex<QueueState>,
@@ -42,6 +95,15 @@ pub(super) struct OperationQueue {
 impl OperationQueue {
     /// Adds an operation. Drops it if the WAL has ended.
     pub(super) fn push(&self, operation: Operation) {
+        self.add(operation, true);
+    }
+
+    /// Like `push`, for a caller that calls `begin_inline_commit` soon.
+    pub(super) fn push_without_waking(&self, operation: Operation) {
+        self.add(operation, false);
+    }
+
+    fn add(&self, operation: Operation, may_wake: bool) {
         let mut state = self.state.lock();
         if state.closed {
             drop(state);
@@ -49,11 +111,78 @@ impl OperationQueue {
             return;
         }
         state.operations.push(operation);
-        let wake = std::mem::take(&mut state.reader_waits);
+        let wake = may_wake && state.take_idle_reader();
         drop(state);
         if wake {
             self.wake.notify_one();
             self.task.notify_one();
+        }
+    }
+
+    /// Returns whether the caller must commit a round. If not, the thread that is committing takes
+    /// the queued operations next.
+    pub(super) fn begin_inline_commit(&self, runtime: &Arc<Runtime>) -> bool {
+        let mut state = self.state.lock();
+        if state.operations.is_empty() || !state.take_idle_reader() {
+            return false;
+        }
+        state.inline_commit = Some(InlineCommit {
+            runtime: runtime.clone(),
+            ended: None,
+        });
+        state.inline_commits += 1;
+        if !std::mem::replace(&mut state.is_watching, true) {
+            self.wake.notify_one();
+        }
+        true
+    }
+
+    /// Leaves the remaining work to the commit thread.
+    pub(super) fn end_inline_commit(&self, has_backlog: bool) {
+        let mut state = self.state.lock();
+        let commit = state.inline_commit.take();
+        // After a stall the commit thread is not waiting here. It looks at the queue when it is back.
+        let has_stalled = commit.as_ref().is_some_and(|commit| commit.ended.is_some());
+        if has_backlog {
+            state.reader = ReaderState::Backlog;
+        } else if !has_stalled && !state.has_work() {
+            state.reader = ReaderState::Idle;
+        }
+        let wake = state.reader != ReaderState::Idle;
+        drop(state);
+        if wake {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Blocks the commit thread until it has work or the queue is closed. Returns earlier if an
+    /// inline commit has stalled.
+    pub(super) fn wait(&self) -> Option<StalledCommit> {
+        let mut state = self.state.lock();
+        loop {
+            if state.inline_commit.is_none() {
+                if state.has_work() {
+                    state.reader = ReaderState::Busy;
+                    return None;
+                }
+                state.reader = ReaderState::Idle;
+            }
+            if !state.is_watching {
+                self.wake.wait(&mut state);
+                continue;
+            }
+            let commits_before = state.inline_commits;
+            let has_timed_out = self.wake.wait_for(&mut state, STALL_TIME).timed_out();
+            if has_timed_out && state.inline_commits == commits_before {
+                let Some(commit) = &mut state.inline_commit else {
+                    state.is_watching = false;
+                    continue;
+                };
+                let (sender, ended) = oneshot::channel();
+                commit.ended = Some(sender);
+                let runtime = commit.runtime.clone();
+                return Some(StalledCommit { runtime, ended });
+            }
         }
     }
 
@@ -65,7 +194,7 @@ impl OperationQueue {
                 if state.closed || !state.operations.is_empty() {
                     return;
                 }
-                state.reader_waits = true;
+                state.reader = ReaderState::Idle;
             }
             self.task.notified().await;
         }
@@ -76,15 +205,11 @@ impl OperationQueue {
         self.state.lock().closed
     }
 
-    /// Moves all queued operations to `into`, which must be empty. With `wait`, blocks until there
-    /// is at least one. Returns false if the queue is closed.
-    pub(super) fn take_all(&self, into: &mut Vec<Operation>, wait: bool) -> bool {
+    /// Moves all queued operations to `into`, which must be empty. Returns false if the queue is
+    /// closed.
+    pub(super) fn take_all(&self, into: &mut Vec<Operation>) -> bool {
         debug_assert!(into.is_empty(), "the operations taken before were handled");
         let mut state = self.state.lock();
-        while wait && state.operations.is_empty() && !state.closed {
-            state.reader_waits = true;
-            self.wake.wait(&mut state);
-        }
         std::mem::swap(&mut state.operations, into);
         !state.closed
     }
@@ -93,7 +218,7 @@ impl OperationQueue {
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         state.closed = true;
-        state.reader_waits = false;
+        state.reader = ReaderState::Busy;
         let dropped = std::mem::take(&mut state.operations);
         drop(state);
         self.wake.notify_one();

@@ -92,6 +92,12 @@ impl ReserveFile {
         Ok(())
     }
 
+    /// Whether `reserve` would succeed now.
+    pub(super) fn has_room(&self, space: u64) -> bool {
+        self.is_ready.load(Ordering::Acquire)
+            && self.reserved.load(Ordering::Relaxed) + space <= self.bytes
+    }
+
     /// Reserves `space` more bytes for the deferred writes of `file`. Returns false if there is too
     /// little left.
     pub(super) fn reserve<F: DeferringFile + 'static>(&self, space: u64, file: &Weak<F>) -> bool {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::deferred_writes::Slices;
 use super::file::WalFile;
 use super::queue::Completion;
 use super::{Append, Refusal, WalError};
@@ -107,12 +108,12 @@ impl CommitRound {
             .sort_unstable_by_key(|entry| (entry.index, entry.append.token));
     }
 
-    /// Writes the appends of each file with one call, or defers them if they are small. Appends for
+    /// Writes or defers the appends of each file. Appends for
     /// which there is no space are marked as refused.
     pub(super) fn write(&mut self) -> Result<(), WalError> {
         for appends in self.appends.chunk_by(|one, next| one.index == next.index) {
             let file_appends = &mut self.files[appends[0].index];
-            let parts: SmallVec<[IoSlice<'_>; 32]> = appends
+            let parts: Slices<'_> = appends
                 .iter()
                 .map(|entry| IoSlice::new(&entry.append.data))
                 .collect();

@@ -13,6 +13,10 @@ pub const FSYNC_BUCKETS_US: [u64; 13] = [
 pub struct WalStats {
     /// Commit rounds.
     pub rounds: u64,
+    /// Rounds that an event loop began instead of the commit thread.
+    pub inline_rounds: u64,
+    /// Those of them that took so long that the commit thread ran the event loop's tasks.
+    pub stalled_inline_rounds: u64,
     /// Appends committed.
     pub appends: u64,
     /// Bytes written to the journal, padding included.
@@ -35,6 +39,8 @@ pub struct WalStats {
 #[derive(Debug, Default)]
 pub(super) struct WalCounters {
     pub(super) rounds: AtomicU64,
+    pub(super) inline_rounds: AtomicU64,
+    pub(super) stalled_inline_rounds: AtomicU64,
     pub(super) appends: AtomicU64,
     pub(super) journalled_bytes: AtomicU64,
     pub(super) directly_synced_bytes: AtomicU64,
@@ -62,6 +68,8 @@ impl WalCounters {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         WalStats {
             rounds: get(&self.rounds),
+            inline_rounds: get(&self.inline_rounds),
+            stalled_inline_rounds: get(&self.stalled_inline_rounds),
             appends: get(&self.appends),
             journalled_bytes: get(&self.journalled_bytes),
             directly_synced_bytes: get(&self.directly_synced_bytes),

@@ -50,6 +50,7 @@ pub(super) async fn load<S: CoordinatorShard>(
             at_least_one: true,
             read_committed: false,
             may_block: true,
+            min_region_bytes: None,
         };
         #[cfg(test)]
         let mut request = request;

@@ -179,7 +179,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             new_shard: Arc::clone(&self.new_shard),
         };
         let (handle, task) = task.start(Arc::clone(&self.load_reporter));
-        self.context.tasks.spawn(task);
+        self.context.tasks.spawn_shard(partition.index(), task);
         // This drops the handle of a former leadership, which ends its task.
         self.shards.write().insert(partition.index(), handle);
     }

@@ -93,6 +93,16 @@ impl Collector for WalCollector {
                 stats.rounds,
             ),
             (
+                "chronik_wal_inline_commits",
+                "Commit rounds that ran on the thread that had received the records",
+                stats.inline_rounds,
+            ),
+            (
+                "chronik_wal_stalled_inline_commits",
+                "Inline commits that took so long that another thread served the waiting connections",
+                stats.stalled_inline_rounds,
+            ),
+            (
                 "chronik_wal_appends",
                 "Appends committed by the message WAL",
                 stats.appends,

@@ -2,13 +2,17 @@
 
 pub mod aligned;
 pub mod real;
+mod region;
 pub mod sim;
 
 use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
 use rustix::io::Errno;
+
+pub use self::region::{FileRegion, RegionFile};
 
 /// Positions, lengths and memory addresses of direct reads and writes are multiples of this: the
 /// page size, and the largest sector size of current disks.
@@ -19,6 +23,9 @@ pub const BLOCK_BYTES: u64 = 4096;
 pub enum OpenMode {
     /// For reading. The file must exist.
     Read,
+    /// Like `Read`, but never waits for the disk: returns `WouldBlock` unless the kernel has the
+    /// path in memory.
+    ReadCached,
     /// For reading and writing. The file must exist.
     Write,
     /// For reading and writing. The file is created if it does not exist.
@@ -104,6 +111,9 @@ pub trait ReadAt: Send + Sync {
 pub trait DiskFile: ReadAt {
     /// Writes all `parts`, one after the other.
     fn write_all_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()>;
+    /// Sends at most `len` bytes to a socket with `sendfile`. Returns 0 at the end of the file, and
+    /// `Unsupported` if the file system can't do that.
+    fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize>;
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
     /// Makes the contents durable (fdatasync).

@@ -2,12 +2,16 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{Advice, FlockOperation, OFlags, fadvise, flock, statvfs, syncfs};
+use rustix::fs::{
+    Advice, CWD, FlockOperation, Mode, OFlags, ResolveFlags, fadvise, flock, openat2, sendfile,
+    statvfs, syncfs,
+};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use smallvec::SmallVec;
 
@@ -28,6 +32,7 @@ impl Disk for RealDisk {
         options.read(true);
         match mode {
             OpenMode::Read => {}
+            OpenMode::ReadCached => return Ok(Arc::new(RealFile(open_cached(path)?))),
             OpenMode::Write => {
                 options.write(true);
             }
@@ -136,6 +141,15 @@ fn or_current_dir(path: &Path) -> &Path {
     }
 }
 
+/// Every failure counts as `WouldBlock`, because kernels before 5.12 and some container runtimes
+/// refuse the call. An ordinary open then reports the real error, if there is one.
+fn open_cached(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC;
+    openat2(CWD, path, flags, Mode::empty(), ResolveFlags::CACHED)
+        .map(File::from)
+        .map_err(|_| io::ErrorKind::WouldBlock.into())
+}
+
 /// Opens a file for direct I/O, or for cached I/O if the file system has no direct I/O.
 fn open_direct(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
@@ -232,6 +246,16 @@ impl DiskFile for RealFile {
             }
         }
         Ok(())
+    }
+
+    fn send_to(&self, socket: BorrowedFd<'_>, mut position: u64, len: usize) -> io::Result<usize> {
+        loop {
+            match sendfile(socket, &self.0, Some(&mut position), len) {
+                Err(Errno::INTR) => {}
+                Err(Errno::INVAL | Errno::NOSYS) => return Err(io::ErrorKind::Unsupported.into()),
+                other => return Ok(other?),
+            }
+        }
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {

@@ -12,6 +12,7 @@ mod receive_buffer;
 mod requests;
 mod send_buffer;
 mod timeouts;
+mod transport;
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
@@ -31,6 +32,7 @@ use self::receive_buffer::ReceiveBuffer;
 pub(super) use self::receive_buffer::frame_len;
 use self::requests::MemoryRequest;
 use self::send_buffer::SendBuffer;
+use self::transport::Transport;
 use super::api::Api;
 use super::authentication::AuthenticationError;
 use super::listener_context::{CloseSignal, ListenerContext};
@@ -113,7 +115,7 @@ pub(super) struct Connection<H: ApiRequestHandler, T> {
     unread_since: Option<Instant>,
 }
 
-impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
+impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
     pub(super) fn new(listener: Arc<ListenerContext<H>>, stream: T, session: Arc<Session>) -> Self {
         let now = Instant::now();
         let close_signal = listener.close_signal.load_full();
@@ -288,9 +290,7 @@ impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
             return Ok(());
         }
         let mut sent = 0;
-        let outcome = self
-            .unsent
-            .poll_send(Pin::new(&mut self.stream), cx, &mut sent);
+        let outcome = self.unsent.poll_send(&mut self.stream, cx, &mut sent);
         self.listener.metrics.sent_bytes.inc_by(sent as u64);
         match outcome {
             Poll::Ready(Ok(())) => {

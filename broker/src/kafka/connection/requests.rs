@@ -6,10 +6,10 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep};
 
 use super::receive_buffer::{InvalidFrameSize, NextFrame};
+use super::transport::Transport;
 use super::{CloseReason, Connection, DeferredRequest, InFlightRequest, SerialRequest};
 use crate::kafka::api::api_versions;
 use crate::kafka::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
@@ -51,7 +51,7 @@ pub(super) fn required_memory(api_key: Option<i16>, len: usize) -> usize {
     }
 }
 
-impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
+impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
     /// Whether another request may start.
     pub(super) fn may_start(&self) -> bool {
         self.closing.is_none()

@@ -3,15 +3,15 @@
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use super::progress::{ConnectionProgress, PartialRequest};
 use super::requests::{MemoryRequest, required_memory};
+use super::transport::Transport;
 use super::{BUFFER_RELEASE_TIMEOUT, CloseReason, Connection};
 use crate::kafka::request_handler::ApiRequestHandler;
 
-impl<H: ApiRequestHandler, T: AsyncRead + AsyncWrite + Unpin> Connection<H, T> {
+impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
     fn progress(&self) -> ConnectionProgress {
         let memory = &self.listener.memory;
         let frame = self.next_frame().ok().flatten();

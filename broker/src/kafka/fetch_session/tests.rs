@@ -56,7 +56,7 @@ fn with_records(fetch: &FetchPartition) -> (TopicRef, PartitionData) {
     (
         topic,
         PartitionData {
-            records: vec![Bytes::from_static(b"batch")],
+            records: vec![crate::protocol::Chunk::Memory(Bytes::from_static(b"batch"))],
             ..data
         },
     )

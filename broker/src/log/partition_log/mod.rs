@@ -11,6 +11,7 @@ mod follow;
 mod lookup;
 mod metadata_file;
 mod read;
+mod region;
 mod retention;
 mod truncate;
 

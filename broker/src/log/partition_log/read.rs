@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use crate::ids::Offset;
+use crate::io::disk::FileRegion;
 use crate::log::error::{LogError, ReadError};
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment, SegmentFile};
@@ -16,7 +17,7 @@ use super::Log;
 
 /// Bytes that are read in addition to the requested ones, because the index entry may be before the
 /// requested offset.
-const INDEX_GAP_BYTES: usize = 8 << 10;
+pub(super) const INDEX_GAP_BYTES: usize = 8 << 10;
 
 /// A buffer is copied if more than this, and more than a quarter of it, would be wasted.
 const MAX_WASTED_BYTES: usize = 64 << 10;
@@ -53,9 +54,8 @@ impl Log {
         for attempt in 1.. {
             match self.read_segments(&segments, request) {
                 Ok(None) => break,
-                Ok(Some((data, end))) => {
-                    read.data.push(data);
-                    read.end = Some(end);
+                Ok(Some(batches)) => {
+                    read = batches;
                     break;
                 }
                 Err(error) if error.would_block() => return Err(ReadError::WouldBlock),
@@ -110,16 +110,29 @@ impl Log {
         Ok((readable.take(2).cloned().collect(), upto))
     }
 
-    /// Reads from the first segment that has a batch at or after the offset. Returns the batches
-    /// and their end; `None` if there is nothing that may be returned.
+    /// Reads from the first segment that has a batch at or after the offset. Returns `None` if
+    /// there is nothing that may be returned.
     fn read_segments(
         &self,
         segments: &[Segment],
         request: LogReadRequest,
-    ) -> Result<Option<(Bytes, Offset)>, LogError> {
+    ) -> Result<Option<ReadBatches>, LogError> {
         for segment in segments {
             match self.read_segment(segment, request)? {
-                SegmentRead::Batches(data, end) => return Ok(Some((data, end))),
+                SegmentRead::Batches(data, end) => {
+                    return Ok(Some(ReadBatches {
+                        data: vec![data],
+                        end: Some(end),
+                        ..ReadBatches::default()
+                    }));
+                }
+                SegmentRead::Region(region, end) => {
+                    return Ok(Some(ReadBatches {
+                        region: Some(region),
+                        end: Some(end),
+                        ..ReadBatches::default()
+                    }));
+                }
                 SegmentRead::NotAllowed => return Ok(None),
                 SegmentRead::NoBatch => {}
             }
@@ -138,15 +151,22 @@ impl Log {
             ReadSource::PageCache
         };
         let file = segment.file();
-        let entry = file.find(
-            &*self.context.disk,
-            source,
-            IndexTarget::Offset(request.from.since(file.base()) as u32),
-            segment.flushed_size(),
-            self.config.load().index_interval_bytes,
-        )?;
-        let mut position = u64::from(entry.position);
-        let limit = u64::from(segment.flushed_size());
+        let size = segment.flushed_size();
+        let mut position = u64::from(
+            if let Some(position) = file.next_read(source, request.from, size) {
+                position
+            } else {
+                let target = IndexTarget::Offset(request.from.since(file.base()) as u32);
+                let interval = self.config.load().index_interval_bytes;
+                file.find(&*self.context.disk, source, target, size, interval)?
+                    .position
+            },
+        );
+        // After an error the batches are read. That reports the error if it concerns them.
+        if let Ok(Some((region, end))) = self.find_region(segment, position, request) {
+            return Ok(SegmentRead::Region(region, end));
+        }
+        let limit = u64::from(size);
         loop {
             let left = (limit - position) as usize;
             if left == 0 {
@@ -161,14 +181,14 @@ impl Log {
                 }
                 BatchSearch::NotFound { skipped } => position += skipped as u64,
                 BatchSearch::Found { at } => {
-                    let chunk = Chunk {
+                    let part = SegmentPart {
                         file,
                         source,
                         position,
                         limit,
                         buffer,
                     };
-                    return chunk.take_batches(at, request);
+                    return part.take_batches(at, request);
                 }
             }
             if position > limit {
@@ -182,6 +202,8 @@ impl Log {
 enum SegmentRead {
     /// Batches and their end.
     Batches(Bytes, Offset),
+    /// Batches that were not read, and their end.
+    Region(FileRegion, Offset),
     /// There is a batch, but the request's limits don't allow to return it.
     NotAllowed,
     /// Compaction has removed everything from the offset to the segment's end.
@@ -218,7 +240,7 @@ fn find_batch(
 }
 
 /// A part of a segment that was read into memory.
-struct Chunk<'a> {
+struct SegmentPart<'a> {
     file: &'a SegmentFile,
     source: ReadSource,
     position: u64,
@@ -227,7 +249,7 @@ struct Chunk<'a> {
     buffer: BytesMut,
 }
 
-impl Chunk<'_> {
+impl SegmentPart<'_> {
     /// Takes whole batches from `at` on. If the first one is not completely in the buffer, it is
     /// read again.
     fn take_batches(self, at: usize, request: LogReadRequest) -> Result<SegmentRead, LogError> {
@@ -273,7 +295,11 @@ impl Chunk<'_> {
     }
 }
 
-fn header_at(file: &SegmentFile, position: u64, bytes: &[u8]) -> Result<BatchHeader, LogError> {
+pub(super) fn header_at(
+    file: &SegmentFile,
+    position: u64,
+    bytes: &[u8],
+) -> Result<BatchHeader, LogError> {
     let header = BatchHeader::read(bytes).map_err(|error| file.corrupt(position, error))?;
     if header.base_offset < file.base().get() || header.last_offset() < header.base_offset {
         return Err(file.corrupt(position, "a batch has impossible offsets"));
@@ -283,25 +309,16 @@ fn header_at(file: &SegmentFile, position: u64, bytes: &[u8]) -> Result<BatchHea
 
 /// Reads `bytes` bytes. Returns fewer if the file has lost its end, because the batches before it
 /// can still be returned.
-fn read_bytes(
+pub(super) fn read_bytes(
     file: &SegmentFile,
     source: ReadSource,
     position: u64,
     bytes: usize,
 ) -> Result<BytesMut, LogError> {
     let mut buffer = BytesMut::zeroed(bytes);
-    let mut done = 0;
-    while done < bytes {
-        let read = source.read_at(
-            &**file.wal_file(),
-            &mut buffer[done..],
-            position + done as u64,
-        );
-        match read.map_err(LogError::io("reading", file.path()))? {
-            0 => break,
-            count => done += count,
-        }
-    }
+    let done = source
+        .fill(&**file.wal_file(), &mut buffer, position)
+        .map_err(LogError::io("reading", file.path()))?;
     buffer.truncate(done);
     Ok(buffer)
 }

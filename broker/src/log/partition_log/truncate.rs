@@ -181,6 +181,7 @@ impl Log {
             remove_segment_files(disk, &self.folder, segment.base())?;
         }
         let path = last.file().path();
+        last.file().wal_file().invalidate_regions();
         last_file
             .set_len(u64::from(last.size()))
             .map_err(LogError::io("truncating", path))?;

@@ -48,6 +48,9 @@ pub(crate) struct SegmentFile {
     listener: Arc<SegmentListenerCell>,
     /// Loaded when it is first needed.
     index: Mutex<Option<SegmentIndex>>,
+    /// Where the last large read ended. A consumer that catches up continues there, and needs no
+    /// search in the index file.
+    next_read: Mutex<Option<(Offset, u32)>>,
 }
 
 impl FlushListener for SegmentFile {
@@ -110,6 +113,7 @@ impl SegmentFile {
             wal_file: wal.file(path, this.clone()),
             listener,
             index: Mutex::new(index),
+            next_read: Mutex::new(None),
         })
     }
 
@@ -237,6 +241,9 @@ impl SegmentFile {
         let index_error = |error| LogError::io("reading", &self.index_path())(error);
         if source == ReadSource::PageCache {
             let found = self.index.lock().as_ref().map(|index| index.find(target));
+            let found =
+                found.map(|found| found.or_else(|stored| stored.find(disk, source, target)));
+            // The read from the disk that follows repairs or reports any other error.
             return match found {
                 Some(Ok(entry)) if self.is_batch_start(source, entry, size)? => Ok(entry),
                 _ => Err(index_error(io::ErrorKind::WouldBlock.into())),
@@ -245,7 +252,7 @@ impl SegmentFile {
         self.load_index(disk, size, interval)?;
         let found = match self.index.lock().as_ref().map(|index| index.find(target)) {
             Some(Ok(entry)) => Ok(entry),
-            Some(Err(stored)) => stored.find(disk, target),
+            Some(Err(stored)) => stored.find(disk, source, target),
             None => Ok(IndexEntry::START),
         };
         match found {
@@ -266,6 +273,25 @@ impl SegmentFile {
         Ok(IndexEntry::START)
     }
 
+    /// Notes that the batches before `position` end at this offset.
+    pub(crate) fn set_next_read(&self, offset: Offset, position: u32) {
+        *self.next_read.lock() = Some((offset, position));
+    }
+
+    /// The position of the batch that begins at `offset`, if the last large read ended there. It is
+    /// checked like an index entry, because the segment may have been truncated since.
+    pub(crate) fn next_read(&self, source: ReadSource, offset: Offset, size: u32) -> Option<u32> {
+        let next = *self.next_read.lock();
+        let (_, position) = next.filter(|next| next.0 == offset && next.1 < size)?;
+        let entry = IndexEntry {
+            relative_offset: offset.since(self.base) as u32,
+            position,
+            ..IndexEntry::START
+        };
+        // After an error the index is searched, and the read reports it.
+        matches!(self.is_batch_start(source, entry, size), Ok(true)).then_some(position)
+    }
+
     fn is_batch_start(
         &self,
         source: ReadSource,
@@ -280,21 +306,11 @@ impl SegmentFile {
             return Ok(false);
         }
         let mut bytes = [0; HEADER_BYTES];
-        let mut done = 0;
-        while done < bytes.len() {
-            let read = source.read_at(
-                &*self.wal_file,
-                &mut bytes[done..],
-                u64::from(entry.position) + done as u64,
-            );
-            match read.map_err(LogError::io("reading", self.path()))? {
-                0 => {
-                    return Err(LogError::io("reading", self.path())(
-                        io::ErrorKind::UnexpectedEof.into(),
-                    ));
-                }
-                count => done += count,
-            }
+        let error = LogError::io("reading", self.path());
+        match source.fill(&*self.wal_file, &mut bytes, u64::from(entry.position)) {
+            Ok(HEADER_BYTES) => {}
+            Ok(_) => return Err(error(io::ErrorKind::UnexpectedEof.into())),
+            Err(cause) => return Err(error(cause)),
         }
         let expected = self.base.get() + i64::from(entry.relative_offset);
         Ok(BatchHeader::read(&bytes).is_ok_and(|header| header.base_offset == expected))

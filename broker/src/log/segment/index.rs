@@ -9,6 +9,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::read_source::ReadSource;
 use crate::io::disk::{Disk, DiskFile, OpenMode};
 
 const PAGE_BYTES: usize = 512;
@@ -65,6 +66,8 @@ pub enum IndexTarget {
     Timestamp(i64),
     /// The last batch that begins at or before this position.
     Position(u32),
+    /// The last batch that begins at or before both this relative offset and this position.
+    OffsetAndPosition(u32, u32),
 }
 
 impl IndexTarget {
@@ -75,6 +78,9 @@ impl IndexTarget {
             Self::Offset(offset) => entry.relative_offset <= offset,
             Self::Timestamp(timestamp) => entry.max_timestamp_before < timestamp,
             Self::Position(position) => entry.position <= position,
+            Self::OffsetAndPosition(offset, position) => {
+                entry.relative_offset <= offset && entry.position <= position
+            }
         }
     }
 }
@@ -121,10 +127,11 @@ impl SegmentIndex {
         };
         let pages = u32::try_from(file.len()? / PAGE_BYTES as u64).unwrap_or(u32::MAX);
         let last = size.saturating_sub(1);
-        let Some(page) = find_page(&*file, pages, IndexTarget::Position(last))? else {
+        let Some(page) = find_page(&*file, ReadSource::Disk, pages, IndexTarget::Position(last))?
+        else {
             return Ok(index);
         };
-        let entries = read_page(&*file, page)?;
+        let entries = read_page(&*file, ReadSource::Disk, page)?;
         let kept = entries.partition_point(|entry| entry.position <= last);
         index.last_position = entries[kept - 1].position;
         if kept == entries.len() {
@@ -262,23 +269,33 @@ impl UnstoredEntries {
 
 impl StoredIndex {
     /// Returns where a search begins; `InvalidData` if the file is damaged.
-    pub fn find(&self, disk: &dyn Disk, target: IndexTarget) -> io::Result<IndexEntry> {
-        let file = disk.open(&self.path, OpenMode::Read)?;
-        let Some(page) = find_page(&*file, self.pages, target)? else {
+    pub(crate) fn find(
+        &self,
+        disk: &dyn Disk,
+        source: ReadSource,
+        target: IndexTarget,
+    ) -> io::Result<IndexEntry> {
+        let file = disk.open(&self.path, source.open_mode())?;
+        let Some(page) = find_page(&*file, source, self.pages, target)? else {
             return Ok(IndexEntry::START);
         };
-        let entries = read_page(&*file, page)?;
+        let entries = read_page(&*file, source, page)?;
         let at = entries.partition_point(|entry| target.may_begin_at(entry));
         Ok(entries[at - 1])
     }
 }
 
 /// The last page that begins before the target.
-fn find_page(file: &dyn DiskFile, pages: u32, target: IndexTarget) -> io::Result<Option<u32>> {
+fn find_page(
+    file: &dyn DiskFile,
+    source: ReadSource,
+    pages: u32,
+    target: IndexTarget,
+) -> io::Result<Option<u32>> {
     let (mut low, mut high) = (0, pages);
     while low < high {
         let middle = low + (high - low) / 2;
-        if target.may_begin_at(&read_page(file, middle)?[0]) {
+        if target.may_begin_at(&read_page(file, source, middle)?[0]) {
             low = middle + 1;
         } else {
             high = middle;
@@ -308,13 +325,10 @@ fn page_checksum(page: u32, bytes: &[u8]) -> u32 {
 }
 
 /// Reads a page's entries. There is at least one, and they are in order.
-fn read_page(file: &dyn DiskFile, page: u32) -> io::Result<Vec<IndexEntry>> {
+fn read_page(file: &dyn DiskFile, source: ReadSource, page: u32) -> io::Result<Vec<IndexEntry>> {
     let mut bytes = [0; PAGE_BYTES];
-    match file.read_exact_at(&mut bytes, u64::from(page) * PAGE_BYTES as u64) {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        other => other?,
+    if source.fill(file, &mut bytes, u64::from(page) * PAGE_BYTES as u64)? < PAGE_BYTES {
+        return Err(io::ErrorKind::InvalidData.into());
     }
     decode_page(page, &bytes).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
@@ -338,7 +352,7 @@ pub fn read_all(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Vec<IndexEntry>
     let pages = u32::try_from(file.len()? / PAGE_BYTES as u64).unwrap_or(u32::MAX);
     let mut entries = Vec::new();
     for page in 0..pages {
-        entries.extend(read_page(&*file, page)?);
+        entries.extend(read_page(&*file, ReadSource::Disk, page)?);
     }
     Ok(entries)
 }
@@ -367,9 +381,11 @@ mod tests {
     }
 
     fn find(index: &SegmentIndex, disk: &dyn Disk, target: IndexTarget) -> IndexEntry {
-        index
-            .find(target)
-            .unwrap_or_else(|stored| stored.find(disk, target).expect("readable"))
+        index.find(target).unwrap_or_else(|stored| {
+            stored
+                .find(disk, ReadSource::Disk, target)
+                .expect("readable")
+        })
     }
 
     fn linear(entries: &[IndexEntry], target: IndexTarget) -> IndexEntry {
@@ -491,7 +507,7 @@ mod tests {
         let error = index
             .find(IndexTarget::Offset(3))
             .expect_err("on disk")
-            .find(&disk, IndexTarget::Offset(3));
+            .find(&disk, ReadSource::Disk, IndexTarget::Offset(3));
         assert_eq!(
             error.expect_err("damaged").kind(),
             io::ErrorKind::InvalidData

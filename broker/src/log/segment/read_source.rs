@@ -3,7 +3,7 @@
 
 use std::io;
 
-use crate::io::disk::ReadAt;
+use crate::io::disk::{OpenMode, ReadAt};
 
 /// Where a read may take its data from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,16 +15,32 @@ pub(crate) enum ReadSource {
 }
 
 impl ReadSource {
-    /// Reads at most `buffer.len()` bytes; 0 at the end of the file.
-    pub(crate) fn read_at(
+    pub(crate) fn open_mode(self) -> OpenMode {
+        match self {
+            Self::PageCache => OpenMode::ReadCached,
+            Self::Disk => OpenMode::Read,
+        }
+    }
+
+    /// Reads `buffer.len()` bytes, or fewer if the file ends before. Returns their number.
+    pub(crate) fn fill(
         self,
         file: &dyn ReadAt,
         buffer: &mut [u8],
         position: u64,
     ) -> io::Result<usize> {
-        match self {
-            Self::PageCache => file.read_cached_at(buffer, position),
-            Self::Disk => file.read_at(buffer, position),
+        let mut done = 0;
+        while done < buffer.len() {
+            let (rest, at) = (&mut buffer[done..], position + done as u64);
+            let count = match self {
+                Self::PageCache => file.read_cached_at(rest, at)?,
+                Self::Disk => file.read_at(rest, at)?,
+            };
+            if count == 0 {
+                break;
+            }
+            done += count;
         }
+        Ok(done)
     }
 }

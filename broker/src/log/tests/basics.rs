@@ -351,6 +351,7 @@ impl Disk for SlowDisk {
                 at_least_one: true,
                 isolation: FetchIsolation::HighWatermark,
                 may_block: false,
+                min_region_bytes: None,
             });
             append(&log, batch(&["meanwhile"]), 0).expect("appended");
             done.send(read.is_ok()).expect("it is waited for");

@@ -274,6 +274,7 @@ fn a_log_keeps_its_end_when_its_last_records_are_compacted_away() {
                 at_least_one: true,
                 isolation: FetchIsolation::LogEnd,
                 may_block: true,
+                min_region_bytes: None,
             })
         };
         while let Some(end) = read_next(copied).expect("readable").end {

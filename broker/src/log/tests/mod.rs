@@ -11,6 +11,7 @@ mod model;
 mod producers;
 mod record_age;
 mod recovery;
+mod regions;
 mod transaction_model;
 mod transactions;
 mod validation;
@@ -78,6 +79,7 @@ pub(super) fn wal_options() -> WalOptions {
         reserve_bytes: 0,
         open_files: 16,
         durability: Durability::Fsync,
+        inline_commit_time: Duration::ZERO,
     }
 }
 
@@ -255,6 +257,7 @@ pub(super) fn read(
         at_least_one: true,
         isolation: FetchIsolation::HighWatermark,
         may_block: true,
+        min_region_bytes: None,
     })
 }
 

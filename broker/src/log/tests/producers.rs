@@ -47,6 +47,7 @@ fn read_committed(log: &Log, from: i64, upto: i64) -> ReadBatches {
         at_least_one: true,
         isolation: FetchIsolation::TxnCommitted,
         may_block: true,
+        min_region_bytes: None,
     })
     .expect("readable")
 }

@@ -103,6 +103,7 @@ fn consume(log: &Log, max_bytes: usize) -> BTreeSet<usize> {
         at_least_one: true,
         isolation: FetchIsolation::TxnCommitted,
         may_block: true,
+        min_region_bytes: None,
     };
     let mut kept = BTreeSet::new();
     loop {

@@ -8,7 +8,7 @@ use super::fields::{
     self, CurrentLeader, NodeEndpoint, TopicRef, put_array_len, put_no_tags, put_null_array,
     put_uvarint,
 };
-use super::{DecodeRequest, EncodeResponse, ErrorCode, ResponseBody};
+use super::{Chunk, DecodeRequest, EncodeResponse, ErrorCode, ResponseBody};
 use crate::ids::{NodeId, Offset, ProducerId};
 use crate::protocol::response_memory::ResponseReservation;
 
@@ -213,7 +213,7 @@ pub struct PartitionData {
     /// The aborted transactions in the records. Null unless the request is `read_committed`.
     pub aborted: Option<Vec<(ProducerId, Offset)>>,
     /// Whole record batches.
-    pub records: Vec<Bytes>,
+    pub records: Vec<Chunk>,
 }
 
 impl PartitionData {
@@ -235,7 +235,7 @@ impl PartitionData {
 
     /// The bytes of all records.
     pub fn size(&self) -> usize {
-        self.records.iter().map(Bytes::len).sum()
+        self.records.iter().map(Chunk::len).sum()
     }
 }
 
@@ -299,7 +299,7 @@ fn put_partition(body: &mut ResponseBody, partition: &PartitionData, version: i1
     }
     put_array_len(to, partition.size(), flexible);
     for records in &partition.records {
-        body.push_data(records.clone());
+        body.push_chunk(records.clone());
     }
     if flexible {
         put_tags(body.fields(), partition, version);

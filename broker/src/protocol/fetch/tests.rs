@@ -217,7 +217,7 @@ fn data() -> impl Strategy<Value = PartitionData> {
                     current_leader,
                     preferred_read_replica,
                     aborted,
-                    records,
+                    records: records.into_iter().map(Chunk::Memory).collect(),
                 }
             },
         )
@@ -239,7 +239,7 @@ fn generated_data(version: i16, data: &PartitionData) -> GeneratedData {
             });
             aborted.collect()
         }),
-        records: Some(Bytes::from(data.records.concat())),
+        records: Some(Bytes::from(Chunk::concat(&data.records))),
     });
     if version >= LOG_START {
         generated.log_start_offset = data.log_start_offset;
@@ -360,7 +360,7 @@ proptest! {
 fn records_leave_as_they_were_read() {
     let records = Bytes::from(vec![7; 4096]);
     let data = PartitionData {
-        records: vec![records.clone()],
+        records: vec![Chunk::Memory(records.clone())],
         ..PartitionData::without_records(0, ErrorCode::None)
     };
     let topic = TopicRef::Name(StrBytes::from("t"));
@@ -372,7 +372,7 @@ fn records_leave_as_they_were_read() {
     assert!(
         chunks
             .iter()
-            .any(|chunk| chunk.as_ptr() == records.as_ptr())
+            .any(|chunk| matches!(chunk, Chunk::Memory(sent) if sent.as_ptr() == records.as_ptr()))
     );
 }
 

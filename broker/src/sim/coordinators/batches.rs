@@ -116,6 +116,7 @@ pub(super) fn read_batches(
             at_least_one: true,
             isolation: FetchIsolation::LogEnd,
             may_block: true,
+            min_region_bytes: None,
         })?;
         batches.extend(read.data.iter().flat_map(|bytes| parse_batches(bytes)));
         from = read.end.unwrap_or(upto);

@@ -110,6 +110,7 @@ impl Partition {
                 at_least_one: true,
                 isolation: FetchIsolation::LogEnd,
                 may_block: true,
+                min_region_bytes: None,
             };
             match self.log.read(request) {
                 Ok(read) => Ok((read, flushed_end)),

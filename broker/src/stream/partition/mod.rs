@@ -7,7 +7,7 @@
 //!    earlier leader's frame.
 //! 2. `append_gate` is held shared from the check that this node leads until the append is queued,
 //!    and exclusively while the role changes. So no append can follow the end of its epoch.
-//! 3. `state` is held for moments only, among others by the WAL thread.
+//! 3. `state` is held for moments only, among others by a commit round.
 //! 4. The locks of the log and of `AppendSubscribers` come last.
 //!
 //! Waiters are notified after all locks are released.

@@ -21,6 +21,8 @@ pub struct ReadRequest {
     pub read_committed: bool,
     /// Whether the read may wait for the disk.
     pub may_block: bool,
+    /// See [`LogReadRequest::min_region_bytes`].
+    pub min_region_bytes: Option<usize>,
 }
 
 impl Partition {
@@ -63,6 +65,7 @@ impl Partition {
             at_least_one: request.at_least_one,
             isolation,
             may_block: request.may_block,
+            min_region_bytes: request.min_region_bytes,
         })?)
     }
 

@@ -15,7 +15,7 @@ use crate::stream::replication::{
 };
 use crate::stream::waiters::{AckQueue, DataQueue};
 
-/// Everything about a replica that the WAL thread may change.
+/// Everything about a replica that a commit round may change.
 pub(super) struct ReplicaState {
     /// The newest leader epoch in the metadata; `None` before the first registration.
     pub(super) epoch: Option<LeaderEpoch>,

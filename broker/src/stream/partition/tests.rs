@@ -757,6 +757,7 @@ fn a_follower_that_ends_within_what_its_leader_filled_goes_on_there() {
                     at_least_one: true,
                     isolation: FetchIsolation::HighWatermark,
                     may_block: true,
+                    min_region_bytes: None,
                 })
                 .expect("readable")
                 .data

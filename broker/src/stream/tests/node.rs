@@ -65,6 +65,7 @@ impl Member {
             reserve_bytes: 0,
             open_files: 16,
             durability: Durability::Fsync,
+            inline_commit_time: std::time::Duration::ZERO,
         };
         let folder = PathBuf::from("data/wal/__commit");
         let (wal, stepper) =
@@ -199,6 +200,7 @@ pub(super) fn records(replica: &Partition, upto: Offset) -> Vec<(i64, String)> {
                 at_least_one: true,
                 isolation: FetchIsolation::HighWatermark,
                 may_block: true,
+                min_region_bytes: None,
             })
             .expect("readable");
         let Some(end) = read.end else { break };

@@ -215,3 +215,30 @@ fn a_failed_write_of_what_was_put_off_is_final() {
         "{error} names the file"
     );
 }
+
+#[test]
+fn writes_end_at_multiples_of_64_kib_and_the_rest_is_deferred() {
+    let mut f = fixture(b"first ");
+    let mut expected = b"first ".to_vec();
+    for token in 2..120 {
+        let data = vec![token as u8; token as usize * 1777 % 7000 + 1];
+        f.append(expected.len() as u64, &data, token);
+        expected.extend(data);
+        // Rounds have one append or two. Background jobs would write what is deferred.
+        if token % 3 == 0 || !f.stepper.commit().expect("committed") {
+            continue;
+        }
+        while f.stepper.commit().expect("committed") {}
+        let written = on_disk(&f);
+        let flushed = f.file.len().expect("a length") as usize;
+        assert_eq!(written.len(), (flushed - flushed % (64 << 10)).max(6));
+        let mut read = vec![0; flushed];
+        f.file.read_exact_at(&mut read, 0).expect("read");
+        assert_eq!(read, expected[..flushed]);
+    }
+    assert!(on_disk(&f).len() >= 64 << 10, "a write unit was filled");
+    f.stepper.run().expect("committed");
+    let after = f.disk.crash(1);
+    Fixture::open(&after, options());
+    assert_eq!(contents(&after, f.file.path()), Some(expected));
+}

@@ -5,6 +5,7 @@ mod deferred;
 mod descriptors;
 mod direct;
 mod faults;
+mod inline_commit;
 mod threads;
 
 use std::path::{Path, PathBuf};
@@ -32,6 +33,7 @@ fn options() -> WalOptions {
         reserve_bytes: 0,
         open_files: 16,
         durability: Durability::Fsync,
+        inline_commit_time: std::time::Duration::ZERO,
     }
 }
 

@@ -11,6 +11,7 @@ mod names;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -279,7 +280,10 @@ impl State {
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let found = self.read_state(|state| state.names.find(path))?;
+        let is_cold = self.state.lock().cold;
         let inode = match (found, mode) {
+            (_, OpenMode::ReadCached) if is_cold => return Err(io::ErrorKind::WouldBlock.into()),
+            (None, OpenMode::ReadCached) => return Err(io::ErrorKind::WouldBlock.into()),
             (Some(_), OpenMode::CreateNew) => return Err(io::ErrorKind::AlreadyExists.into()),
             (Some((_, NodeKind::Dir)), _) => return Err(io::ErrorKind::IsADirectory.into()),
             (Some((inode, NodeKind::File)), _) => inode,
@@ -519,6 +523,10 @@ impl DiskFile for SimFile {
         self.change(Operation::Write, |state, inode| {
             state.write(inode, parts, position)
         })
+    }
+
+    fn send_to(&self, _: BorrowedFd<'_>, _: u64, _: usize) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use smallvec::SmallVec;
 use tokio::time::{Instant, timeout_at};
 
 use super::preferred_replica::RackAwareReplicaSelector;
@@ -10,10 +11,14 @@ use crate::kafka::errors::log_storage_error;
 use crate::kafka::offload::OffloadPool;
 use crate::kafka::partition_reads::{ChangeNotifier, read_partition};
 use crate::log::{LogOffsets, ReadError};
-use crate::protocol::ErrorCode;
 use crate::protocol::fetch::{FetchPartition, FetchedPartitions, PartitionData};
 use crate::protocol::response_memory::{MAX_READ_BYTES, ResponseMemory, ResponseReservation};
+use crate::protocol::{Chunk, ErrorCode};
 use crate::stream::{DataWaiter, Partition, PartitionError, ReadRequest};
+
+/// Records of at least this size are sent from their file. Fewer are cheaper to copy, because a
+/// write to the socket can then carry several partitions.
+const MIN_REGION_BYTES: usize = 128 << 10;
 
 /// A partition of the request, with its replica on this node.
 pub(super) struct FetchTarget<'a> {
@@ -202,6 +207,7 @@ impl DelayedFetch<'_> {
                 at_least_one,
                 read_committed: committed,
                 may_block: false,
+                min_region_bytes: Some(MIN_REGION_BYTES),
             };
             let read = read_partition(partition, request, self.disk_reads).await;
             let batches = match read {
@@ -209,10 +215,14 @@ impl DelayedFetch<'_> {
                 Err(_) if !data.records.is_empty() => break,
                 outcome => outcome?,
             };
-            let bytes: usize = batches.data.iter().map(bytes::Bytes::len).sum();
+            let in_memory = batches.data.into_iter().map(Chunk::Memory);
+            let chunks: SmallVec<[Chunk; 1]> =
+                in_memory.chain(batches.region.map(Chunk::File)).collect();
+            // A region counts like memory. That limits how much of the page cache responses rely on.
+            let bytes: usize = chunks.iter().map(Chunk::len).sum();
             if !result.reservation.add_read(bytes) {
                 // Only the first batch can be larger than its reservation.
-                drop(batches);
+                drop(chunks);
                 result.reservation.wait_for(bytes).await;
                 continue;
             }
@@ -220,7 +230,7 @@ impl DelayedFetch<'_> {
             result.counted[index].bytes += bytes;
             result.bytes_since_yield += bytes;
             remaining = remaining.saturating_sub(bytes);
-            data.records.extend(batches.data);
+            data.records.extend(chunks);
             if let Some(aborted) = &mut data.aborted {
                 aborted.extend(batches.aborted);
             }

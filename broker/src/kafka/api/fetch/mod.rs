@@ -9,7 +9,6 @@ mod preferred_replica;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::Instant;
 
 use self::delayed_fetch::{DelayedFetch, FetchParams, FetchTarget};
@@ -160,7 +159,7 @@ async fn read(
 fn count_request(partition: &Partition, data: &PartitionData) {
     let metrics = partition.log().topic_metrics();
     metrics.add(TopicCounter::FetchRequests, 1);
-    let bytes: usize = data.records.iter().map(Bytes::len).sum();
+    let bytes = data.size();
     if bytes > 0 {
         metrics.add(TopicCounter::BytesOut, bytes as u64);
     }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::FutureExt;
 
 use super::*;
@@ -494,7 +493,7 @@ async fn idle_polls_leave_nothing_behind() {
     broker.node.flush();
     let data = fetched(&broker, 12, request(0, vec![partition("t", 0, 6)])).await;
     assert_eq!(sizes(&data), [1]);
-    assert!(data[0].records.iter().map(Bytes::len).sum::<usize>() > 0);
+    assert!(data[0].size() > 0);
 }
 
 /// Creates topic `large` with flushed batches of one record. Each batch has slightly less than half
@@ -531,7 +530,7 @@ fn of_any_size(from: i64) -> FetchRequest {
 
 /// Returns the base offsets of the batches.
 fn base_offsets(data: &PartitionData) -> Vec<i64> {
-    let mut bytes: &[u8] = &data.records.concat();
+    let mut bytes: &[u8] = &crate::protocol::Chunk::concat(&data.records);
     let mut offsets = Vec::new();
     while let Some((head, _)) = bytes.split_first_chunk::<12>() {
         offsets.push(i64::from_be_bytes(

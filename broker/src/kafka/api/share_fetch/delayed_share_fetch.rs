@@ -253,6 +253,7 @@ impl<'a> DelayedShareFetch<'a> {
             at_least_one: self.bytes == 0,
             read_committed: self.params.read_committed,
             may_block: false,
+            min_region_bytes: None,
         };
         match read_partition(replica, request, &self.broker.offload.disk).await {
             Ok(read) => {

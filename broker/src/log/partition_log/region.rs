@@ -1,0 +1,127 @@
+//! Finds the batches of a large read in their file, so that they can be sent with `sendfile`. Only
+//! the headers near both ends are read.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+
+use super::Log;
+use super::read::{INDEX_GAP_BYTES, header_at, read_bytes};
+use crate::ids::Offset;
+use crate::io::disk::FileRegion;
+use crate::log::error::LogError;
+use crate::log::segment::index::IndexTarget;
+use crate::log::segment::{ReadSource, Segment, SegmentFile};
+use crate::log::types::LogReadRequest;
+use crate::record::batch::{BatchHeader, HEADER_BYTES};
+
+impl Log {
+    /// The batches for a request, and their end. `position` is that of a batch at or before the
+    /// first one. Returns `None` if the batches have to be read: they are too few, or not in the page
+    /// cache, or too many regions wait to be sent.
+    pub(super) fn find_region(
+        &self,
+        segment: &Segment,
+        position: u64,
+        request: LogReadRequest,
+    ) -> Result<Option<(FileRegion, Offset)>, LogError> {
+        let (file, size) = (segment.file(), u64::from(segment.flushed_size()));
+        let available = request
+            .max_bytes
+            .min(size.saturating_sub(position) as usize);
+        let min_bytes = match request.min_region_bytes {
+            Some(bytes) if bytes <= available && !request.may_block => bytes as u64,
+            _ => return Ok(None),
+        };
+        let error = || LogError::io("reading", file.path());
+        let Some(pinned) = file.wal_file().pin().map_err(error())? else {
+            return Ok(None);
+        };
+        let written = file.wal_file().deferred_from().unwrap_or(size).min(size);
+        let mut headers = HeaderReader::new(file);
+        let is_before = |header: &BatchHeader| header.last_offset() < request.from.get();
+        let (start, _) = headers.skip(position, written, is_before)?;
+        let limit = written.min(start.saturating_add(request.max_bytes as u64));
+        if limit < start + min_bytes {
+            return Ok(None);
+        }
+        let last_offset = request.upto.since(file.base()).saturating_sub(1);
+        let near_end = file.find(
+            &*self.context.disk,
+            ReadSource::PageCache,
+            IndexTarget::OffsetAndPosition(
+                u32::try_from(last_offset).unwrap_or(u32::MAX),
+                limit.saturating_sub(1) as u32,
+            ),
+            segment.flushed_size(),
+            self.config.load().index_interval_bytes,
+        )?;
+        let from = start.max(u64::from(near_end.position));
+        let is_readable = |header: &BatchHeader| header.last_offset() < request.upto.get();
+        let (stop, end) = headers.skip(from, limit, is_readable)?;
+        if stop == start || stop < start + min_bytes {
+            return Ok(None);
+        }
+        // If the indexed batch is the first one that is left out, the region ends where it begins.
+        let end = end.unwrap_or_else(|| file.base().plus(near_end.relative_offset.into()));
+        file.set_next_read(end, stop as u32);
+        let region = FileRegion::new(Arc::new(pinned), start, (stop - start) as usize);
+        Ok(region
+            .is_cached()
+            .map_err(error())?
+            .then_some((region, end)))
+    }
+}
+
+/// Reads the headers of a segment's batches from the page cache.
+struct HeaderReader<'a> {
+    file: &'a SegmentFile,
+    /// The bytes that were read last, and their position.
+    buffer: BytesMut,
+    position: u64,
+}
+
+impl<'a> HeaderReader<'a> {
+    fn new(file: &'a SegmentFile) -> Self {
+        Self {
+            file,
+            buffer: BytesMut::new(),
+            position: 0,
+        }
+    }
+
+    /// Skips the batches from `position` on that end at or before `limit` and meet the condition.
+    /// Returns the position after them, and the offset if there were any.
+    fn skip(
+        &mut self,
+        mut position: u64,
+        limit: u64,
+        condition: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<(u64, Option<Offset>), LogError> {
+        let mut end = None;
+        while position + HEADER_BYTES as u64 <= limit {
+            let Some(header) = self.read(position)? else {
+                break;
+            };
+            let next = position + header.size() as u64;
+            if next > limit || !condition(&header) {
+                break;
+            }
+            (position, end) = (next, Some(header.end()));
+        }
+        Ok((position, end))
+    }
+
+    /// `None` if the file has lost its end.
+    fn read(&mut self, position: u64) -> Result<Option<BatchHeader>, LogError> {
+        let buffered = self.position..=self.position + self.buffer.len() as u64;
+        if !buffered.contains(&position) || !buffered.contains(&(position + HEADER_BYTES as u64)) {
+            self.buffer = read_bytes(self.file, ReadSource::PageCache, position, INDEX_GAP_BYTES)?;
+            self.position = position;
+        }
+        let bytes = &self.buffer[(position - self.position) as usize..];
+        (bytes.len() >= HEADER_BYTES)
+            .then(|| header_at(self.file, position, bytes))
+            .transpose()
+    }
+}

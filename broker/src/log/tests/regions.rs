@@ -1,0 +1,186 @@
+//! Tests of reads that return a region of a file instead of a copy.
+
+use std::sync::mpsc;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::io::disk::{Disk as _, OpenMode};
+use crate::log::LogListener;
+
+fn request(from: i64, upto: i64, max_bytes: usize, min_region_bytes: usize) -> LogReadRequest {
+    LogReadRequest {
+        from: offset(from),
+        upto: offset(upto),
+        max_bytes,
+        at_least_one: true,
+        isolation: FetchIsolation::HighWatermark,
+        may_block: false,
+        min_region_bytes: Some(min_region_bytes),
+    }
+}
+
+/// A log of 200 batches with one record, whose index is partly in its file.
+fn long_log(node: &Node) -> Arc<Log> {
+    let log = node.log(LogConfig {
+        index_interval_bytes: 100,
+        ..LogConfig::default()
+    });
+    for _ in 0..200 {
+        append_flushed(node, &log, batch(&[&"v".repeat(100)]));
+    }
+    node.maintain();
+    log
+}
+
+#[test]
+fn a_large_read_from_the_page_cache_is_a_region() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let one = batch(&[&"v".repeat(100)]).len();
+    let read = log.read(request(3, 200, 50 * one + 1, 1000)).expect("read");
+    assert_eq!(read.region.map(|region| region.len()), Some(50 * one));
+    assert_eq!((read.data.len(), read.end), (0, Some(offset(53))));
+
+    let few = log.read(request(3, 5, 50 * one, 1000)).expect("read");
+    assert_eq!((few.region, few.data.concat().len()), (None, 2 * one));
+
+    node.disk.set_cold(true);
+    let cold = log.read(request(3, 200, 50 * one, 1000));
+    assert!(matches!(cold, Err(ReadError::WouldBlock)), "{cold:?}");
+}
+
+#[test]
+fn a_region_fails_after_a_truncation_even_if_the_file_has_grown_again() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let read = log.read(request(0, 200, 1 << 20, 1000)).expect("read");
+    let region = read.region.expect("a region");
+    log.truncate_to(offset(100)).expect("truncated");
+    for _ in 0..100 {
+        append_flushed(&node, &log, batch(&[&"w".repeat(100)]));
+    }
+    let error = region
+        .read(usize::MAX)
+        .expect_err("these are other records");
+    assert!(error.to_string().contains("was truncated"), "{error}");
+}
+
+#[test]
+fn a_read_after_a_truncation_does_not_trust_the_end_of_an_earlier_region() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let earlier = log.read(request(0, 150, 1 << 20, 1000)).expect("read");
+    assert!(earlier.region.is_some());
+    log.truncate_to(offset(100)).expect("truncated");
+    for _ in 0..300 {
+        append_flushed(&node, &log, batch(&["short"]));
+    }
+    let read = read(&log, offset(150), offset(151), 1 << 20).expect("read");
+    let header = BatchHeader::read(&read.data.concat()).expect("a batch");
+    assert_eq!(header.base_offset, 150);
+}
+
+#[test]
+fn regions_get_a_quarter_of_the_open_files_and_further_reads_are_copied() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let read = || log.read(request(0, 200, 1 << 20, 1000)).expect("read");
+    let mut held: Vec<_> = (0..wal_options().open_files / 4).map(|_| read()).collect();
+    assert!(held.iter().all(|read| read.region.is_some()));
+    assert_eq!((read().region, read().data.len()), (None, 1));
+    held.pop();
+    assert!(read().region.is_some());
+}
+
+#[test]
+fn the_batches_before_the_lost_end_of_a_file_are_read() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let path = crate::log::files::segment_path(folder(), Offset::FIRST);
+    let file = node.disk.open(&path, OpenMode::Write).expect("there");
+    let one = batch(&[&"v".repeat(100)]).len() as u64;
+    file.set_len(100 * one).expect("cut");
+    let read = log.read(request(0, 200, 1 << 20, 1000)).expect("read");
+    assert_eq!(read.end, Some(offset(100)));
+}
+
+/// Reports the flushed end of a log.
+struct Forward(mpsc::Sender<Offset>);
+
+impl LogListener for Forward {
+    fn flushed(&self, end: Offset) {
+        self.0.send(end).expect("the test waits");
+    }
+
+    fn refused(&self, _: Offset) {}
+}
+
+#[test]
+fn a_region_ends_before_the_deferred_writes() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let (flushed, is_flushed) = mpsc::channel();
+    let listener = Arc::new(Forward(flushed));
+    log.set_listener(Arc::downgrade(&listener) as _);
+    append(&log, batch(&["deferred"]), 0).expect("appended");
+    assert_eq!(is_flushed.recv(), Ok(offset(201)));
+
+    let first = log.read(request(0, 201, 1 << 20, 1000)).expect("read");
+    assert!(first.region.is_some());
+    assert_eq!(first.end, Some(offset(200)));
+    let rest = log.read(request(200, 201, 1 << 20, 1)).expect("read");
+    assert_eq!((rest.region, rest.end), (None, Some(offset(201))));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// With gaps from compaction, too.
+    #[test]
+    fn a_region_has_the_bytes_that_a_copy_would_have(
+        batches in prop::collection::vec((1..4_usize, 0..400_usize, 0..60_u8), 1..150),
+        index_interval_bytes in prop::sample::select(vec![1_u32, 300, 4096, 1 << 30]),
+        segment_bytes in 3000..40_000_u32,
+        is_compacted in any::<bool>(),
+        reads in prop::collection::vec((0.0..1.0_f64, 0.0..1.2_f64, 0..30_000_usize, 1..2000_usize), 60),
+    ) {
+        let node = Node::start(SimDisk::new());
+        let base = if is_compacted { compacted() } else { small_segments() };
+        let log = node.log(LogConfig { segment_bytes, index_interval_bytes, ..base });
+        for (records, value_bytes, key) in batches {
+            let mut builder = BatchBuilder::new(Compression::None);
+            for _ in 0..records {
+                builder.push(START_MS, Some(&[key]), Some(&vec![key; value_bytes]), std::iter::empty());
+            }
+            append_flushed(&node, &log, builder.build());
+        }
+        node.maintain();
+        let end = log.offsets().flushed_end.get() as f64;
+        for (from, upto, max_bytes, min_region_bytes) in reads {
+            let (from, upto) = ((from * end) as i64, (upto * end) as i64);
+            // This read also loads the index.
+            let copy = read(&log, offset(from), offset(upto), max_bytes).expect("read");
+            let read = log.read(request(from, upto, max_bytes, min_region_bytes)).expect("read");
+            let Some(region) = read.region else {
+                prop_assert_eq!(read.data, copy.data);
+                continue;
+            };
+            let (sent, copied) = (region.read(usize::MAX).expect("read"), copy.data.concat());
+            prop_assert!((min_region_bytes..=max_bytes).contains(&sent.len()));
+            // A copy may end earlier, because it is taken from a buffer of a fixed size.
+            prop_assert!(sent.starts_with(&copied) && !copied.is_empty());
+            // The next read continues exactly after the region.
+            let next = read.end.expect("a region has an end");
+            prop_assert!(next <= offset(upto));
+            let whole = super::read(&log, offset(from), offset(upto), 1 << 20).expect("read").data.concat();
+            prop_assert!(whole.starts_with(&sent));
+            if whole.len() > sent.len() {
+                let rest = super::read(&log, next, offset(upto), 1 << 20).expect("read").data.concat();
+                prop_assert_eq!(&whole[sent.len()..], &rest[..]);
+                let header = BatchHeader::read(&rest).expect("a batch");
+                prop_assert!(sent.len() + header.size() > max_bytes, "no more fits");
+            }
+        }
+    }
+}
