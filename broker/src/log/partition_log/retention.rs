@@ -93,8 +93,9 @@ impl Log {
         // An active segment without records has no file yet. Without any file, the next start would
         // not know where the log ends.
         self.create_empty_segment_file(base)?;
-        self.state.lock().remove_oldest_segments(removed.len());
         let disk = &*self.context.disk;
+        maintenance.snapshots.sync_latest(disk, &self.folder)?;
+        self.state.lock().remove_oldest_segments(removed.len());
         let delay_ms = self.config.load().file_delete_delay_ms;
         for segment in &removed {
             self.context.wal.retire(segment.file().wal_file())?;

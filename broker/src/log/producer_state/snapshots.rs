@@ -1,11 +1,11 @@
 //! The producer snapshots of a log: files with the producer state at some offsets, so that recovery
 //! and truncation read the log only from there on.
 
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 
 use crate::ids::Offset;
-use crate::io::disk::{Disk, OpenMode, remove_if_there};
+use crate::io::disk::{Disk, OpenMode, is_full_error, remove_if_there};
 use crate::log::error::LogError;
 use crate::log::files;
 
@@ -110,6 +110,21 @@ impl ProducerSnapshots {
         }
         self.latest_version = version;
         Ok(())
+    }
+
+    /// Makes the latest snapshot durable. Needed before batches are removed, because recovery can't
+    /// compute the state from them any more. A full disk is no error, because the removal frees it.
+    pub(crate) fn sync_latest(&self, disk: &dyn Disk, folder: &Path) -> Result<(), LogError> {
+        let Some(at) = self.latest else { return Ok(()) };
+        let path = files::snapshot_path(folder, at);
+        let synced = disk
+            .open(&path, OpenMode::Read)
+            .and_then(|file| file.sync_all())
+            .and_then(|()| disk.sync_dir(folder));
+        match synced {
+            Err(error) if is_full_error(&error) || error.kind() == ErrorKind::NotFound => Ok(()),
+            synced => synced.map_err(LogError::io("syncing", &path)),
+        }
     }
 
     /// Removes the snapshots above `to`, because the log was truncated.

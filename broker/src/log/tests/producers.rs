@@ -267,3 +267,22 @@ fn changed_options_apply_to_the_next_maintenance() {
     node.maintain();
     assert_eq!(log.producers(), []);
 }
+
+#[test]
+fn a_producer_whose_batches_were_removed_is_known_after_a_power_loss() {
+    for seed in 0..20 {
+        let node = Node::start(SimDisk::new());
+        let log = node.log(small_segments());
+        append_flushed(&node, &log, idempotent_batch(0));
+        for _ in 0..60 {
+            append_flushed(&node, &log, batch(&["filler"]));
+        }
+        log.delete_records(offset(55)).expect("deleted");
+        node.maintain();
+        node.maintain();
+        assert_eq!(log.producers().len(), 1);
+        drop(log);
+        let log = node.crash(seed).log(small_segments());
+        assert_eq!(log.producers().len(), 1, "seed {seed}");
+    }
+}
