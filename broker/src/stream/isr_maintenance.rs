@@ -43,10 +43,13 @@ pub async fn maintain_isrs(
                 to_check = requested.iter().filter_map(|id| partitions.get(id)).collect();
             }
             _ = ticks.tick() => {
-                to_check = partitions.all().into();
-                let now = clock.monotonic();
-                for partition in &to_check {
+                let (all, now) = (partitions.all(), clock.monotonic());
+                for partition in &all {
                     partition.tick(now, lag_max);
+                }
+                // Otherwise the first partitions could take all proposals, again and again.
+                if to_check.is_empty() {
+                    to_check = all.into();
                 }
             }
         }
