@@ -281,7 +281,7 @@ impl<H: ApiRequestHandler> Connections<H> {
             tracing::warn!("some requests did not finish before the shutdown timeout");
             self.tasks.shutdown().await;
         }
-        self.threads.stop();
+        self.threads.stop().await;
     }
 }
 

@@ -1,7 +1,8 @@
 //! The partitions of one topic.
 //!
 //! They are kept in a persistent tree. A change of one partition copies a few nodes of the tree, and
-//! a comparison skips the nodes that both trees share. So neither grows with the size of the topic.
+//! a comparison skips the nodes that both trees share. So both grow only with the logarithm of the
+//! topic's size.
 
 use std::ops::Index;
 use std::sync::Arc;

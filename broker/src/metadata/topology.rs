@@ -224,8 +224,8 @@ impl Topic {
         partitions.map(|(index, partition)| (self.partition_id(index), partition))
     }
 
-    /// The partitions that are new or differ from those of an `earlier` state of this topic. The
-    /// cost depends only on the differences.
+    /// The partitions that are new or differ from those of an `earlier` state of this topic. This
+    /// is cheap if one was derived from the other, and linear otherwise.
     pub fn changed_since<'a>(
         &'a self,
         earlier: &'a Self,

@@ -227,7 +227,7 @@ impl Server {
         self.planes.coordinators.groups.release();
         self.kafka_tasks.stop().await;
         let dir = self.planes.stop().await?;
-        self.transaction_threads.stop();
+        self.transaction_threads.stop().await;
         self.http_tasks.stop().await;
         // This unlocks the data folder. All ports are free by now, so the next process can start.
         drop(dir);

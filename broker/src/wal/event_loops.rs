@@ -13,6 +13,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
 use super::inline_commit::run_event_loop;
+use crate::io::blocking;
 
 const STACK_BYTES: usize = 1 << 20;
 
@@ -83,10 +84,10 @@ impl EventLoops {
     }
 
     /// Stops the threads, and waits until they have ended.
-    pub fn stop(mut self) {
+    pub async fn stop(mut self) {
         self.stop.cancel();
-        for event_loop in self.threads.drain(..) {
-            if let Err(panic) = event_loop.thread.join() {
+        for event_loop in std::mem::take(&mut self.threads) {
+            if let Err(panic) = blocking(move || event_loop.thread.join()).await {
                 std::panic::resume_unwind(panic);
             }
         }

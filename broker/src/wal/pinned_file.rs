@@ -27,7 +27,7 @@ impl WalFile {
         }))
     }
 
-    /// Must be called before flushed appends are cut off.
+    /// Must be called before and after flushed appends are cut off.
     pub fn invalidate_regions(&self) {
         self.truncations.fetch_add(1, Ordering::SeqCst);
     }

@@ -84,7 +84,9 @@ async fn alter(
         .change_state(&group, StateRequest::Reset(offsets))
         .await
     {
-        Err(error) if !is_empty || error != GroupError::not_found(&group) => Err(error),
-        _ => Ok(responses),
+        // Without a known partition the group is not created. Each partition has its own error.
+        Err(error) if is_empty && error == GroupError::not_found(&group) => Ok(responses),
+        Err(error) => Err(error),
+        Ok(_) => Ok(responses),
     }
 }

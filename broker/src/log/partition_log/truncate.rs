@@ -185,6 +185,8 @@ impl Log {
         last_file
             .set_len(u64::from(last.size()))
             .map_err(LogError::io("truncating", path))?;
+        // Again, for regions that were made meanwhile.
+        last.file().wal_file().invalidate_regions();
         last_file
             .sync_all()
             .map_err(LogError::io("syncing", path))?;

@@ -191,7 +191,7 @@ async fn a_failed_round_of_an_event_loop_acknowledges_nothing_and_ends_the_wal()
             (writer, rounds)
         })
         .await;
-        loops.stop();
+        loops.stop().await;
         assert!(matches!(wal.shutdown(), Err(WalError::Ended)));
         assert_eq!(writer.watch.flushed.borrow().0, writer.token - 1);
         if wal.stats().inline_rounds > rounds_before {
