@@ -273,7 +273,7 @@ fn a_producer_whose_batches_were_removed_is_known_after_a_power_loss() {
     for seed in 0..20 {
         let node = Node::start(SimDisk::new());
         let log = node.log(small_segments());
-        append_flushed(&node, &log, idempotent_batch(0));
+        append_flushed(&node, &log, idempotent_batch(0, 0, &["first"]));
         for _ in 0..60 {
             append_flushed(&node, &log, batch(&["filler"]));
         }
