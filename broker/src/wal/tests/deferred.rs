@@ -9,9 +9,14 @@ const DEFERRED: u64 = 64 << 10;
 
 /// Opens a WAL, waits until it has its reserve file, and writes `before` to its file.
 fn fixture(before: &[u8]) -> Fixture {
+    scaled_fixture(before, 1)
+}
+
+/// The same with a journal and a reserve file that are so many times larger.
+fn scaled_fixture(before: &[u8], scale: u64) -> Fixture {
     let options = WalOptions {
-        deferred_bytes: DEFERRED,
-        journal_file_bytes: 128 << 10,
+        deferred_bytes: scale * DEFERRED,
+        journal_file_bytes: scale * (128 << 10),
         open_files: 64,
         ..options()
     };
@@ -21,13 +26,13 @@ fn fixture(before: &[u8]) -> Fixture {
         PathBuf::from("/data/wal/topic/1/0.log"),
         Weak::<RecordingListener>::new(),
     );
-    for token in 0..10 {
+    for token in 0..10 * scale {
         append(&f.wal, &other, token * 8000, &[9; 8000], token);
         f.stepper.run().expect("committed");
     }
     assert_eq!(
         contents(&f.disk, Path::new(RESERVE_FILE)).map(|bytes| bytes.len() as u64),
-        Some(DEFERRED)
+        Some(scale * DEFERRED)
     );
     f.append(0, before, 1);
     f.stepper.sync_all().expect("synced");
@@ -218,23 +223,24 @@ fn a_failed_write_of_what_was_put_off_is_final() {
 
 #[test]
 fn writes_end_at_multiples_of_64_kib_and_the_rest_is_deferred() {
-    let mut f = fixture(b"first ");
+    let mut f = scaled_fixture(b"first ", 8);
     let mut expected = b"first ".to_vec();
     for token in 2..120 {
         let data = vec![token as u8; token as usize * 1777 % 7000 + 1];
         f.append(expected.len() as u64, &data, token);
         expected.extend(data);
         // Rounds have one append or two. Background jobs would write what is deferred.
-        if token % 3 == 0 || !f.stepper.commit().expect("committed") {
+        if token % 3 == 0 {
             continue;
         }
         while f.stepper.commit().expect("committed") {}
         let written = on_disk(&f);
         let flushed = f.file.len().expect("a length") as usize;
         assert_eq!(written.len(), (flushed - flushed % (64 << 10)).max(6));
+        assert_eq!(flushed, expected.len());
         let mut read = vec![0; flushed];
         f.file.read_exact_at(&mut read, 0).expect("read");
-        assert_eq!(read, expected[..flushed]);
+        assert_eq!(read, expected);
     }
     assert!(on_disk(&f).len() >= 64 << 10, "a write unit was filled");
     f.stepper.run().expect("committed");
