@@ -267,7 +267,8 @@ async fn clients_that_send_nothing_do_not_keep_others_out() {
         echo(&mut last, b"in").await.unwrap();
         echo(&mut first, b"after").await.unwrap();
         silent[0].wait_for_close().await;
-        assert_eq!(server.metrics.connections.get(), 4, "one has made room");
+        // Only one has made room. It is counted a moment after its socket is closed.
+        server.wait_for_connections(4).await;
     }
 }
 
