@@ -4,7 +4,7 @@
     profile.py [LOAD...]
 
 Needs perf, the rights of root, a release build (CHRONIK_BIN), and the load generator in CHRONIK_PEER. Each load runs
-three times, because counting disturbs the samples: for the CPU time by part, for system calls, and for allocations.
+several times, because each measurement would disturb the others.
 """
 
 import collections
@@ -12,6 +12,7 @@ import json
 import os
 import re
 import signal
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -20,7 +21,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 PORT = int(os.environ.get("PORT", "19092"))
-SECONDS = 3
+SECONDS = 2
 LOADS = {
     "128 tasks": f"produce --acks 1 --tasks 128 --seconds {SECONDS} --topic tasks",
     "flood 256 B": f"produce --acks 1 --linger-ms 5 --seconds {SECONDS} --topic flood",
@@ -28,12 +29,12 @@ LOADS = {
     "consume": "consume --topic fill",
 }
 FILL = "produce --acks 1 --linger-ms 5 --size 1024 --count 600000 --topic fill"
-# A sample belongs to the first part that matches one of its functions. For this process that is only the innermost one.
+# A sample belongs to the first part that matches its stack in the kernel, or else its innermost function.
 PARTS = {
-    "segment writeback": r"ext4_do_writepages|file_write_and_wait_range.*wal-sync",
+    "segment writeback": r"ext4_do_writepages|fdatasync.* wal-sync",
     "segment writes and reads": r"ext4_buffered_write_iter|filemap_read|openat",
     "journal writes and flushes": r"iomap_dio_rw|ext4_file_write_iter|fdatasync|__libc_pwrite",
-    "sockets": r"sys_(sendto|recvfrom|writev|sendfile)|^(__send|__libc_recv|writev)",
+    "sockets": r"sys_(sendto|recvfrom|sendfile)|do_writev|^(__send|__libc_recv|writev)",
     "waiting and waking": r"epoll|futex|eventfd|schedule|^syscall |^__GI___libc_write",
     "copies": r"^__mem(move|cpy|set)",
     "CRC": r"^crc_fast",
@@ -95,16 +96,20 @@ def shares(samples):
     """The share of each part in the output of `perf script`."""
     counts = collections.Counter()
     for sample in samples.strip().split("\n\n"):
-        thread, *frames = [line.split(maxsplit=1)[-1] if line[0].isspace() else line for line in sample.splitlines()]
-        stack = " ".join([*frames, thread.strip()])
+        thread, *lines = sample.splitlines()
+        frames = [line.split(maxsplit=1) for line in lines]
+        # A release build has no frame pointers, so the callers in the process are unknown.
+        frames = [frame for frame in frames if len(frame[0]) == 16] or frames[:1]
+        stack = " ".join([*(frame[-1] for frame in frames), thread.strip()])
         counts[next((part for part, pattern in PARTS.items() if re.search(pattern, stack)), OTHER)] += 1
     return {part: counts[part] / counts.total() for part in [*PARTS, OTHER]}
 
 
 def profile(node, arguments, probes):
     data = node.work / "perf.data"
-    report, requests = node.under_perf(arguments, "record", "-g", "--kernel-callchains", "-F", "1999", "-o", data)
-    cpu = report["broker"]["us_per_msg"]
+    node.load(arguments)
+    cpu = statistics.median(node.load(arguments)["broker"]["us_per_msg"] for _ in range(3))
+    report, requests = node.under_perf(arguments, "record", "-g", "-F", "1999", "-o", data)
     column = {"CPU for a record, µs": f"{cpu:.2f}"}
     for part, share in shares(run("perf", "script", "-i", data, "-F", "comm,ip,sym", "--no-inline")).items():
         column[f"… {part}"] = f"{share * cpu:.2f}"
