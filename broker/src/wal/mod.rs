@@ -13,8 +13,8 @@
 //! acknowledgement), `round` (the appends of a round, grouped by file), `file` and
 //! `deferred_writes` (a file and its unwritten end), `journal` (the format) and `journal::ring`
 //! (the journal's files), `background` (syncing files), `reserve_file` (disk space for deferred
-//! writes), `recovery` (replay), `threads` and `driver` (what runs the rounds), `event_loops` and `inline_commit`
-//! (threads of callers that commit small rounds themselves).
+//! writes), `recovery` (replay), `threads` and `driver` (what runs the rounds), `event_loops` and
+//! `inline_commit` (threads of callers that commit small rounds themselves).
 
 mod background;
 mod committer;

@@ -108,8 +108,8 @@ impl CommitRound {
             .sort_unstable_by_key(|entry| (entry.index, entry.append.token));
     }
 
-    /// Writes or defers the appends of each file. Appends for
-    /// which there is no space are marked as refused.
+    /// Writes or defers the appends of each file. Appends for which there is no space are marked as
+    /// refused.
     pub(super) fn write(&mut self) -> Result<(), WalError> {
         for appends in self.appends.chunk_by(|one, next| one.index == next.index) {
             let file_appends = &mut self.files[appends[0].index];
