@@ -87,6 +87,7 @@ impl<'a> Records<'a> {
         }
     }
 
+    #[inline]
     fn read(&mut self) -> Result<Record<'a>, RecordFormatError> {
         if self.cursor.bytes.is_empty() {
             return Err(RecordFormatError::TooFew);
@@ -139,6 +140,7 @@ impl<'a> Records<'a> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordFormatError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.left == 0 {
             if self.cursor.bytes.is_empty() {
@@ -162,6 +164,7 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
+    #[inline]
     fn take(&mut self, count: usize) -> Result<&'a [u8], RecordFormatError> {
         let (front, rest) = self
             .bytes
@@ -172,6 +175,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a field with its length. A negative length is null, as in Kafka.
+    #[inline]
     fn nullable(&mut self) -> Result<Option<&'a [u8]>, RecordFormatError> {
         let length = self.varint()?;
         if length < 0 {
@@ -181,6 +185,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    #[inline]
     fn varint(&mut self) -> Result<i32, RecordFormatError> {
         let raw = self.unsigned(5)?;
         if raw > u64::from(u32::MAX) {
@@ -190,6 +195,7 @@ impl<'a> Cursor<'a> {
         Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
+    #[inline]
     fn varlong(&mut self) -> Result<i64, RecordFormatError> {
         let raw = self.unsigned(10)?;
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
