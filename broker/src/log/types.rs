@@ -174,8 +174,8 @@ pub struct LogReadRequest {
     /// Whether the calling thread may wait for the disk. If not, a read of something that is not in
     /// the page cache fails with [`super::ReadError::WouldBlock`].
     pub may_block: bool,
-    /// Batches of at least this size that are in the page cache are returned as
-    /// [`ReadBatches::region`]. With `None` all batches are copied to memory.
+    /// Batches of at least this size may be returned as [`ReadBatches::region`].
+    /// With `None` all batches are copied to memory.
     pub min_region_bytes: Option<usize>,
 }
 

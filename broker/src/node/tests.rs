@@ -52,6 +52,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
             journal_files: 3,
             queue_bytes: 256 << 10,
             direct_sync_bytes: 8 << 10,
+            writeback_bytes: 4 << 10,
             deferred_bytes: 64 << 10,
             reserve_bytes: 0,
             open_files: 32,

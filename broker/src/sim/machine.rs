@@ -450,6 +450,7 @@ impl NodeProcess {
                 journal_files: 3,
                 queue_bytes: 256 << 10,
                 direct_sync_bytes: 8 << 10,
+                writeback_bytes: 512,
                 deferred_bytes: DEFERRED_BYTES,
                 reserve_bytes: RESERVE_BYTES,
                 open_files: 32,

@@ -1,5 +1,5 @@
-//! Background jobs: syncing files whose appends are in the journal, and preparing journal files and
-//! the reserve file.
+//! Background jobs: writing back and syncing files whose appends are in the journal, and preparing
+//! journal files and the reserve file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,8 @@ pub(super) const MAX_FILES_SYNCED_SINGLY: usize = 64;
 /// A job for the background thread.
 pub(super) enum BackgroundJob {
     Sync(SyncPass),
+    /// Writes a busy file's dirty pages to the disk, so that the next sync pass finds few.
+    WriteBack(Arc<WalFile>),
     /// Creates a journal file with this path and size.
     PrepareJournalFile(PathBuf, u64),
     /// Creates the reserve file, which keeps disk space for deferred writes.
@@ -48,12 +50,18 @@ pub(super) struct SyncPass {
 impl BackgroundJob {
     /// Runs the job. An error is fatal, because the page cache may have lost the data that was to
     /// be synced. The job keeps its waiters until it is dropped, so that `on_fatal` gets the error
-    /// before they are notified.
-    pub(super) fn run(&mut self, context: &WalContext) -> Result<JobResult, WalError> {
+    /// before they are notified. Returns the result if the committer waits for one.
+    pub(super) fn run(&mut self, context: &WalContext) -> Result<Option<JobResult>, WalError> {
         match self {
+            Self::WriteBack(file) => {
+                context
+                    .write_back(file)
+                    .context("write back", file.path())?;
+                Ok(None)
+            }
             Self::Sync(pass) => {
                 pass.sync(context)?;
-                Ok(JobResult::Synced(std::mem::take(pass)))
+                Ok(Some(JobResult::Synced(std::mem::take(pass))))
             }
             Self::PrepareJournalFile(path, bytes) => {
                 let reserve = context.options.reserve_bytes;
@@ -62,7 +70,7 @@ impl BackgroundJob {
                 });
                 let file = postpone_without_descriptor(prepared, path)
                     .context("prepare journal file", path)?;
-                Ok(JobResult::Prepared(file))
+                Ok(Some(JobResult::Prepared(file)))
             }
             Self::CreateReserveFile => {
                 let reserve_file = &context.reserve_file;
@@ -71,7 +79,7 @@ impl BackgroundJob {
                     .with_descriptor(|| reserve_file.create(context.options.reserve_bytes));
                 postpone_without_descriptor(created, reserve_file.path())
                     .context("create", reserve_file.path())?;
-                Ok(JobResult::ReserveFileCreated)
+                Ok(Some(JobResult::ReserveFileCreated))
             }
         }
     }

@@ -128,6 +128,7 @@ impl Committer {
         self.sync_directly(budget)?;
         if self.journals {
             self.journal()?;
+            self.start_writeback();
         }
         self.acknowledge();
         self.start_jobs(false);
@@ -336,6 +337,21 @@ impl Committer {
             written.context("write and sync journal", &path)?,
         );
         Ok(())
+    }
+
+    /// Starts the writeback of the files that this round has made grow past a step.
+    fn start_writeback(&mut self) {
+        let step = self.context.options.writeback_bytes;
+        for appends in &self.round.files {
+            let passes_step = step > 0 && appends.start % step + appends.bytes >= step;
+            if passes_step
+                && appends.refused.is_none()
+                && self.context.request_writeback(&appends.file)
+            {
+                self.jobs
+                    .push_back(BackgroundJob::WriteBack(appends.file.clone()));
+            }
+        }
     }
 
     /// Writes an empty round, which durably marks the older part of the journal as spent. After an

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use super::handle_cache::HandleCache;
 use super::queue::{AdmissionControl, OperationQueue};
@@ -27,6 +27,7 @@ pub(super) struct WalContext {
     pub(super) cache: Arc<HandleCache>,
     pub(super) reserve_file: Arc<ReserveFile>,
     pub(super) counters: WalCounters,
+    pub(super) queued_writebacks: AtomicUsize,
     full: AtomicBool,
     written_since_check: AtomicU64,
 }
@@ -46,6 +47,7 @@ impl WalContext {
             admission_control: AdmissionControl::new(options.queue_bytes),
             queue: OperationQueue::default(),
             counters: WalCounters::default(),
+            queued_writebacks: AtomicUsize::new(0),
             full: AtomicBool::new(false),
             written_since_check: AtomicU64::new(0),
             disk,

@@ -110,8 +110,9 @@ impl Stepper {
         let Some(mut job) = self.jobs.pop_front() else {
             return Ok(false);
         };
-        let result = job.run(&self.context)?;
-        self.context.queue.push(Operation::JobFinished(result));
+        if let Some(result) = job.run(&self.context)? {
+            self.context.queue.push(Operation::JobFinished(result));
+        }
         Ok(true)
     }
 

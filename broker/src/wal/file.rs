@@ -12,6 +12,7 @@ use super::deferred_writes::{DeferredWrites, Slices, split_at, total_len};
 use super::handle_cache::{CachedFile, EvictionPolicy, HandleCache};
 use super::journal::{FileId, Position};
 use super::reserve_file::{DeferringFile, ReserveFile, disk_space_for};
+use super::writeback::Writeback;
 use super::{FlushListener, IoContext, Refusal, WalError};
 use crate::io::disk::{DiskFile, OpenMode, ReadAt, is_full_error, is_out_of_descriptors};
 
@@ -33,11 +34,14 @@ pub struct WalFile {
     recently_used: AtomicBool,
     /// The number of calls of `invalidate_regions`.
     pub(super) truncations: AtomicU64,
+    pub(super) writeback: Writeback,
     reserve_file: Arc<ReserveFile>,
     /// Locked after the reserve file's `space` and before `state`; held while the deferred writes
     /// are written.
     deferred: Mutex<DeferredWrites>,
     state: Mutex<FileState>,
+    /// Whether a sync has failed. Held during a sync; no other lock is taken meanwhile.
+    sync_failed: Mutex<bool>,
     /// Used only by the committer.
     pub(super) commit: Mutex<CommitState>,
 }
@@ -110,9 +114,11 @@ impl WalFile {
             listener,
             recently_used: AtomicBool::new(false),
             truncations: AtomicU64::new(0),
+            writeback: Writeback::default(),
             reserve_file,
             deferred: Mutex::default(),
             state: Mutex::default(),
+            sync_failed: Mutex::default(),
             commit: Mutex::default(),
         })
     }
@@ -168,9 +174,8 @@ impl WalFile {
         }
     }
 
-    #[cfg(test)]
-    pub(super) fn is_open(&self) -> bool {
-        self.state.lock().handle.is_some()
+    pub(super) fn handle_if_open(&self) -> Option<Arc<dyn DiskFile>> {
+        self.state.lock().handle.clone()
     }
 
     /// Writes appends that begin at `start`, the end of the file. Defers what does not fill a write
@@ -242,7 +247,8 @@ impl WalFile {
                 handle
                     .set_len(from.min(refused_from))
                     .context("truncate", path)?;
-                handle.sync_all().context("sync", path)?;
+                self.sync_exclusively(|| handle.sync_all())
+                    .context("sync", path)?;
                 Ok(Some(Refusal::DiskFull(path.to_owned())))
             }
             other => {
@@ -289,7 +295,7 @@ impl WalFile {
     fn try_write_deferred(&self) -> io::Result<u64> {
         let mut deferred = self.deferred.lock();
         if !deferred.is_empty() {
-            let handle = self.state.lock().handle.clone();
+            let handle = self.handle_if_open();
             let handle = handle.expect("a file with deferred writes stays open until it is synced");
             handle.write_all_at(&[IoSlice::new(deferred.bytes())], deferred.start())?;
             self.clear_deferred(&mut deferred);
@@ -326,9 +332,25 @@ impl WalFile {
                 opened => opened?,
             },
         };
-        handle.sync_data()?;
+        self.sync_exclusively(|| handle.sync_data())?;
         self.set_synced(writes);
         Ok(())
+    }
+
+    /// Runs one sync of the file at a time, and fails all after one has failed. Linux reports lost
+    /// pages only once for an open file. So another thread's sync would succeed, and that thread
+    /// could acknowledge them before the process ends.
+    pub(super) fn sync_exclusively(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let mut has_failed = self.sync_failed.lock();
+        if *has_failed {
+            return Err(io::Error::other("an earlier sync of the file has failed"));
+        }
+        sync().inspect_err(|_| *has_failed = true)
+    }
+
+    pub(super) fn has_unsynced_writes(&self) -> bool {
+        let state = self.state.lock();
+        state.synced < state.writes
     }
 
     fn is_synced(&self, writes: u64) -> bool {

@@ -12,9 +12,9 @@
 //! Reading order: `queue` (operations of the callers), `committer` (one round from start to
 //! acknowledgement), `round` (the appends of a round, grouped by file), `file` and
 //! `deferred_writes` (a file and its unwritten end), `journal` (the format) and `journal::ring`
-//! (the journal's files), `background` (syncing files), `reserve_file` (disk space for deferred
-//! writes), `recovery` (replay), `threads` and `driver` (what runs the rounds), `event_loops` and
-//! `inline_commit` (threads of callers that commit small rounds themselves).
+//! (the journal's files), `background` and `writeback` (syncing files), `reserve_file` (disk space
+//! for deferred writes), `recovery` (replay), `threads` and `driver` (what runs the rounds),
+//! `event_loops` and `inline_commit` (threads of callers that commit small rounds themselves).
 
 mod background;
 mod committer;
@@ -35,6 +35,7 @@ mod stats;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod writeback;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -77,6 +78,9 @@ pub struct WalOptions {
     /// A file that gets at least this many bytes in one round is synced directly instead of being
     /// journalled.
     pub direct_sync_bytes: usize,
+    /// A file is written back in the background each time it has grown by this much. 0 disables
+    /// that; [`Durability::Os`] leaves it to the kernel.
+    pub writeback_bytes: u64,
     /// Maximum number of bytes that are in the journal and not yet in their files. The reserve file
     /// keeps as much disk space for them. 0 disables deferred writes; [`Durability::Os`] never
     /// defers.

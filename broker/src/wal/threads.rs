@@ -168,7 +168,8 @@ impl SharedState {
         let context = &self.worker.context;
         for mut job in work {
             match job.run(context) {
-                Ok(result) => context.queue.push(Operation::JobFinished(result)),
+                Ok(Some(result)) => context.queue.push(Operation::JobFinished(result)),
+                Ok(None) => {}
                 Err(error) => return self.worker.fail(&error),
             }
         }

@@ -114,6 +114,10 @@ pub trait DiskFile: ReadAt {
     /// Sends at most `len` bytes to a socket with `sendfile`. Returns 0 at the end of the file, and
     /// `Unsupported` if the file system can't do that.
     fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize>;
+    /// Reads `len` bytes, or as many as there are, into the page cache without copying them.
+    fn load(&self, position: u64, len: usize) -> io::Result<()>;
+    /// Removes the clean pages before `end` from the page cache.
+    fn evict_before(&self, end: u64) -> io::Result<()>;
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
     /// Makes the contents durable (fdatasync).

@@ -2,7 +2,8 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::BorrowedFd;
+use std::num::NonZeroU64;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -258,6 +259,28 @@ impl DiskFile for RealFile {
         }
     }
 
+    /// Uses `sendfile` to `/dev/null`, because `readahead` and `POSIX_FADV_WILLNEED` don't wait for
+    /// the disk.
+    fn load(&self, position: u64, len: usize) -> io::Result<()> {
+        let null = OpenOptions::new().write(true).open("/dev/null")?;
+        let mut done = 0;
+        while done < len {
+            match self.send_to(null.as_fd(), position + done as u64, len - done)? {
+                0 => break,
+                sent => done += sent,
+            }
+        }
+        Ok(())
+    }
+
+    fn evict_before(&self, end: u64) -> io::Result<()> {
+        // Without a length the advice would apply to the whole file.
+        match NonZeroU64::new(end) {
+            None => Ok(()),
+            len => Ok(fadvise(&self.0, 0, len, Advice::DontNeed)?),
+        }
+    }
+
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.0.set_len(length)
     }
@@ -308,6 +331,33 @@ mod tests {
             .read_exact_at(&mut [0; 8], expected.len() as u64 - 4)
             .expect_err("beyond the end");
         assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn an_evicted_file_is_loaded_into_the_page_cache_up_to_its_end() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let file = RealDisk
+            .open(&folder.path().join("f"), OpenMode::CreateNew)
+            .expect("made");
+        let bytes: Vec<u8> = (0..3_u32 << 20).map(|n| (n % 251) as u8).collect();
+        file.write_all_at(&[IoSlice::new(&bytes)], 0)
+            .expect("written");
+        file.sync_data().expect("synced");
+        file.evict_before(u64::from(u32::MAX)).expect("evicted");
+        // A file system in memory evicts nothing, and others may not tell what is cached.
+        let probe = file.read_cached_at(&mut [0], 0);
+        if probe.is_ok() {
+            eprintln!("skipped: the page cache is not visible here");
+            return;
+        }
+        assert_eq!(
+            probe.expect_err("evicted").kind(),
+            io::ErrorKind::WouldBlock
+        );
+        file.load(1000, 2 * bytes.len()).expect("loaded");
+        let mut read = vec![0; bytes.len() - 1000];
+        assert_eq!(file.read_cached_at(&mut read, 1000).ok(), Some(read.len()));
+        assert!(read == bytes[1000..]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::DiskFile;
 
-/// Distance between two bytes that [`FileRegion::is_cached`] tests. The kernel evicts the pages of
+/// Distance between two bytes that [`FileRegion::check_cached`] tests. The kernel evicts the pages of
 /// a file in the order of their use, so a smaller gap is rare.
 const PROBE_BYTES: usize = 64 << 10;
 
@@ -58,22 +58,17 @@ impl FileRegion {
         self.len -= bytes;
     }
 
-    /// Whether the file has the whole region, and it is in the page cache. Tests samples only.
-    pub fn is_cached(&self) -> io::Result<bool> {
+    /// Returns `WouldBlock` unless the region is in the page cache, and `UnexpectedEof` if the file
+    /// ends within it. Tests samples only.
+    pub fn check_cached(&self) -> io::Result<()> {
+        let file = self.file.unchanged()?;
         let samples = (0..self.len).step_by(PROBE_BYTES);
         for at in samples.chain(self.len.checked_sub(1)) {
-            match self
-                .file
-                .unchanged()?
-                .read_cached_at(&mut [0], self.position + at as u64)
-            {
-                Ok(0) => return Ok(false),
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
-                Err(error) => return Err(error),
+            if file.read_cached_at(&mut [0], self.position + at as u64)? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Reads the beginning of the region, `max_bytes` at most.

@@ -118,6 +118,8 @@ impl Log {
             }
         });
         let write = state.append(placed, rules.config.index_interval_bytes, rules.now_ms);
+        // Consumers read from the leader.
+        write.file.keep_cached();
         let data = concatenate(batches);
         if let Some(observer) = state.observer() {
             observer.appended(base, data.clone());

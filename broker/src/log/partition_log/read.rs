@@ -151,6 +151,7 @@ impl Log {
             ReadSource::PageCache
         };
         let file = segment.file();
+        file.wal_file().keep_cached();
         let size = segment.flushed_size();
         let mut position = u64::from(
             if let Some(position) = file.next_read(source, request.from, size) {
@@ -162,9 +163,11 @@ impl Log {
                     .position
             },
         );
-        // After an error the batches are read. That reports the error if it concerns them.
-        if let Ok(Some((region, end))) = self.find_region(segment, position, request) {
-            return Ok(SegmentRead::Region(region, end));
+        match self.find_region(segment, source, position, request) {
+            Ok(Some((region, end))) => return Ok(SegmentRead::Region(region, end)),
+            Err(error) if error.would_block() && !request.may_block => return Err(error),
+            // After an error the batches are read. That reports the error if it concerns them.
+            Ok(None) | Err(_) => {}
         }
         let limit = u64::from(size);
         loop {

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use super::Log;
 use super::read::{INDEX_GAP_BYTES, header_at, read_bytes};
 use crate::ids::Offset;
-use crate::io::disk::FileRegion;
+use crate::io::disk::{FileRegion, RegionFile};
 use crate::log::error::LogError;
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment, SegmentFile};
@@ -17,11 +17,13 @@ use crate::record::batch::{BatchHeader, HEADER_BYTES};
 
 impl Log {
     /// The batches for a request, and their end. `position` is that of a batch at or before the
-    /// first one. Returns `None` if the batches have to be read: they are too few, or not in the page
-    /// cache, or too many regions wait to be sent.
+    /// first one. Returns `None` if the batches have to be read: they are too few, or too many
+    /// regions wait to be sent. The region is in the page cache; if `source` allows it, it is read
+    /// into it first.
     pub(super) fn find_region(
         &self,
         segment: &Segment,
+        source: ReadSource,
         position: u64,
         request: LogReadRequest,
     ) -> Result<Option<(FileRegion, Offset)>, LogError> {
@@ -30,15 +32,23 @@ impl Log {
             .max_bytes
             .min(size.saturating_sub(position) as usize);
         let min_bytes = match request.min_region_bytes {
-            Some(bytes) if bytes <= available && !request.may_block => bytes as u64,
+            Some(bytes) if bytes <= available => bytes as u64,
             _ => return Ok(None),
         };
         let error = || LogError::io("reading", file.path());
+        // Pinned before any header is read, so that a truncation meanwhile invalidates the region.
         let Some(pinned) = file.wal_file().pin().map_err(error())? else {
             return Ok(None);
         };
         let written = file.wal_file().deferred_from().unwrap_or(size).min(size);
-        let mut headers = HeaderReader::new(file);
+        if source == ReadSource::Disk {
+            // In one piece, because the reads of headers would disturb the kernel's readahead.
+            pinned
+                .unchanged()
+                .and_then(|handle| handle.load(position, available + INDEX_GAP_BYTES))
+                .map_err(error())?;
+        }
+        let mut headers = HeaderReader::new(file, source);
         let is_before = |header: &BatchHeader| header.last_offset() < request.from.get();
         let (start, _) = headers.skip(position, written, is_before)?;
         let limit = written.min(start.saturating_add(request.max_bytes as u64));
@@ -48,7 +58,7 @@ impl Log {
         let last_offset = request.upto.since(file.base()).saturating_sub(1);
         let near_end = file.find(
             &*self.context.disk,
-            ReadSource::PageCache,
+            source,
             IndexTarget::OffsetAndPosition(
                 u32::try_from(last_offset).unwrap_or(u32::MAX),
                 limit.saturating_sub(1) as u32,
@@ -64,27 +74,27 @@ impl Log {
         }
         // If the indexed batch is the first one that is left out, the region ends where it begins.
         let end = end.unwrap_or_else(|| file.base().plus(near_end.relative_offset.into()));
-        file.set_next_read(end, stop as u32);
         let region = FileRegion::new(Arc::new(pinned), start, (stop - start) as usize);
-        Ok(region
-            .is_cached()
-            .map_err(error())?
-            .then_some((region, end)))
+        region.check_cached().map_err(error())?;
+        file.set_next_read(end, stop as u32);
+        Ok(Some((region, end)))
     }
 }
 
-/// Reads the headers of a segment's batches from the page cache.
+/// Reads the headers of a segment's batches.
 struct HeaderReader<'a> {
     file: &'a SegmentFile,
+    source: ReadSource,
     /// The bytes that were read last, and their position.
     buffer: BytesMut,
     position: u64,
 }
 
 impl<'a> HeaderReader<'a> {
-    fn new(file: &'a SegmentFile) -> Self {
+    fn new(file: &'a SegmentFile, source: ReadSource) -> Self {
         Self {
             file,
+            source,
             buffer: BytesMut::new(),
             position: 0,
         }
@@ -116,7 +126,7 @@ impl<'a> HeaderReader<'a> {
     fn read(&mut self, position: u64) -> Result<Option<BatchHeader>, LogError> {
         let buffered = self.position..=self.position + self.buffer.len() as u64;
         if !buffered.contains(&position) || !buffered.contains(&(position + HEADER_BYTES as u64)) {
-            self.buffer = read_bytes(self.file, ReadSource::PageCache, position, INDEX_GAP_BYTES)?;
+            self.buffer = read_bytes(self.file, self.source, position, INDEX_GAP_BYTES)?;
             self.position = position;
         }
         let bytes = &self.buffer[(position - self.position) as usize..];

@@ -51,6 +51,64 @@ fn a_large_read_from_the_page_cache_is_a_region() {
 }
 
 #[test]
+fn a_large_read_from_the_disk_is_loaded_into_the_page_cache_and_is_a_region() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let one = batch(&[&"v".repeat(100)]).len();
+    let cached = request(3, 200, 50 * one, 1000);
+    let expected = log.read(cached).expect("read").region.expect("a region");
+    let path = crate::log::files::segment_path(folder(), Offset::FIRST);
+    let file = node.disk.open(&path, OpenMode::Read).expect("there");
+    file.evict_before(u64::MAX).expect("evicted");
+    assert!(matches!(log.read(cached), Err(ReadError::WouldBlock)));
+
+    let blocking = LogReadRequest {
+        may_block: true,
+        ..cached
+    };
+    let read = log.read(blocking).expect("read");
+    let region = read.region.expect("a region");
+    region.check_cached().expect("loaded");
+    assert_eq!(region.read(usize::MAX).ok(), expected.read(usize::MAX).ok());
+    assert_eq!(read.end, Some(offset(53)));
+
+    // The kernel may evict the pages at once. Then the batches are copied.
+    node.disk.set_cold(true);
+    let copy = log.read(blocking).expect("read");
+    assert_eq!((copy.region, copy.end), (None, Some(offset(53))));
+}
+
+#[test]
+fn a_leader_keeps_its_records_in_the_page_cache_and_a_follower_only_the_newest() {
+    let (leader, follower) = (Node::start(SimDisk::new()), Node::start(SimDisk::new()));
+    let (original, copy) = (long_log(&leader), follower.log(LogConfig::default()));
+    let path = crate::log::files::segment_path(folder(), Offset::FIRST);
+    let is_cached = |node: &Node, from_end: u64| {
+        // The sync pass runs after all writeback jobs.
+        node.wal.sync_all().expect("synced");
+        let file = node.disk.open(&path, OpenMode::Read).expect("there");
+        let position = file.len().expect("a length") - from_end;
+        file.read_cached_at(&mut [0], position).is_ok()
+    };
+    assert!(is_cached(&leader, 20_000));
+    let replicate = |offsets: std::ops::Range<i64>| {
+        for from in offsets {
+            let batch = read(&original, offset(from), offset(from + 1), 1000).expect("read");
+            copy.append_as_follower(offset(from), batch.data[0].clone(), Admission::unbounded())
+                .expect("appended");
+            follower.wal.sync_all().expect("synced");
+        }
+    };
+    replicate(0..100);
+    assert!(!is_cached(&follower, 12_000) && is_cached(&follower, 2000));
+
+    // A consumer that fetches from the follower ends that.
+    read(&copy, offset(99), offset(100), 1000).expect("read");
+    replicate(100..200);
+    assert!(is_cached(&follower, 12_000));
+}
+
+#[test]
 fn a_region_fails_after_a_truncation_even_if_the_file_has_grown_again() {
     let node = Node::start(SimDisk::new());
     let log = long_log(&node);
@@ -144,6 +202,7 @@ proptest! {
         segment_bytes in 3000..40_000_u32,
         is_compacted in any::<bool>(),
         reads in prop::collection::vec((0.0..1.0_f64, 0.0..1.2_f64, 0..30_000_usize, 1..2000_usize), 60),
+        may_block in any::<bool>(),
     ) {
         let node = Node::start(SimDisk::new());
         let base = if is_compacted { compacted() } else { small_segments() };
@@ -161,7 +220,8 @@ proptest! {
             let (from, upto) = ((from * end) as i64, (upto * end) as i64);
             // This read also loads the index.
             let copy = read(&log, offset(from), offset(upto), max_bytes).expect("read");
-            let read = log.read(request(from, upto, max_bytes, min_region_bytes)).expect("read");
+            let request = LogReadRequest { may_block, ..request(from, upto, max_bytes, min_region_bytes) };
+            let read = log.read(request).expect("read");
             let Some(region) = read.region else {
                 prop_assert_eq!(read.data, copy.data);
                 continue;

@@ -274,7 +274,7 @@ fn checksum(bytes: &[u8]) -> u32 {
 }
 
 /// Maximum buffer size that an idle encoder keeps.
-const MAX_IDLE_BYTES: usize = 1 << 20;
+const MAX_IDLE_BYTES: usize = 4 << 20;
 
 /// Encodes a round. `finish` puts it into one buffer, so that it can be written with one call.
 #[derive(Debug)]

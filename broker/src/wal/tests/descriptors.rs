@@ -16,7 +16,7 @@ fn where_no_descriptor_is_left_idle_files_are_closed_and_the_open_is_tried_again
     );
     append(&f.wal, &idle, 0, b"data", 1);
     f.stepper.sync_all().expect("synced");
-    assert!(idle.is_open());
+    assert!(idle.handle_if_open().is_some());
     disk.fail(Operation::Create, "0.log", 1, EMFILE);
     f.append(0, b"data", 1);
     f.stepper.run().expect("committed");
@@ -27,7 +27,7 @@ fn where_no_descriptor_is_left_idle_files_are_closed_and_the_open_is_tried_again
             refused: vec![]
         }
     );
-    assert!(!idle.is_open());
+    assert!(idle.handle_if_open().is_none());
 }
 
 #[test]

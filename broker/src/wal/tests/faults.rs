@@ -670,7 +670,13 @@ fn at_most_so_many_files_are_kept_open() {
             .expect("read");
         assert_eq!(&read, b"data");
     }
-    assert!(files.iter().filter(|file| file.is_open()).count() <= 4);
+    assert!(
+        files
+            .iter()
+            .filter(|file| file.handle_if_open().is_some())
+            .count()
+            <= 4
+    );
 }
 
 #[test]
@@ -691,7 +697,13 @@ fn files_that_wait_for_their_sync_are_never_more_than_may_be_open() {
         append(&f.wal, file, 0, b"data", 1);
     }
     while f.stepper.commit().expect("committed") || f.stepper.run_job().expect("synced") {
-        assert!(files.iter().filter(|file| file.is_open()).count() <= 4);
+        assert!(
+            files
+                .iter()
+                .filter(|file| file.handle_if_open().is_some())
+                .count()
+                <= 4
+        );
     }
     for n in 0..40 {
         assert_eq!(

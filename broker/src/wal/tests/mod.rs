@@ -7,6 +7,7 @@ mod direct;
 mod faults;
 mod inline_commit;
 mod threads;
+mod writeback;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -29,6 +30,7 @@ fn options() -> WalOptions {
         journal_files: 3,
         queue_bytes: 1 << 20,
         direct_sync_bytes: 16 << 10,
+        writeback_bytes: 0,
         deferred_bytes: 0,
         reserve_bytes: 0,
         open_files: 16,

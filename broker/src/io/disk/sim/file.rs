@@ -1,6 +1,6 @@
 //! A simulated file: its contents in the page cache and on the disk, and the unsynced changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -19,6 +19,8 @@ pub(super) struct FileData {
     /// Whether the file was removed, so that its size no longer counts.
     pub(super) unlinked: bool,
     pub(super) modified_ms: i64,
+    /// The sectors that are not in the page cache.
+    evicted: BTreeSet<usize>,
 }
 
 impl FileData {
@@ -31,6 +33,31 @@ impl FileData {
         let count = buffer.len().min(self.cache.len() - from);
         buffer[..count].copy_from_slice(&self.cache[from..from + count]);
         count
+    }
+
+    /// How many bytes from `position` on can be read without the disk.
+    pub(super) fn cached_bytes(&self, position: u64) -> usize {
+        let position = position as usize;
+        match self.evicted.range(position / SECTOR..).next() {
+            Some(sector) if sector * SECTOR < self.cache.len() => {
+                (sector * SECTOR).saturating_sub(position)
+            }
+            _ => usize::MAX,
+        }
+    }
+
+    /// Brings a range into the page cache.
+    pub(super) fn load(&mut self, position: u64, len: usize) {
+        let position = position as usize;
+        let sectors = position / SECTOR..(position + len).div_ceil(SECTOR);
+        self.evicted.retain(|sector| !sectors.contains(sector));
+    }
+
+    /// Evicts the whole sectors before `end`, unless they are dirty.
+    pub(super) fn evict_before(&mut self, end: u64) {
+        let sectors = 0..end.min(self.len()) as usize / SECTOR;
+        let clean = sectors.filter(|sector| !self.unsynced.contains_key(sector));
+        self.evicted.extend(clean);
     }
 
     pub(super) fn write(&mut self, bytes: &[u8], position: u64) {
@@ -62,6 +89,7 @@ impl FileData {
         }
         for sector in from / SECTOR..=(end - 1) / SECTOR {
             let version = Self::sector(&self.cache, sector);
+            self.evicted.remove(&sector);
             self.unsynced.entry(sector).or_default().push(version);
         }
     }

@@ -502,16 +502,20 @@ impl ReadAt for SimFile {
             return Err(crash_error());
         }
         state.take_injected_fault(Operation::Read, &self.path)?;
-        Ok(state.files[&self.inode].read(buffer, position))
+        let file = state.file(self.inode);
+        file.load(position, buffer.len());
+        Ok(file.read(buffer, position))
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let cold = self.disk.state.lock().cold;
-        if cold {
-            Err(io::ErrorKind::WouldBlock.into())
-        } else {
-            self.read_at(buffer, position)
+        let state = self.disk.state.lock();
+        let cached = state.files[&self.inode].cached_bytes(position);
+        if state.cold || cached == 0 {
+            return Err(io::ErrorKind::WouldBlock.into());
         }
+        drop(state);
+        let len = buffer.len().min(cached);
+        self.read_at(&mut buffer[..len], position)
     }
 }
 
@@ -527,6 +531,15 @@ impl DiskFile for SimFile {
 
     fn send_to(&self, _: BorrowedFd<'_>, _: u64, _: usize) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn load(&self, position: u64, len: usize) -> io::Result<()> {
+        self.read_at(&mut vec![0; len], position).map(drop)
+    }
+
+    fn evict_before(&self, end: u64) -> io::Result<()> {
+        self.disk.state.lock().file(self.inode).evict_before(end);
+        Ok(())
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
