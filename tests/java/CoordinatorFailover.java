@@ -39,7 +39,9 @@ public class CoordinatorFailover {
     public static void main(String[] args) throws Exception {
         Map<String, Object> config = new HashMap<>(
             Map.of("bootstrap.servers", args[0], "transactional.id", NAME, "group.id", NAME, "enable.auto.commit", false));
-        for (var pause : List.of("retry.backoff", "retry.backoff.max", "reconnect.backoff", "reconnect.backoff.max")) {
+        // The reconnect backoff keeps its default. If it is as short, a producer may connect to the dead node forever:
+        // it asks no other node for metadata while it is connecting to one.
+        for (var pause : List.of("retry.backoff", "retry.backoff.max")) {
             config.put(pause + ".ms", 10);
         }
         try (var admin = Admin.create(config);
