@@ -76,7 +76,7 @@ fn raise_version(cluster: &Cluster) {
     let status = cluster.administer(&["status"]).expect_success();
     assert!(status.contains("chronik cluster upgrade"), "{status}");
     let raised = cluster.administer(&["upgrade"]).expect_success();
-    assert_eq!(raised, "raised the cluster version from 1 to 3\n");
+    assert_eq!(raised, "raised the cluster version from 1 to 4\n");
     assert!(connections.iter_mut().all(RawConnection::is_closed));
     assert!(cluster.nodes().all(has_new_apis));
 }
@@ -188,7 +188,7 @@ fn a_new_cluster_needs_no_upgrade() {
     assert!(cluster.nodes().all(has_new_apis));
     assert_eq!(
         cluster.administer(&["upgrade"]).expect_success(),
-        "the cluster has version 3, the newest that its nodes support\n"
+        "the cluster has version 4, the newest that its nodes support\n"
     );
 }
 
@@ -205,7 +205,7 @@ fn an_earlier_node_logs_why_it_cannot_join_a_cluster_of_a_newer_version() {
         .build();
     node.change_binary(Some(earlier));
     node.spawn();
-    let reason = "the cluster has version 3, and node 1 supports up to 1";
+    let reason = "the cluster has version 4, and node 1 supports up to 1";
     wait_until("the reason in both logs", || {
         [&node, &cluster[0]]
             .iter()
@@ -241,7 +241,7 @@ fn a_standalone_node_upgrades_at_its_start_and_cannot_return() {
     let message = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(2), "{message}");
     assert!(
-        message.contains("has format 3, written by a newer version"),
+        message.contains("has format 4, written by a newer version"),
         "{message}"
     );
 }

@@ -16,7 +16,7 @@ use crate::io::disk::Disk;
 const FIRST_FORMAT: u32 = 1;
 /// The newest format that this program can read. A folder has the format with the number of its
 /// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
-pub const FORMAT_VERSION: u32 = 3;
+pub const FORMAT_VERSION: u32 = 4;
 
 pub(super) const IDENTITY_FILE: &str = "node.json";
 

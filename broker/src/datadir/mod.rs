@@ -432,10 +432,10 @@ mod tests {
             &disk,
             path(),
             IDENTITY_FILE,
-            br#"{"format_version": 4, "anything": []}"#,
+            br#"{"format_version": 5, "anything": []}"#,
         )
         .expect("no faults");
-        let text = "the data folder /srv/data has format 4, written by a newer version; this one reads up to 3";
+        let text = "the data folder /srv/data has format 5, written by a newer version; this one reads up to 4";
         assert_eq!(refusal(open(&disk)), text);
     }
 
