@@ -7,7 +7,7 @@ use super::broker::names_by_unit;
 use super::{
     BrokerConfig, ConfigDefinition, ConfigType, ConfigValue, GroupConfig, HostPort, ListenerConfig,
     NodeConfig, TopicConfig, broker_definition, broker_synonym, dynamic_broker_definition,
-    group_definition, group_synonym, topic_definition,
+    group_definition, group_synonym, topic_definition, usable_segment_bytes,
 };
 use crate::ids::NodeId;
 use crate::metadata::{ConfigResource, Image};
@@ -236,7 +236,11 @@ impl ConfigLayers {
         definition: &ConfigDefinition,
     ) -> Option<ConfigValue> {
         overrides(definition.name)
-            .and_then(|text| definition.parse(text).ok())
+            .and_then(|text| match (definition.name, text.parse::<i32>()) {
+                // Release 0.2 has created internal topics with less than the lower bound.
+                ("segment.bytes", Ok(bytes)) => Some(ConfigValue::Int(usable_segment_bytes(bytes))),
+                _ => definition.parse(text).ok(),
+            })
             .or_else(|| self.topic_default(definition))
     }
 

@@ -56,5 +56,7 @@ pub use sasl::{EnabledMechanism, JwksConfig, JwksEndpoint, JwksTrust, SaslConfig
 pub use security_settings::{ListenerSettings, SecuritySettings};
 pub use settings::Settings;
 pub use tls::TlsConfig;
-pub use topic::{TopicConfig, broker_synonym, topic_definition, topic_definitions};
+pub use topic::{
+    TopicConfig, broker_synonym, topic_definition, topic_definitions, usable_segment_bytes,
+};
 pub use value::{ConfigType, ConfigValue};

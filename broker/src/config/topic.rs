@@ -5,6 +5,9 @@ use std::sync::LazyLock;
 use super::definition::Validator::{Any, AtLeast, Between, GzipLevel, OneOf, ThrottledReplicas};
 use super::definition::{ConfigDefinition, settings, settings_without_effect, sorted};
 
+/// The lower bound of `segment.bytes`.
+const MIN_SEGMENT_BYTES: i32 = 1 << 20;
+
 settings! {
     /// The effective settings of a topic.
     TopicConfig, WITH_EFFECT {
@@ -48,7 +51,7 @@ settings! {
             "Maximum size of a partition before its oldest segments are deleted, in bytes. -1 means no limit.";
         retention_ms: i64 = Long "retention.ms", Some("604800000"), AtLeast(-1), ClusterWide,
             "Time after which old segments are deleted, in ms. -1 means no limit.";
-        segment_bytes: i32 = Int "segment.bytes", Some("1073741824"), AtLeast(1_048_576), ClusterWide,
+        segment_bytes: i32 = Int "segment.bytes", Some("1073741824"), AtLeast(MIN_SEGMENT_BYTES as i64), ClusterWide,
             "Maximum size of a segment, in bytes.";
         segment_jitter_ms: i64 = Long "segment.jitter.ms", Some("0"), AtLeast(0), ClusterWide,
             "Maximum time by which a new segment is created before `segment.ms`, in ms. The time differs between partitions, so that they do not all create a segment at once.";
@@ -126,4 +129,10 @@ pub fn broker_synonym(name: &str) -> Option<&'static str> {
         "unclean.leader.election.enable" => "unclean.leader.election.enable",
         _ => return None,
     })
+}
+
+/// The `segment.bytes` of an internal topic, whose broker setting allows any size, as in Kafka. A
+/// smaller segment could not hold the record of a large group.
+pub fn usable_segment_bytes(bytes: i32) -> i32 {
+    bytes.max(MIN_SEGMENT_BYTES)
 }

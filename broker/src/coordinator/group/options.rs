@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::Settings;
-use crate::coordinator::internal_topic::InternalTopic;
+use crate::coordinator::internal_topic::{InternalTopic, segment_bytes};
 pub use crate::metadata::topic_names::OFFSETS_TOPIC;
 
 /// Kafka has the same constant.
@@ -64,9 +64,9 @@ pub(super) fn offsets_topic(settings: &Settings) -> InternalTopic {
         vec![
             ("cleanup.policy", "compact".to_owned()),
             ("compression.type", "producer".to_owned()),
-            (
-                "segment.bytes",
-                broker.offsets_topic_segment_bytes.to_string(),
+            segment_bytes(
+                "offsets.topic.segment.bytes",
+                broker.offsets_topic_segment_bytes,
             ),
         ],
     )

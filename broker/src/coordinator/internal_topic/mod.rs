@@ -38,7 +38,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::Settings;
+use crate::config::{Settings, usable_segment_bytes};
 use crate::ids::{NodeId, TopicId};
 use crate::io::flood::RateLimitedLog;
 use crate::io::rng::Rng;
@@ -95,6 +95,19 @@ impl InternalTopic {
             initial_voters: initial_voters.map(|voter| voter.node).collect(),
         }
     }
+}
+
+/// The topic's `segment.bytes`, given the name and the value of the broker setting for it. Too small
+/// a value is no error, because release 0.2 has started with it.
+pub(super) fn segment_bytes(setting: &'static str, bytes: i32) -> (&'static str, String) {
+    let usable = usable_segment_bytes(bytes);
+    if usable != bytes {
+        tracing::warn!(
+            setting,
+            "{bytes} bytes are too few for a segment, so {usable} are used"
+        );
+    }
+    ("segment.bytes", usable.to_string())
 }
 
 /// The reason for which the topic is not created, or gets no more replicas.

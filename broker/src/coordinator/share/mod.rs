@@ -23,7 +23,7 @@ pub use self::shard::StoredState;
 use self::shard::{ShareCoordinatorShard, ShareRequest, StateOperation, StateResult};
 pub use self::state::{RecordState, SharePartitionKey, ShareState, StateBatch};
 use super::context::CoordinatorContext;
-use super::internal_topic::InternalTopic;
+use super::internal_topic::{InternalTopic, segment_bytes};
 use super::runtime::CoordinatorRuntime;
 use crate::config::Settings;
 use crate::ids::{LeaderEpoch, NodeId, TopicPartition};
@@ -269,11 +269,9 @@ fn state_topic(settings: &Settings) -> InternalTopic {
             // Whatever the broker's defaults are, only pruning may delete records.
             ("retention.bytes", "-1".to_owned()),
             ("retention.ms", "-1".to_owned()),
-            (
-                "segment.bytes",
-                broker
-                    .share_coordinator_state_topic_segment_bytes
-                    .to_string(),
+            segment_bytes(
+                "share.coordinator.state.topic.segment.bytes",
+                broker.share_coordinator_state_topic_segment_bytes,
             ),
         ],
     )

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::Settings;
-use crate::coordinator::internal_topic::InternalTopic;
+use crate::coordinator::internal_topic::{InternalTopic, segment_bytes};
 pub use crate::metadata::topic_names::TRANSACTION_STATE_TOPIC;
 
 /// How long a request waits until its record or its markers are committed.
@@ -57,9 +57,9 @@ pub(super) fn state_topic(settings: &Settings) -> InternalTopic {
                 "min.insync.replicas",
                 broker.transaction_state_log_min_isr.to_string(),
             ),
-            (
-                "segment.bytes",
-                broker.transaction_state_log_segment_bytes.to_string(),
+            segment_bytes(
+                "transaction.state.log.segment.bytes",
+                broker.transaction_state_log_segment_bytes,
             ),
             ("unclean.leader.election.enable", "false".to_owned()),
         ],
