@@ -109,6 +109,9 @@ pub enum LogError {
         position: u64,
         what: String,
     },
+    /// The segment left its log during a read. The log reads again, unless that happens repeatedly.
+    #[error("{0} was replaced or removed while it was read")]
+    Replaced(PathBuf),
     #[error(transparent)]
     Wal(#[from] WalError),
 }
@@ -133,7 +136,7 @@ impl LogError {
         match self {
             Self::Corrupt { .. } => true,
             Self::Io { action, .. } => *action == "reading" && !self.is_retriable(),
-            Self::Wal(_) => false,
+            Self::Replaced(_) | Self::Wal(_) => false,
         }
     }
 

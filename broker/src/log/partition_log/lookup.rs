@@ -11,6 +11,7 @@ use crate::record::compression::STORED_SIZE_LIMIT;
 use crate::record::records::Records;
 
 use super::Log;
+use super::read::MAX_READ_ATTEMPTS;
 
 /// The part of the log that is searched.
 #[derive(Debug, Clone, Copy)]
@@ -32,16 +33,19 @@ impl Log {
         timestamp_ms: i64,
         upto: Offset,
     ) -> Result<Option<TimestampOffset>, LogError> {
-        let (segments, range) = self.searched_segments(upto);
-        for segment in segments
-            .iter()
-            .filter(|segment| segment.max_timestamp() >= timestamp_ms)
-        {
-            if let Some(found) = self.find_timestamp(segment, timestamp_ms, range)? {
-                return Ok(Some(found));
+        again_if_replaced(|| {
+            let (segments, range) = self.searched_segments(upto);
+            for segment in segments
+                .iter()
+                .filter(|segment| segment.max_timestamp() >= timestamp_ms)
+            {
+                let found = self.find_timestamp(segment, timestamp_ms, range);
+                if let Some(found) = self.unless_replaced(segment, found)? {
+                    return Ok(Some(found));
+                }
             }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 
     /// The first record below `upto` that has the largest timestamp.
@@ -49,11 +53,13 @@ impl Log {
         &self,
         upto: Offset,
     ) -> Result<Option<TimestampOffset>, LogError> {
-        let (segments, range) = self.searched_segments(upto);
-        let mut largest = NO_TIMESTAMP;
-        for segment in segments {
-            largest = largest.max(self.max_timestamp_in(&segment, range)?);
-        }
+        let largest = again_if_replaced(|| {
+            let (segments, range) = self.searched_segments(upto);
+            segments.iter().try_fold(NO_TIMESTAMP, |largest, segment| {
+                let found = self.max_timestamp_in(segment, range);
+                Ok(largest.max(self.unless_replaced(segment, found)?))
+            })
+        })?;
         if largest == NO_TIMESTAMP {
             Ok(None)
         } else {
@@ -134,6 +140,16 @@ impl Log {
             self.config.load().index_interval_bytes,
         )
     }
+}
+
+fn again_if_replaced<T>(search: impl Fn() -> Result<T, LogError>) -> Result<T, LogError> {
+    for _ in 1..MAX_READ_ATTEMPTS {
+        match search() {
+            Err(LogError::Replaced(_)) => {}
+            outcome => return outcome,
+        }
+    }
+    search()
 }
 
 /// The first record of a batch that is within the range and whose timestamp is not smaller.

@@ -1,8 +1,6 @@
 //! Reading batches. The index gives the position in a segment, one read fills a buffer, and whole
 //! batches are taken out of it without a copy.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 
 use crate::ids::Offset;
@@ -23,7 +21,7 @@ pub(super) const INDEX_GAP_BYTES: usize = 8 << 10;
 const MAX_WASTED_BYTES: usize = 64 << 10;
 
 /// How often a read is tried if its segment is replaced meanwhile.
-const MAX_READ_ATTEMPTS: u32 = 4;
+pub(super) const MAX_READ_ATTEMPTS: u32 = 4;
 
 impl Log {
     /// Reads consecutive whole batches from one segment.
@@ -48,33 +46,31 @@ impl Log {
     }
 
     fn read_batches(&self, request: LogReadRequest) -> Result<ReadBatches, ReadError> {
-        let (mut segments, upto) = self.readable_segments(request)?;
-        let request = LogReadRequest { upto, ..request };
-        let mut read = ReadBatches::default();
-        for attempt in 1.. {
-            match self.read_segments(&segments, request) {
-                Ok(None) => break,
-                Ok(Some(batches)) => {
-                    read = batches;
-                    break;
-                }
+        let mut attempt = 1;
+        loop {
+            let (segments, upto) = self.readable_segments(request)?;
+            match self.read_segments(&segments, LogReadRequest { upto, ..request }) {
+                Ok(read) => return Ok(read.unwrap_or_default()),
                 Err(error) if error.would_block() => return Err(ReadError::WouldBlock),
-                Err(error) => {
-                    // Compaction, retention or deletion may have removed the file meanwhile.
-                    let current = self.readable_segments(request)?.0;
-                    let is_unchanged = current.len() == segments.len()
-                        && current
-                            .iter()
-                            .zip(&segments)
-                            .all(|(one, other)| Arc::ptr_eq(one.file(), other.file()));
-                    if is_unchanged || attempt == MAX_READ_ATTEMPTS {
-                        return Err(error.into());
-                    }
-                    segments = current;
-                }
+                Err(LogError::Replaced(_)) if attempt < MAX_READ_ATTEMPTS => attempt += 1,
+                Err(error) => return Err(error.into()),
             }
         }
-        Ok(read)
+    }
+
+    /// The outcome of a read from a segment, if the segment is still in the log. Files are opened by
+    /// their path whenever they are needed. So if compaction, truncation or deletion has given the
+    /// path to another file, even a successful read may have mixed positions and bytes of both.
+    pub(super) fn unless_replaced<T>(
+        &self,
+        segment: &Segment,
+        outcome: Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        if self.state.lock().has_file(segment.file()) {
+            outcome
+        } else {
+            Err(LogError::Replaced(segment.file().path().to_owned()))
+        }
     }
 
     /// The segments that may hold the first batch, and the end of what may be read. There are no
@@ -118,7 +114,7 @@ impl Log {
         request: LogReadRequest,
     ) -> Result<Option<ReadBatches>, LogError> {
         for segment in segments {
-            match self.read_segment(segment, request)? {
+            match self.unless_replaced(segment, self.read_segment(segment, request))? {
                 SegmentRead::Batches(data, end) => {
                     return Ok(Some(ReadBatches {
                         data: vec![data],

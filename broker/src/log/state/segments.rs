@@ -38,6 +38,14 @@ impl LogState {
         &self.segments[first.min(self.segments.len() - 1)..]
     }
 
+    /// Whether the file is still that of a segment. If not, another file may have its path.
+    pub(crate) fn has_file(&self, file: &Arc<SegmentFile>) -> bool {
+        let found = self
+            .segments
+            .binary_search_by_key(&file.base(), Segment::base);
+        !self.is_closed() && found.is_ok_and(|at| Arc::ptr_eq(self.segments[at].file(), file))
+    }
+
     /// The aborted transactions with records in `from..upto`: producer id and first offset.
     pub(crate) fn aborted_transactions(
         &self,

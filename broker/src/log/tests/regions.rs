@@ -163,6 +163,62 @@ fn the_batches_before_the_lost_end_of_a_file_are_read() {
     assert_eq!(read.end, Some(offset(100)));
 }
 
+/// A log whose first segment is compacted during the next read of it. Its offsets 0 to 49 go, and
+/// the others are left with the same size (`is_even`), or each with another.
+fn compacted_during_the_next_read(node: &Node, is_even: bool) -> Arc<Log> {
+    let log = node.log(LogConfig {
+        segment_bytes: 1 << 20,
+        segment_ms: 1000,
+        ..compacted()
+    });
+    for number in 0..200_u8 {
+        let key = if number < 50 { 50 } else { number };
+        let value = vec![b'v'; if is_even { 100 } else { number.into() }];
+        let timestamp = START_MS + i64::from(number);
+        let batch =
+            BatchBuilder::new(Compression::None).record(timestamp, Some(&[key]), Some(&value));
+        append_flushed(node, &log, batch.build());
+    }
+    node.clock.advance(10_000);
+    node.manager.maintain().expect("maintained");
+    let compacted = Arc::clone(&log);
+    node.disk.before_next_read(".log", move || {
+        compact(&compacted, None).expect("compacted");
+    });
+    log
+}
+
+#[test]
+fn a_read_does_not_mix_a_segment_with_the_one_that_replaces_it() {
+    for is_even in [false, true] {
+        for (from, min_region_bytes) in [(0, Some(1000)), (100, Some(1000)), (100, None)] {
+            let node = Node::start(SimDisk::new());
+            let log = compacted_during_the_next_read(&node, is_even);
+            let read = log.read(LogReadRequest {
+                may_block: true,
+                min_region_bytes,
+                ..request(from, 200, 5000, 0)
+            });
+            let read = read.expect("read");
+            let bytes = match read.region {
+                Some(region) => region.read(usize::MAX).expect("read").to_vec(),
+                None => read.data.concat(),
+            };
+            let (mut rest, mut next) = (&bytes[..], offset(from.max(50)));
+            while !rest.is_empty() {
+                let header = BatchHeader::read_stored(rest).expect("a whole batch");
+                assert_eq!(header.base(), next, "from {from}, {min_region_bytes:?}");
+                (rest, next) = (&rest[header.size()..], header.end());
+            }
+            assert_eq!(read.end, Some(next));
+        }
+        let node = Node::start(SimDisk::new());
+        let log = compacted_during_the_next_read(&node, is_even);
+        let found = log.offset_for_timestamp(START_MS + 100, offset(200));
+        assert_eq!(found.expect("read").map(|it| it.offset), Some(offset(100)));
+    }
+}
+
 /// Reports the flushed end of a log.
 struct Forward(mpsc::Sender<Offset>);
 

@@ -59,6 +59,8 @@ struct State {
     names: DirectoryTree,
     locks: BTreeSet<PathBuf>,
     faults: Vec<Fault>,
+    /// A part of a path, and what happens before the next read of such a file.
+    before_read: Option<(String, Box<dyn FnOnce() + Send>)>,
     capacity: Option<u64>,
     used: u64,
     operations: u64,
@@ -107,6 +109,7 @@ impl SimDisk {
             names,
             locks: BTreeSet::new(),
             faults: Vec::new(),
+            before_read: None,
             capacity,
             used,
             operations: 0,
@@ -202,6 +205,12 @@ impl SimDisk {
             countdown: n,
             error: errno,
         });
+    }
+
+    /// Runs `event` before the next read of an open file whose path contains `path`, as if that
+    /// read took long.
+    pub fn before_next_read(&self, path: &str, event: impl FnOnce() + Send + 'static) {
+        self.state.lock().before_read = Some((path.to_owned(), Box::new(event)));
     }
 
     fn change<T>(
@@ -496,6 +505,11 @@ impl ReadAt for SimFile {
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.check_alignment(buffer, position);
+        let is_meant = |(path, _): &mut (String, _)| self.path.to_string_lossy().contains(&*path);
+        let before_read = self.disk.state.lock().before_read.take_if(is_meant);
+        if let Some((_, event)) = before_read {
+            event();
+        }
         // A read changes nothing, so it has no fault points.
         let mut state = self.disk.state.lock();
         if state.crashed {
