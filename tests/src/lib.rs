@@ -18,6 +18,7 @@
 //!   record is lost, duplicated or reordered;
 //! - [`raw_connection`]: Kafka requests that no client would send;
 //! - [`network`], [`small_disk`], [`link_proxy`]: network partitions, full disks, recorded links;
+//! - [`memory_cgroup`]: a memory limit;
 //! - [`wait_for`] and [`wait_until`]: waiting for a condition. Tests never sleep.
 
 pub mod certificates;
@@ -27,6 +28,7 @@ pub mod command;
 pub mod exposition;
 pub mod java;
 pub mod link_proxy;
+pub mod memory_cgroup;
 pub mod network;
 pub mod node;
 pub mod raw_connection;

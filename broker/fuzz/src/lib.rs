@@ -171,7 +171,7 @@ pub fn log_files(data: &[u8]) {
                 let _ = index.truncate(disk.as_ref(), 1 << 10);
             }
         }
-        3 => drop(ProducerStateManager::decode(data)),
+        3 => drop(ProducerStateManager::decode(data, 0)),
         _ => drop(checkpoint::decode(data)),
     }
 }

@@ -161,7 +161,7 @@ settings! {
         log_cleaner_backoff_ms: i64 = Long "log.cleaner.backoff.ms", Some("15000"), AtLeast(0), ClusterWide,
             "Time that the log cleaner sleeps when there are no logs to compact, in ms.";
         log_cleaner_dedupe_buffer_size: i64 = Long "log.cleaner.dedupe.buffer.size", Some("134217728"), Any, ClusterWide,
-            "Memory that the log cleaner uses to find duplicate keys, in bytes.";
+            "Memory that all threads of the log cleaner together use to find duplicate keys, in bytes: 30 for each key. An eighth is for the internal topics. At most a quarter of the node's memory limit is used.";
         log_cleaner_delete_retention_ms: i64 = Long "log.cleaner.delete.retention.ms", Some("86400000"), AtLeast(0), ClusterWide,
             "Time for which a compacted topic keeps tombstones, in ms. Default of `delete.retention.ms`.";
         log_cleaner_io_max_bytes_per_second: f64 = Double "log.cleaner.io.max.bytes.per.second", Some("1.7976931348623157E308"), Any, ClusterWide,
@@ -172,6 +172,8 @@ settings! {
             "Minimum ratio of uncompacted bytes to all bytes before a log is compacted. Default of `min.cleanable.dirty.ratio`.";
         log_cleaner_min_compaction_lag_ms: i64 = Long "log.cleaner.min.compaction.lag.ms", Some("0"), AtLeast(0), ClusterWide,
             "Minimum time for which a record stays uncompacted, in ms. Default of `min.compaction.lag.ms`.";
+        log_cleaner_threads: i32 = Int "log.cleaner.threads", Some("1"), AtLeast(0), ClusterWide,
+            "Number of logs that are compacted at the same time, from 1 to 64. The internal topics have one more thread.";
         log_cleanup_policy: Vec<String> = List "log.cleanup.policy", Some("delete"), OneOf(&["compact", "delete"]), ClusterWide,
             "What happens to old segments: `delete`, `compact` or both. Default of `cleanup.policy`.";
         log_dir: Vec<String> = List "log.dir", Some("/tmp/kafka-logs"), Any, ReadOnly,
@@ -241,7 +243,7 @@ settings! {
         offsets_topic_replication_factor: i16 = Short "offsets.topic.replication.factor", Some("3"), AtLeast(1), ReadOnly,
             "Replication factor of `__consumer_offsets`. Consumer groups are unavailable until there are as many brokers. If this is not set, a smaller cluster uses the number of its brokers.";
         offsets_topic_segment_bytes: i32 = Int "offsets.topic.segment.bytes", Some("104857600"), AtLeast(1), ReadOnly,
-            "Segment size of `__consumer_offsets`, in bytes.";
+            "Segment size of `__consumer_offsets`, used when the topic is created, in bytes. Less than 1 MiB counts as 1 MiB.";
         producer_id_expiration_ms: i32 = Int "producer.id.expiration.ms", Some("86400000"), AtLeast(1), ClusterWide,
             "Time after which a partition forgets the state of an inactive idempotent producer, in ms.";
         quota_window_num: i32 = Int "quota.window.num", Some("11"), AtLeast(1), ReadOnly,
@@ -261,7 +263,7 @@ settings! {
         share_coordinator_state_topic_replication_factor: i16 = Short "share.coordinator.state.topic.replication.factor", Some("3"), AtLeast(1), ReadOnly,
             "Replication factor of `__share_group_state`. If it is not set, a cluster of fewer than three nodes has a replica on each.";
         share_coordinator_state_topic_segment_bytes: i32 = Int "share.coordinator.state.topic.segment.bytes", Some("104857600"), AtLeast(1), ReadOnly,
-            "`segment.bytes` of `__share_group_state`.";
+            "Segment size of `__share_group_state`, used when the topic is created, in bytes. Less than 1 MiB counts as 1 MiB.";
         share_coordinator_write_timeout_ms: i32 = Int "share.coordinator.write.timeout.ms", Some("5000"), AtLeast(1), ReadOnly,
             "How long one attempt to store the state of a share partition waits for the replicas.";
         socket_listen_backlog_size: i32 = Int "socket.listen.backlog.size", Some("1024"), AtLeast(1), ReadOnly,
@@ -287,7 +289,7 @@ settings! {
         transaction_state_log_replication_factor: i16 = Short "transaction.state.log.replication.factor", Some("3"), AtLeast(1), ReadOnly,
             "Replication factor of `__transaction_state`. If it is not set, each node has a replica, up to 3.";
         transaction_state_log_segment_bytes: i32 = Int "transaction.state.log.segment.bytes", Some("104857600"), AtLeast(1), ReadOnly,
-            "Segment size of `__transaction_state`, used when the topic is created, in bytes.";
+            "Segment size of `__transaction_state`, used when the topic is created, in bytes. Less than 1 MiB counts as 1 MiB.";
         transactional_id_expiration_ms: i32 = Int "transactional.id.expiration.ms", Some("604800000"), AtLeast(1), ReadOnly,
             "Time after which an unused transactional id is removed, in ms.";
         unclean_leader_election_enable: bool = Boolean "unclean.leader.election.enable", Some("false"), Any, ClusterWide,

@@ -53,7 +53,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Boolean "log.cleaner.enable", Some("true"), Any, ReadOnly;
     Double "log.cleaner.io.buffer.load.factor", Some("0.9"), Any, ClusterWide;
     Int "log.cleaner.io.buffer.size", Some("524288"), AtLeast(0), ClusterWide;
-    Int "log.cleaner.threads", Some("1"), AtLeast(0), ClusterWide;
     Long "log.dir.failure.timeout.ms", Some("30000"), AtLeast(1), ReadOnly;
     Long "log.flush.interval.messages", Some("9223372036854775807"), AtLeast(1), ClusterWide;
     Long "log.flush.interval.ms", None, Any, ClusterWide;

@@ -2,7 +2,11 @@
 
 use super::{BrokerConfig, TopicConfig};
 use crate::log::{CleanupPolicy, LogConfig, LogManagerOptions, TopicCompression};
+use crate::metadata::topic_names;
 use crate::record::{Compression, CompressionLevels, TimestampType};
+
+/// More would take the threads that reads from the disk need.
+const MAX_CLEANER_THREADS: usize = 64;
 
 impl TopicConfig {
     /// Returns the settings of the topic's logs. The conversions are safe because the values were
@@ -50,6 +54,8 @@ impl BrokerConfig {
             retention_check_interval_ms: self.log_retention_check_interval_ms as u64,
             cleaner_backoff_ms: self.log_cleaner_backoff_ms as u64,
             cleaner_dedupe_bytes: self.log_cleaner_dedupe_buffer_size.max(0) as u64,
+            cleaner_threads: (self.log_cleaner_threads as usize).clamp(1, MAX_CLEANER_THREADS),
+            is_internal_topic: topic_names::is_internal,
             cleaner_io_bytes_per_second: (limit < u64::MAX as f64).then_some(limit.max(1.0) as u64),
             producer_id_expiration_ms: self.producer_id_expiration_ms as u64,
         }
@@ -97,6 +103,15 @@ mod tests {
             .log_manager_options();
         assert_eq!(options.cleaner_io_bytes_per_second, None);
         assert_eq!(options.retention_check_interval_ms, 300_000);
+    }
+
+    #[test]
+    fn a_stored_segment_size_below_the_bound_counts_as_the_bound() {
+        for (stored, used) in [("200000", 1 << 20), ("2000000", 2_000_000), ("x", 1 << 30)] {
+            let overrides = |name: &str| (name == "segment.bytes").then_some(stored);
+            let config = ConfigLayers::default().topic_config(overrides);
+            assert_eq!(config.log_config(0).segment_bytes, used);
+        }
     }
 
     #[test]

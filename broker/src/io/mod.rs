@@ -6,6 +6,7 @@ pub mod clock;
 pub mod disk;
 pub mod flood;
 pub mod grpc;
+pub mod memory;
 pub mod net;
 pub mod pem;
 pub mod rng;

@@ -104,6 +104,10 @@ pub struct LogManagerOptions {
     pub cleaner_backoff_ms: u64,
     /// `log.cleaner.dedupe.buffer.size`, bytes.
     pub cleaner_dedupe_bytes: u64,
+    /// `log.cleaner.threads`, at least 1.
+    pub cleaner_threads: usize,
+    /// Tells the topics that are compacted by a thread of their own.
+    pub is_internal_topic: fn(&str) -> bool,
     /// `log.cleaner.io.max.bytes.per.second`; `None` is unlimited.
     pub cleaner_io_bytes_per_second: Option<u64>,
     /// `producer.id.expiration.ms`.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -27,6 +27,11 @@ pub(super) struct LogContext {
     pub stray_dir: PathBuf,
     pub delayed_deletions: Mutex<Vec<DelayedDeletion>>,
     pub shutdown: ShutdownSignal,
+    /// See [`Self::compaction_rate`]; 0 is unlimited.
+    pub compaction_bytes_per_second: AtomicU64,
+    pub running_compactions: AtomicU64,
+    /// Whether producer snapshots may have the version with idle times.
+    pub stores_idle_times: AtomicBool,
 }
 
 /// A renamed file or folder that will be deleted.
@@ -37,6 +42,22 @@ pub(super) struct DelayedDeletion {
 }
 
 impl LogContext {
+    pub(super) fn monotonic_ms(&self) -> i64 {
+        self.clock.monotonic().as_millis() as i64
+    }
+
+    /// How many bytes all compactions together may read and write in a second; `None` is unlimited.
+    pub(super) fn compaction_rate(&self) -> Option<u64> {
+        Some(self.compaction_bytes_per_second.load(Ordering::Relaxed)).filter(|rate| *rate > 0)
+    }
+
+    /// Applies to running compactions too.
+    pub(super) fn set_compaction_rate(&self, rate: Option<u64>) {
+        self.compaction_bytes_per_second
+            .store(rate.unwrap_or(0), Ordering::Relaxed);
+        self.shutdown.recheck_sleepers();
+    }
+
     /// Deletes a file or folder after a delay. It was renamed before.
     pub(super) fn delete_later(&self, path: PathBuf, delay_ms: u64) {
         let now_ms = self.clock.monotonic().as_millis() as u64;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -11,8 +13,9 @@ use super::{Io, METADATA_PLANE_ENDED, NodeError, failed};
 use crate::config::{NodeConfig, Settings};
 use crate::datadir::DataDir;
 use crate::io::blocking;
-use crate::log::{LogError, LogManager};
-use crate::metadata::Image;
+use crate::io::memory::memory_limit_bytes;
+use crate::log::{LogManager, LogManagerOptions};
+use crate::metadata::{ClusterVersion, Image};
 use crate::wal::{GroupCommitWal, WalError, WalOptions, WalRunMode};
 
 /// The folder of the journal, next to the folders of the topics.
@@ -20,6 +23,10 @@ pub const JOURNAL_DIR: &str = "__commit";
 /// How often the log manager checks whether maintenance is due. Each kind of maintenance has its
 /// own, longer interval.
 const MAINTENANCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Compaction's offset maps get at most the node's memory divided by this, whatever
+/// `log.cleaner.dedupe.buffer.size` says.
+const CLEANER_MEMORY_DIVISOR: u64 = 4;
 
 pub(super) struct Storage {
     pub(super) wal: Arc<GroupCommitWal>,
@@ -101,12 +108,8 @@ pub(super) fn spawn_maintenance(
     tasks.spawn("apply the settings of the logs", |stop| {
         follow_settings(logs.clone(), settings.clone(), images, stop)
     });
-    tasks.spawn("maintain the logs", |stop| {
-        run_periodically(logs.clone(), LogManager::maintain, stop)
-    });
-    tasks.spawn("compact the logs", |stop| {
-        run_periodically(logs.clone(), LogManager::compact_due, stop)
-    });
+    tasks.spawn("maintain the logs", |stop| maintain(logs.clone(), stop));
+    tasks.spawn("compact the logs", |stop| compact(logs.clone(), stop));
 }
 
 /// Writes everything to disk, so that the next start has nothing to recover. Blocks.
@@ -122,9 +125,17 @@ async fn follow_settings(
     mut images: watch::Receiver<Arc<Image>>,
     stop: CancellationToken,
 ) -> TaskResult {
+    let max_dedupe_bytes = memory_limit_bytes() / CLEANER_MEMORY_DIVISOR;
     loop {
         let image = images.borrow_and_update().clone();
-        logs.set_options(settings.broker(&image).log_manager_options());
+        if image.cluster_version() >= ClusterVersion::OPERATIONS {
+            logs.store_idle_times();
+        }
+        let options = settings.broker(&image).log_manager_options();
+        logs.set_options(LogManagerOptions {
+            cleaner_dedupe_bytes: options.cleaner_dedupe_bytes.min(max_dedupe_bytes),
+            ..options
+        });
         match stop.run_until_cancelled(images.changed()).await {
             None => return Ok(()),
             Some(changed) => changed.map_err(|_| METADATA_PLANE_ENDED)?,
@@ -132,11 +143,7 @@ async fn follow_settings(
     }
 }
 
-async fn run_periodically(
-    logs: Arc<LogManager>,
-    maintenance: fn(&LogManager) -> Result<(), LogError>,
-    stop: CancellationToken,
-) -> TaskResult {
+async fn maintain(logs: Arc<LogManager>, stop: CancellationToken) -> TaskResult {
     loop {
         tokio::select! {
             biased;
@@ -144,6 +151,29 @@ async fn run_periodically(
             () = tokio::time::sleep(MAINTENANCE_CHECK_INTERVAL) => {}
         }
         let logs = logs.clone();
-        blocking(move || maintenance(&logs)).await?;
+        blocking(move || logs.maintain()).await?;
     }
+}
+
+/// Looks for due compactions on one more thread each second, up to the limit. A thread that finds
+/// none ends at once.
+async fn compact(logs: Arc<LogManager>, stop: CancellationToken) -> TaskResult {
+    let mut running = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => break,
+            Some(outcome) = running.next() => outcome?,
+            () = tokio::time::sleep(MAINTENANCE_CHECK_INTERVAL) => {
+                if running.len() < logs.compaction_threads() {
+                    let logs = logs.clone();
+                    running.push(blocking(move || logs.compact_due()));
+                }
+            }
+        }
+    }
+    while let Some(outcome) = running.next().await {
+        outcome?;
+    }
+    Ok(())
 }

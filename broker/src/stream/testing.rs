@@ -171,6 +171,8 @@ pub(crate) fn open_logs(disk: &SimDisk, wal: &Arc<GroupCommitWal>) -> Arc<LogMan
         retention_check_interval_ms: 300_000,
         cleaner_backoff_ms: 15_000,
         cleaner_dedupe_bytes: 1 << 20,
+        cleaner_threads: 1,
+        is_internal_topic: crate::metadata::topic_names::is_internal,
         cleaner_io_bytes_per_second: None,
         producer_id_expiration_ms: 86_400_000,
     };

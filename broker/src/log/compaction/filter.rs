@@ -6,6 +6,8 @@
 //!   `delete.retention.ms` after compaction first finds it. A marker is also kept as long as a
 //!   batch of its transaction is, and as long as it is the last one of its producer (txn rule 12).
 //! - Records of aborted transactions are removed at once.
+//! - A tombstone or a marker gets its horizon, and is removed, only if the offset map covers its
+//!   whole batch. Otherwise the records that it deletes or ends may still be there.
 //! - Offsets never change.
 //! - The last batch is kept, even without records, because otherwise nothing may tell where the log
 //!   ends.
@@ -25,6 +27,9 @@ use crate::record::{CompressionLevels, TimestampType};
 use super::offset_map::OffsetMap;
 use super::producers::ProducerHistory;
 
+/// By how many bytes a record can grow with another base timestamp.
+const MAX_TIMESTAMP_GROWTH: usize = 10;
+
 /// What compaction makes of a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum FilteredBatch {
@@ -38,7 +43,7 @@ pub(super) struct BatchFilter<'a> {
     config: &'a LogConfig,
     newest_offsets: &'a OffsetMap,
     producers: &'a ProducerHistory<'a>,
-    /// Where this compaction ends.
+    /// The first offset that the map does not cover. It may be within a batch.
     end: Offset,
     now_ms: i64,
     /// Producers with a kept batch in a transaction whose marker is still to come.
@@ -71,11 +76,24 @@ impl<'a> BatchFilter<'a> {
         if header.is_control() {
             return Some(self.filter_marker(batch));
         }
-        let filtered = self.filter_records(batch)?;
+        let filtered = if self.covers_part_of(header) {
+            self.filter_records(batch)?
+        } else {
+            FilteredBatch::Unchanged
+        };
         if header.is_transactional() && filtered != FilteredBatch::Removed {
             self.open_transactions.insert(header.producer_id);
         }
         Some(filtered)
+    }
+
+    /// If not, this batch and all later ones stay as they are.
+    pub(super) fn covers_part_of(&self, header: &BatchHeader) -> bool {
+        header.base() < self.end
+    }
+
+    fn covers(&self, header: &BatchHeader) -> bool {
+        header.end() <= self.end
     }
 
     /// Whether this is a marker, and a batch of its transaction was kept. To be called before
@@ -86,7 +104,7 @@ impl<'a> BatchFilter<'a> {
 
     fn filter_marker(&mut self, batch: &ScannedBatch<'_>) -> FilteredBatch {
         let header = &batch.header;
-        if self.open_transactions.remove(&header.producer_id) {
+        if self.open_transactions.remove(&header.producer_id) || !self.covers(header) {
             return FilteredBatch::Unchanged;
         }
         match header.delete_horizon_ms() {
@@ -95,10 +113,8 @@ impl<'a> BatchFilter<'a> {
             Some(_) => FilteredBatch::Removed,
             None if self.producers.may_be_last_marker(header) => FilteredBatch::Unchanged,
             None => {
-                let records: Vec<_> = Records::new(&batch.bytes[HEADER_BYTES..], header.count)
-                    .flatten()
-                    .collect();
-                FilteredBatch::Changed(self.encode(header, &records, true))
+                let records = Records::new(&batch.bytes[HEADER_BYTES..], header.count).flatten();
+                FilteredBatch::Changed(self.encode(header, records, batch.bytes.len(), true))
             }
         }
     }
@@ -108,22 +124,28 @@ impl<'a> BatchFilter<'a> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let payload = batch.payload(STORED_SIZE_LIMIT, &mut buffer).ok()?;
         let is_aborted = self.producers.is_aborted(header);
-        let mut kept = Vec::new();
-        let mut has_tombstone = false;
+        // Not the records themselves, which would take ten times the memory of small ones.
+        let mut is_kept = Vec::new();
+        let (mut kept_bytes, mut has_tombstone) = (0, false);
         for record in Records::new(payload, header.count) {
             let record = record.ok()?;
-            if !is_aborted && self.must_keep(header, &record) {
+            let must_keep = !is_aborted && self.must_keep(header, &record);
+            is_kept.push(must_keep);
+            if must_keep {
                 has_tombstone |= record.value.is_none();
-                kept.push(record);
+                kept_bytes += record.raw.len();
             }
         }
-        let needs_horizon = has_tombstone && header.delete_horizon_ms().is_none();
-        let filtered = if kept.is_empty() && !self.must_keep_empty(header) {
+        let needs_horizon =
+            has_tombstone && header.delete_horizon_ms().is_none() && self.covers(header);
+        let filtered = if kept_bytes == 0 && !self.must_keep_empty(header) {
             FilteredBatch::Removed
-        } else if kept.len() == header.count as usize && !needs_horizon {
+        } else if kept_bytes == payload.len() && !needs_horizon {
             FilteredBatch::Unchanged
         } else {
-            FilteredBatch::Changed(self.encode(header, &kept, needs_horizon))
+            let records = Records::new(payload, header.count).flatten().zip(is_kept);
+            let kept = records.filter_map(|(record, is_kept)| is_kept.then_some(record));
+            FilteredBatch::Changed(self.encode(header, kept, kept_bytes, needs_horizon))
         };
         buffer.clear();
         self.buffer = buffer;
@@ -140,6 +162,7 @@ impl<'a> BatchFilter<'a> {
         let Some(key) = record.key else { return false };
         let offset = header.base_offset + i64::from(record.offset_delta);
         let is_expired_tombstone = record.value.is_none()
+            && self.covers(header)
             && header
                 .delete_horizon_ms()
                 .is_some_and(|horizon| horizon <= self.now_ms);
@@ -147,8 +170,14 @@ impl<'a> BatchFilter<'a> {
     }
 
     /// Encodes the batch with only these records. Its offsets, epoch, producer and sequence don't
-    /// change.
-    fn encode(&self, header: &BatchHeader, records: &[Record<'_>], new_horizon: bool) -> Vec<u8> {
+    /// change. `record_bytes` is about their size.
+    fn encode<'r>(
+        &self,
+        header: &BatchHeader,
+        records: impl Iterator<Item = Record<'r>>,
+        record_bytes: usize,
+        new_horizon: bool,
+    ) -> Vec<u8> {
         let horizon = new_horizon.then(|| {
             self.now_ms
                 .saturating_add_unsigned(self.config.delete_retention_ms)
@@ -158,8 +187,10 @@ impl<'a> BatchFilter<'a> {
         if horizon.is_some() {
             changed.attributes = with_delete_horizon(changed.attributes);
         }
-        changed.count = records.len() as i32;
-        let mut payload = Vec::new();
+        changed.count = 0;
+        // A buffer that grows exists twice meanwhile. Timestamps may get longer with a horizon.
+        let growth = horizon.map_or(0, |_| MAX_TIMESTAMP_GROWTH * header.count.max(0) as usize);
+        let mut payload = Vec::with_capacity(record_bytes + growth);
         let mut max_timestamp = NO_TIMESTAMP;
         for record in records {
             let timestamp = header.base_timestamp.wrapping_add(record.timestamp_delta);
@@ -172,8 +203,9 @@ impl<'a> BatchFilter<'a> {
                 headers: record.headers(),
             };
             fields.encode(&mut payload);
+            changed.count += 1;
         }
-        if records.is_empty() {
+        if changed.count == 0 {
             // As in Kafka. Some clients cannot decompress data without records.
             changed.attributes = without_compression(changed.attributes);
         } else if header.timestamp_type() == TimestampType::CreateTime {

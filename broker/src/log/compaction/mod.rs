@@ -5,15 +5,19 @@
 //! recovery point. A group of neighbouring segments becomes one file, which then replaces them. The
 //! replacement survives a crash: once the new file is complete under its swap name, the next start
 //! finishes what is left to do.
+//!
+//! A pass first puts the dirty records into the offset map, and ends at the first one that does not
+//! fit, also within a segment or a batch. The next pass continues there. Besides the map, a pass
+//! holds one batch and about a MiB each of input and output.
 
 mod filter;
 mod offset_map;
 mod output;
 mod plan;
 mod producers;
+mod throttle;
 
 use std::path::Path;
-use std::time::Duration;
 
 use crate::ids::Offset;
 use crate::record::batch::BatchHeader;
@@ -30,17 +34,11 @@ use super::state::MaintenanceState;
 use filter::{BatchFilter, FilteredBatch};
 use offset_map::OffsetMap;
 use output::CompactedFile;
-use plan::{CompactionPlan, group_segments, plan_compaction};
+use plan::{CompactionPlan, find_due_part, group_segments};
 use producers::ProducerHistory;
+use throttle::Throttle;
 
-/// How much a compaction may use.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct CompactionLimits {
-    /// Memory for the offset map.
-    pub offset_map_bytes: u64,
-    /// `None` is unlimited.
-    pub io_bytes_per_second: Option<u64>,
-}
+pub(crate) use plan::Dirtiness;
 
 /// Whether a compaction may go on. It ends early if the node shuts down, or if the log is to be
 /// truncated or deleted.
@@ -48,24 +46,41 @@ pub(crate) fn may_compact(log: &Log) -> bool {
     !log.context().shutdown.is_shutting_down() && !log.is_needed_urgently()
 }
 
-/// Compacts a log if enough of it is dirty. Blocks.
+/// How much a log needs a compaction; `None` if it needs none. Blocks while it is compacted.
+pub(crate) fn dirtiness(log: &Log, now_ms: i64) -> Option<Dirtiness> {
+    let maintenance = log.lock_maintenance();
+    let recovery_point = recovery_point(log).filter(|_| !maintenance.is_unreadable)?;
+    let (state, config) = (log.state(), log.config());
+    find_due_part(
+        &state,
+        &config,
+        maintenance.cleaned_end,
+        recovery_point,
+        now_ms,
+    )
+    .map(|due| due.dirtiness)
+}
+
+fn recovery_point(log: &Log) -> Option<Offset> {
+    let checkpoints = log.context().checkpoints.current();
+    checkpoints.get(&log.id()).map(|it| it.recovery_point)
+}
+
+/// Makes one pass over a log if enough of it is dirty. Returns whether the pass has left dirty
+/// records, because their keys did not fit into `map_bytes`. Blocks.
 ///
 /// A log with unreadable records is skipped from then on, so that the other logs are compacted all
 /// the same. Consumers get an error when they read the damaged part.
-pub(crate) fn compact_log(
-    log: &Log,
-    now_ms: i64,
-    limits: CompactionLimits,
-) -> Result<(), LogError> {
+pub(crate) fn compact_log(log: &Log, now_ms: i64, map_bytes: u64) -> Result<bool, LogError> {
     let mut maintenance = log.lock_maintenance();
     if maintenance.is_unreadable {
-        return Ok(());
+        return Ok(false);
     }
-    match run(log, &mut maintenance, now_ms, limits) {
+    match run(log, &mut maintenance, now_ms, map_bytes) {
         Err(error) if error.is_unreadable() => {
             tracing::error!(log = %log.name(), %error, "the log has records that cannot be read, and is not compacted any more");
             maintenance.is_unreadable = true;
-            Ok(())
+            Ok(false)
         }
         other => other,
     }
@@ -75,58 +90,59 @@ fn run(
     log: &Log,
     maintenance: &mut MaintenanceState,
     now_ms: i64,
-    limits: CompactionLimits,
-) -> Result<(), LogError> {
+    map_bytes: u64,
+) -> Result<bool, LogError> {
     let config = log.config();
-    let context = log.context();
-    let recovery_point = {
-        let checkpoints = context.checkpoints.current();
-        checkpoints.get(&log.id()).map(|it| it.recovery_point)
+    let Some(recovery_point) = recovery_point(log) else {
+        return Ok(false);
     };
-    let Some(recovery_point) = recovery_point else {
-        return Ok(());
+    let plan = {
+        let state = log.state();
+        find_due_part(
+            &state,
+            &config,
+            maintenance.cleaned_end,
+            recovery_point,
+            now_ms,
+        )
+        .map(|due| due.plan(&state))
     };
-    let plan = plan_compaction(
-        &log.state(),
-        &config,
-        maintenance.cleaned_end,
-        recovery_point,
-        now_ms,
-    );
-    let Some(plan) = plan else { return Ok(()) };
+    let Some(plan) = plan else { return Ok(false) };
     let mut producers = ProducerHistory::new(&plan);
-    let (newest_offsets, end) =
-        build_offset_map(log, &plan, &mut producers, limits.offset_map_bytes)?;
+    let mut throttle = Throttle::new(log);
+    let mut newest_offsets = OffsetMap::new(map_bytes, plan.end().since(plan.dirty_start));
+    let filled = fill_offset_map(
+        log,
+        &plan,
+        &mut newest_offsets,
+        &mut producers,
+        &mut throttle,
+    )?;
+    let Some(end) = filled else { return Ok(false) };
     let segments = &plan.segments[..plan.segments.partition_point(|it| it.base() < end)];
     let mut filter = BatchFilter::new(&config, &newest_offsets, &producers, end, now_ms);
     for group in group_segments(segments, config.segment_bytes) {
-        if !compact_group(log, maintenance, group, &mut filter)? {
-            return Ok(());
+        if !compact_group(log, maintenance, group, &mut filter, &mut throttle)? {
+            return Ok(false);
         }
-        if let Some(rate) = limits.io_bytes_per_second {
-            let bytes: u64 = group.iter().map(|segment| u64::from(segment.size())).sum();
-            let pause = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
-            context
-                .shutdown
-                .sleep_while(pause, || !log.is_needed_urgently());
-        }
+        throttle.pause();
     }
     maintenance.cleaned_end = end;
-    Ok(())
+    let is_unfinished = end < plan.end();
+    tracing::debug!(log = %log.name(), from = %plan.dirty_start, to = %end, is_unfinished, "compacted");
+    Ok(is_unfinished)
 }
 
-/// Builds the map of the newest offset of each key in the dirty part of the log. Stops when the map
-/// is full, or when the compaction must end. Returns also the end of the last segment that was read
-/// completely.
-fn build_offset_map(
+/// Puts the dirty records into the map until it is full. Returns the first offset that the map does
+/// not cover; `None` if the compaction must end.
+fn fill_offset_map(
     log: &Log,
     plan: &CompactionPlan,
+    map: &mut OffsetMap,
     producers: &mut ProducerHistory<'_>,
-    map_bytes: u64,
-) -> Result<(OffsetMap, Offset), LogError> {
-    let mut map = OffsetMap::new(map_bytes);
+    throttle: &mut Throttle<'_>,
+) -> Result<Option<Offset>, LogError> {
     let mut buffer = Vec::new();
-    let mut end = plan.dirty_start;
     for segment in plan
         .segments
         .iter()
@@ -135,33 +151,33 @@ fn build_offset_map(
         let file = segment.file();
         let mut scanner = file.scanner(0, segment.size())?;
         while let Some(batch) = scanner.next_batch() {
+            if !may_compact(log) {
+                return Ok(None);
+            }
             let batch = batch.map_err(|error| file.scan_error(error))?;
+            throttle.add_read(batch.bytes.len());
             let header = &batch.header;
             producers.add(header);
-            if header.is_control() || producers.is_aborted(header) {
+            let is_clean = header.end() <= plan.dirty_start;
+            if is_clean || header.is_control() || producers.is_aborted(header) {
                 continue;
-            }
-            // The first segment is always read completely. Otherwise a log with very many keys
-            // would never be compacted.
-            let is_full = !map.is_empty()
-                && end > plan.dirty_start
-                && !map.has_room_for(header.count.max(0) as usize);
-            if is_full || !may_compact(log) {
-                return Ok((map, end));
             }
             let payload = batch
                 .payload(STORED_SIZE_LIMIT, &mut buffer)
                 .map_err(|error| file.corrupt(batch.position, error))?;
             for record in Records::new(payload, header.count) {
                 let record = record.map_err(|error| file.corrupt(batch.position, error))?;
-                if let Some(key) = record.key {
-                    map.insert(key, header.base_offset + i64::from(record.offset_delta));
+                let offset = header.base_offset + i64::from(record.offset_delta);
+                if let Some(key) = record.key
+                    && offset >= plan.dirty_start.get()
+                    && !map.insert(key, offset)
+                {
+                    return Ok(Some(Offset::new(offset)));
                 }
             }
         }
-        end = segment.end();
     }
-    Ok((map, end))
+    Ok(Some(plan.end()))
 }
 
 /// Rewrites a group of segments as one, and replaces them with it. Leaves them alone if nothing
@@ -171,10 +187,11 @@ fn compact_group(
     maintenance: &mut MaintenanceState,
     group: &[Segment],
     filter: &mut BatchFilter<'_>,
+    throttle: &mut Throttle<'_>,
 ) -> Result<bool, LogError> {
     let context = log.context();
     let mut output = CompactedFile::create(context, log.folder(), group[0].base())?;
-    let compacted = match write_compacted(log, group, filter, &mut output) {
+    let compacted = match write_compacted(log, group, filter, &mut output, throttle) {
         Ok(Some(compacted)) => compacted,
         unfinished => {
             output.discard()?;
@@ -230,14 +247,15 @@ fn remove_outdated_snapshots(
     files::sync_folder(disk, log.folder())
 }
 
-/// Writes all batches that the filter keeps. `None` if the compaction must end.
+/// Writes all batches that the filter keeps. Nothing is written before the first change, because
+/// there may be none. `None` if the compaction must end.
 fn write_compacted(
     log: &Log,
     group: &[Segment],
     filter: &mut BatchFilter<'_>,
     output: &mut CompactedFile<'_>,
+    throttle: &mut Throttle<'_>,
 ) -> Result<Option<CompactedGroup>, LogError> {
-    let counters = &log.context().counters;
     let mut is_changed = group.len() > 1;
     let mut last_removed_marker = None;
     let mut compacted = Segment::replacement(group);
@@ -249,7 +267,10 @@ fn write_compacted(
                 return Ok(None);
             }
             let batch = batch.map_err(|error| file.scan_error(error))?;
-            LogCounters::add(&counters.compaction_bytes_read, batch.bytes.len() as u64);
+            if !is_changed && !filter.covers_part_of(&batch.header) {
+                break;
+            }
+            throttle.add_read(batch.bytes.len());
             if filter.ends_kept_transaction(&batch.header)
                 && let Some(aborted) = segment.aborted().find(batch.header.base())
             {
@@ -258,7 +279,12 @@ fn write_compacted(
             let Some(filtered) = filter.filter(&batch) else {
                 return Err(file.corrupt(batch.position, "the batch's records cannot be read"));
             };
-            is_changed |= filtered != FilteredBatch::Unchanged;
+            if !is_changed && filtered != FilteredBatch::Unchanged {
+                is_changed = true;
+                if !copy_batches(log, segment, batch.position as u32, output, throttle)? {
+                    return Ok(None);
+                }
+            }
             let bytes = match &filtered {
                 FilteredBatch::Unchanged => batch.bytes,
                 FilteredBatch::Changed(bytes) => bytes,
@@ -272,7 +298,9 @@ fn write_compacted(
             let header = BatchHeader::read_stored(bytes)
                 .expect("a valid batch because it was just read or written");
             compacted.grow(&header);
-            output.write(bytes)?;
+            if is_changed {
+                output.write(bytes, throttle)?;
+            }
         }
     }
     Ok(Some(CompactedGroup {
@@ -280,6 +308,26 @@ fn write_compacted(
         is_changed,
         last_removed_marker,
     }))
+}
+
+/// Writes the first `bytes` of a segment as they are. Returns false if the compaction must end.
+fn copy_batches(
+    log: &Log,
+    segment: &Segment,
+    bytes: u32,
+    output: &mut CompactedFile<'_>,
+    throttle: &mut Throttle<'_>,
+) -> Result<bool, LogError> {
+    let mut scanner = segment.file().scanner(0, bytes)?;
+    while let Some(batch) = scanner.next_batch() {
+        if !may_compact(log) {
+            return Ok(false);
+        }
+        let batch = batch.map_err(|error| segment.file().scan_error(error))?;
+        throttle.add_read(batch.bytes.len());
+        output.write(batch.bytes, throttle)?;
+    }
+    Ok(true)
 }
 
 /// Replaces a group of segments with the compacted one, on disk and in memory.

@@ -11,7 +11,10 @@ use crate::log::error::LogError;
 use crate::log::files::{self, CLEANED_SUFFIX};
 use crate::log::segment::Segment;
 
-/// Size of a write.
+use super::throttle::Throttle;
+
+/// Size of a write. Each is written back at once: the journal's sync waits for all that the disk is
+/// writing (decision 21), and dirty pages count against a memory limit but can't be evicted.
 const WRITE_BYTES: usize = 1 << 20;
 
 /// A compacted segment that is being written.
@@ -46,13 +49,24 @@ impl<'a> CompactedFile<'a> {
         })
     }
 
-    pub(super) fn write(&mut self, batch: &[u8]) -> Result<(), LogError> {
-        self.buffer.extend_from_slice(batch);
-        if self.buffer.len() >= WRITE_BYTES {
-            self.flush()
-        } else {
-            Ok(())
+    pub(super) fn write(
+        &mut self,
+        mut bytes: &[u8],
+        throttle: &mut Throttle<'_>,
+    ) -> Result<(), LogError> {
+        while !bytes.is_empty() {
+            let (part, rest) = bytes.split_at(bytes.len().min(WRITE_BYTES - self.buffer.len()));
+            self.buffer.extend_from_slice(part);
+            if self.buffer.len() == WRITE_BYTES {
+                self.flush()?;
+                self.file
+                    .sync_data()
+                    .map_err(LogError::io("syncing", &self.path))?;
+            }
+            throttle.add(part.len());
+            bytes = rest;
         }
+        Ok(())
     }
 
     /// Writes the buffer. Fails like on a full disk if too little space would be left for appends.

@@ -1,5 +1,7 @@
 //! Which segments a compaction works on.
 
+use std::cmp::Ordering;
+
 use crate::ids::Offset;
 use crate::log::config::LogConfig;
 use crate::log::producer_state::ProducerStateManager;
@@ -22,14 +24,60 @@ pub(super) struct CompactionPlan {
     pub committed_end: Offset,
 }
 
+impl CompactionPlan {
+    pub(super) fn end(&self) -> Offset {
+        self.segments.last().map_or(self.dirty_start, Segment::end)
+    }
+}
+
+/// How much a log needs a compaction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Dirtiness {
+    /// It has dirty records that are older than `max.compaction.lag.ms`.
+    is_overdue: bool,
+    /// The size of the segments with dirty records, divided by that of all that may be compacted.
+    ratio: f64,
+}
+
+impl Dirtiness {
+    pub(crate) fn total_cmp(self, other: Self) -> Ordering {
+        let by_lag = self.is_overdue.cmp(&other.is_overdue);
+        by_lag.then(self.ratio.total_cmp(&other.ratio))
+    }
+}
+
+/// What is to be compacted, without the copies that a [`CompactionPlan`] needs.
+pub(super) struct DuePart<'a> {
+    pub dirtiness: Dirtiness,
+    segments: &'a [Segment],
+    dirty_start: Offset,
+    committed_end: Offset,
+}
+
+impl DuePart<'_> {
+    pub(super) fn plan(&self, state: &LogState) -> CompactionPlan {
+        CompactionPlan {
+            segments: self.segments.to_vec(),
+            dirty_start: self.dirty_start,
+            producers: state.producers().clone(),
+            aborted: state
+                .segments()
+                .iter()
+                .map(|it| it.aborted().clone())
+                .collect(),
+            committed_end: self.committed_end,
+        }
+    }
+}
+
 /// Returns what is to be compacted now; `None` if too little is dirty.
-pub(super) fn plan_compaction(
-    state: &LogState,
+pub(super) fn find_due_part<'a>(
+    state: &'a LogState,
     config: &LogConfig,
     cleaned_end: Offset,
     recovery_point: Offset,
     now_ms: i64,
-) -> Option<CompactionPlan> {
+) -> Option<DuePart<'a>> {
     if state.is_closed() {
         return None;
     }
@@ -48,7 +96,7 @@ pub(super) fn plan_compaction(
         segment.end() <= committed_end && !is_new
     };
     let (_active, sealed) = state.segments().split_last()?;
-    let segments: Vec<Segment> = sealed.iter().take_while(is_compactable).cloned().collect();
+    let segments = &sealed[..sealed.iter().take_while(is_compactable).count()];
     let end = segments.last()?.end();
     if dirty_start >= end {
         return None;
@@ -56,19 +104,14 @@ pub(super) fn plan_compaction(
     let total_bytes: u64 = segments.iter().map(|it| u64::from(it.size())).sum();
     let dirty = segments.iter().filter(is_dirty);
     let dirty_bytes: u64 = dirty.map(|it| u64::from(it.size())).sum();
-    let dirty_ratio = dirty_bytes as f64 / total_bytes.max(1) as f64;
+    let ratio = dirty_bytes as f64 / total_bytes.max(1) as f64;
     let is_overdue = segments.iter().filter(is_dirty).any(|segment| {
         segment.size() > 0 && segment.oldest_age_ms(now_ms) > config.max_compaction_lag_ms
     });
-    (is_overdue || dirty_ratio > config.min_cleanable_dirty_ratio).then(|| CompactionPlan {
+    (is_overdue || ratio > config.min_cleanable_dirty_ratio).then_some(DuePart {
+        dirtiness: Dirtiness { is_overdue, ratio },
         segments,
         dirty_start,
-        producers: state.producers().clone(),
-        aborted: state
-            .segments()
-            .iter()
-            .map(|it| it.aborted().clone())
-            .collect(),
         committed_end,
     })
 }

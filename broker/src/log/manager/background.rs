@@ -1,12 +1,12 @@
-//! Background work on all logs: checkpoints, retention, compaction, and delayed deletions.
+//! Background work on all logs: checkpoints, retention, and delayed deletions.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::io::disk::{Disk, remove_if_there};
 use crate::io::flood::RateLimitedLog;
-use crate::log::compaction::{CompactionLimits, compact_log, may_compact};
 use crate::log::config::LogManagerOptions;
 use crate::log::context::DelayedDeletion;
 use crate::log::error::LogError;
@@ -24,11 +24,10 @@ const CHECKPOINT_INTERVAL_MS: u64 = 5_000;
 pub(super) struct Schedule {
     checkpoint: Option<u64>,
     retention: Option<u64>,
-    compaction: Option<u64>,
 }
 
 /// Whether work is due again. If so, notes that it is done now.
-fn take_turn(last: &mut Option<u64>, now_ms: u64, interval_ms: u64) -> bool {
+pub(super) fn take_turn(last: &mut Option<u64>, now_ms: u64, interval_ms: u64) -> bool {
     let is_due = last.is_none_or(|last| now_ms >= last.saturating_add(interval_ms));
     if is_due {
         *last = Some(now_ms);
@@ -44,24 +43,22 @@ impl LogManager {
         postpone_if_full(self.maintain_now())
     }
 
-    /// Compacts the logs that are due, one after the other. That may take long, so it is separate
-    /// from `maintain` and may run at the same time. If the disk is full, the work is postponed.
-    /// Blocks. To be called about every second.
-    pub fn compact_due(&self) -> Result<(), LogError> {
-        let now_ms = self.monotonic_ms();
-        let interval_ms = self.options().cleaner_backoff_ms;
-        if !take_turn(&mut self.schedule.lock().compaction, now_ms, interval_ms) {
-            return Ok(());
-        }
-        self.compact(self.context.clock.wall_ms())
-    }
-
-    /// Changes the options. Work that is already running keeps the old ones.
+    /// Changes the options. Work that is already running keeps the old ones, except for the
+    /// throttle of compaction.
     pub fn set_options(&self, options: LogManagerOptions) {
+        self.context
+            .set_compaction_rate(options.cleaner_io_bytes_per_second);
         *self.options.lock() = options;
     }
 
-    fn options(&self) -> LogManagerOptions {
+    /// Stores the idle times of producers from now on. Release 0.2 can't read such snapshots.
+    pub fn store_idle_times(&self) {
+        self.context
+            .stores_idle_times
+            .store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn options(&self) -> LogManagerOptions {
         self.options.lock().clone()
     }
 
@@ -76,7 +73,7 @@ impl LogManager {
         self.checkpoint(true)
     }
 
-    fn monotonic_ms(&self) -> u64 {
+    pub(super) fn monotonic_ms(&self) -> u64 {
         self.context.clock.monotonic().as_millis() as u64
     }
 
@@ -122,23 +119,9 @@ impl LogManager {
         Ok(())
     }
 
-    pub(in crate::log) fn compact(&self, now_ms: i64) -> Result<(), LogError> {
-        let options = self.options();
-        let limits = CompactionLimits {
-            offset_map_bytes: options.cleaner_dedupe_bytes,
-            io_bytes_per_second: options.cleaner_io_bytes_per_second,
-        };
-        for log in self.logs() {
-            if log.config().cleanup_policy.compact && may_compact(&log) {
-                // One by one, because another log may need less space.
-                postpone_if_full(compact_log(&log, now_ms, limits))?;
-            }
-        }
-        Ok(())
-    }
-
     /// Writes a checkpoint of all logs, if one has changed.
     pub(in crate::log) fn checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
+        let _checkpointing = self.checkpointing.lock();
         let captures: Vec<_> = self
             .logs()
             .into_iter()
@@ -207,7 +190,7 @@ impl LogManager {
 
 /// Turns the error of a full disk into success, because the work can be done later. Work that must
 /// not be interrupted has ended the node by then (`LogContext::fail_half_done`).
-fn postpone_if_full(outcome: Result<(), LogError>) -> Result<(), LogError> {
+pub(super) fn postpone_if_full(outcome: Result<(), LogError>) -> Result<(), LogError> {
     match outcome {
         Err(error) if error.is_retriable() => {
             if let Some(line) = POSTPONED.line() {

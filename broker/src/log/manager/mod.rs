@@ -1,6 +1,7 @@
 //! All logs of a node: opening, creating and deleting them, and their background work.
 
 mod background;
+mod cleaner;
 mod loading;
 mod stray;
 
@@ -8,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::{Mutex, RwLock};
 
@@ -27,6 +29,7 @@ use super::recovery::{CheckpointStatus, RecoveryMode, recover};
 use super::segment::SegmentListenerCell;
 use super::shutdown::ShutdownSignal;
 use background::Schedule;
+use cleaner::Cleaner;
 use loading::{find_partition_folders, open_logs};
 use stray::{STRAY_DIR, StrayFolder};
 
@@ -47,7 +50,10 @@ pub struct LogManager {
     logs: RwLock<LogTable>,
     /// Held while logs are created or deleted.
     changing: Mutex<()>,
+    /// Held while a checkpoint is made, so that an older capture never replaces a newer one.
+    checkpointing: Mutex<()>,
     schedule: Mutex<Schedule>,
+    cleaner: Mutex<Cleaner>,
 }
 
 /// The logs of a node, with an index by folder.
@@ -111,7 +117,11 @@ impl LogManager {
             stray_dir: data_dir.join(STRAY_DIR),
             delayed_deletions: Mutex::default(),
             shutdown: ShutdownSignal::default(),
+            compaction_bytes_per_second: AtomicU64::default(),
+            running_compactions: AtomicU64::default(),
+            stores_idle_times: AtomicBool::default(),
         });
+        context.set_compaction_rate(options.cleaner_io_bytes_per_second);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;
         if is_synced && !folders.is_empty() {
             // A killed process leaves data in the page cache. One sync for all files makes
@@ -136,7 +146,9 @@ impl LogManager {
             root,
             logs: RwLock::new(logs),
             changing: Mutex::default(),
+            checkpointing: Mutex::default(),
             schedule: Mutex::default(),
+            cleaner: Mutex::default(),
         });
         manager.checkpoint_after_recovery(checkpoint_status)?;
         Ok(manager)

@@ -95,7 +95,7 @@ impl Log {
         };
         if let Some((version, producers)) = unsaved_producers {
             maintenance.snapshots.store(
-                &*self.context.disk,
+                &self.context,
                 &self.folder,
                 checkpoint.recovery_point,
                 version,

@@ -227,7 +227,8 @@ impl Log {
     /// counted from the first retention check after the batch.
     pub fn has_late_transaction(&self, limit: Duration) -> bool {
         let since = self.state.lock().producers().open_and_idle_since();
-        since.is_some_and(|ms| self.context.clock.monotonic() > Duration::from_millis(ms) + limit)
+        let now_ms = self.context.monotonic_ms();
+        since.is_some_and(|ms| now_ms.saturating_sub(ms) > limit.as_millis() as i64)
     }
 
     /// Locks the maintenance state. Blocks, for as long as a compaction takes.

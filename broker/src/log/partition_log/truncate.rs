@@ -239,7 +239,7 @@ impl Log {
         }
         let snapshots = &maintenance.snapshots;
         replay_producer_state(
-            &*self.context.disk,
+            &self.context,
             &self.folder,
             snapshots.offsets_until(to),
             snapshots.no_producers_until().min(to),

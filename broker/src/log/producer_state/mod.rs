@@ -20,8 +20,9 @@ use crate::record::batch::{BatchHeader, sequence_after};
 use crate::record::{EndTransactionMarker, TransactionResult};
 
 pub(crate) use check::BatchCheck;
-pub(crate) use replay::replay_producer_state;
-pub(crate) use snapshots::{ProducerSnapshots, load_snapshot};
+pub(super) use replay::replay_producer_state;
+pub(crate) use snapshots::ProducerSnapshots;
+pub(super) use snapshots::load_snapshot;
 pub(crate) use verification::VerificationGuards;
 
 /// Number of batches that are kept per producer. Kafka's producers have at most so many in flight.
@@ -48,8 +49,9 @@ struct ProducerStateEntry {
     coordinator_epoch: i32,
     last_timestamp: i64,
     transaction_start: Option<i64>,
-    /// When `expire` first found the producer idle, ms of the monotonic clock. Reset by an append.
-    idle_since: Option<u64>,
+    /// When `expire` first found the producer idle, ms of the monotonic clock. Negative if that was
+    /// before the start of the node. Reset by an append.
+    idle_since: Option<i64>,
     batches: SmallVec<[BatchMetadata; BATCHES_PER_PRODUCER]>,
 }
 
@@ -75,6 +77,10 @@ impl ProducerStateEntry {
     fn last_sequence(&self) -> i32 {
         self.batches.last().map_or(-1, |batch| batch.last_sequence)
     }
+}
+
+fn idle_ms(now_ms: i64, since_ms: i64) -> u64 {
+    u64::try_from(now_ms.saturating_sub(since_ms)).unwrap_or(0)
 }
 
 /// A producer's state before an append, to restore it if the append is refused.
@@ -220,7 +226,7 @@ impl ProducerStateManager {
 
     /// The earliest time since which a producer with an open transaction is idle, as far as `expire`
     /// has noticed. In ms of the monotonic clock.
-    pub(crate) fn open_and_idle_since(&self) -> Option<u64> {
+    pub(crate) fn open_and_idle_since(&self) -> Option<i64> {
         let producers = self.open.values();
         producers
             .filter_map(|id| self.entries.get(id)?.idle_since)
@@ -228,12 +234,14 @@ impl ProducerStateManager {
     }
 
     /// Removes producers that have been idle for `expiration_ms` and have no open transaction. Idle
-    /// time is measured between calls, with the monotonic clock. (Kafka uses the records'
-    /// timestamps instead, and therefore does not recognize retries of old records.)
+    /// time is measured between calls, with the monotonic clock, and snapshots carry it over a
+    /// restart. (Kafka uses the records' timestamps instead, and therefore does not recognize
+    /// retries of old records.)
     pub(crate) fn expire(&mut self, now_ms: u64, expiration_ms: u64) {
+        let now_ms = now_ms as i64;
         self.entries.retain(|_, producer| {
             let since = *producer.idle_since.get_or_insert(now_ms);
-            producer.transaction_start.is_some() || now_ms.saturating_sub(since) < expiration_ms
+            producer.transaction_start.is_some() || idle_ms(now_ms, since) < expiration_ms
         });
         if self.entries.is_empty() {
             self.entries.shrink_to_fit();

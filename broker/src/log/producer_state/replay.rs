@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::ids::Offset;
-use crate::io::disk::Disk;
+use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::transaction_index::AbortedTransaction;
@@ -16,8 +16,8 @@ use super::{ProducerStateManager, load_snapshot};
 /// It begins with the newest usable one of the `snapshots`, whose offsets are in order. If there is
 /// none, it begins at `no_producers_until`, where no producer had any state. `on_abort` gets the
 /// transactions that the batches abort.
-pub(crate) fn replay_producer_state(
-    disk: &dyn Disk,
+pub(in crate::log) fn replay_producer_state(
+    context: &LogContext,
     folder: &Path,
     snapshots: &[Offset],
     no_producers_until: Offset,
@@ -26,9 +26,13 @@ pub(crate) fn replay_producer_state(
     mut on_abort: impl FnMut(AbortedTransaction),
 ) -> Result<(Offset, ProducerStateManager), LogError> {
     let first_base = segments.first().map_or(Offset::FIRST, Segment::base);
-    let (from, mut producers) =
-        newest_snapshot(disk, folder, snapshots, first_base.max(no_producers_until))?
-            .unwrap_or_else(|| (no_producers_until, ProducerStateManager::default()));
+    let (from, mut producers) = newest_snapshot(
+        context,
+        folder,
+        snapshots,
+        first_base.max(no_producers_until),
+    )?
+    .unwrap_or_else(|| (no_producers_until, ProducerStateManager::default()));
     for segment in segments
         .iter()
         .filter(|it| it.size() > 0 && it.end() > from && it.base() < end)
@@ -38,7 +42,7 @@ pub(crate) fn replay_producer_state(
             let source = ReadSource::Disk;
             let interval = DEFAULT_INDEX_INTERVAL_BYTES;
             let file = segment.file();
-            file.find(disk, source, target, segment.size(), interval)?
+            file.find(&*context.disk, source, target, segment.size(), interval)?
                 .position
         } else {
             0
@@ -67,13 +71,13 @@ pub(crate) fn replay_producer_state(
 /// so it may hold an outdated sequence of a producer. The producer's next batch would be refused,
 /// whereas a producer without state may begin with any sequence.
 fn newest_snapshot(
-    disk: &dyn Disk,
+    context: &LogContext,
     folder: &Path,
     snapshots: &[Offset],
     oldest: Offset,
 ) -> Result<Option<(Offset, ProducerStateManager)>, LogError> {
     for at in snapshots.iter().rev().filter(|at| **at >= oldest) {
-        if let Some(producers) = load_snapshot(disk, folder, *at)? {
+        if let Some(producers) = load_snapshot(context, folder, *at)? {
             return Ok(Some((*at, producers)));
         }
     }

@@ -4,22 +4,29 @@ use crate::log::codec::{Reader, Writer};
 #[cfg(test)]
 use crate::planted_bugs::{PlantedBug, is_planted};
 
-use super::{BATCHES_PER_PRODUCER, BatchMetadata, ProducerStateEntry, ProducerStateManager};
+use super::{
+    BATCHES_PER_PRODUCER, BatchMetadata, ProducerStateEntry, ProducerStateManager, idle_ms,
+};
 
 /// Ends with an empty list.
 const SNAPSHOT_VERSION: u32 = 1;
 /// The list at the end has the transactions whose markers are not committed (txn rule 10). Only
 /// written if there are any, so that until then a program without transactions can read the file.
 const TRANSACTIONS_VERSION: u32 = 2;
-/// Encoded size of a producer without batches.
+/// Each producer has the time for which it was idle when the file was written. Only written from
+/// cluster version 4 on.
+const IDLE_TIME_VERSION: u32 = 3;
+/// Encoded size of a producer without batches and idle time.
 const PRODUCER_BYTES: usize = 36;
 const BATCH_BYTES: usize = 24;
 const ENDED_TRANSACTION_BYTES: usize = 16;
 
 impl ProducerStateManager {
-    /// Encodes a snapshot file.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut writer = Writer::new(if self.ended.is_empty() {
+    /// Encodes a snapshot file. It has idle times if there is `now_ms`, of the monotonic clock.
+    pub(crate) fn encode(&self, now_ms: Option<i64>) -> Vec<u8> {
+        let mut writer = Writer::new(if now_ms.is_some() {
+            IDLE_TIME_VERSION
+        } else if self.ended.is_empty() {
             SNAPSHOT_VERSION
         } else {
             TRANSACTIONS_VERSION
@@ -33,6 +40,9 @@ impl ProducerStateManager {
             writer.i32(producer.coordinator_epoch);
             writer.i64(producer.last_timestamp);
             writer.i64(producer.transaction_start.unwrap_or(-1));
+            if let Some(now_ms) = now_ms {
+                writer.i64(idle_ms(now_ms, producer.idle_since.unwrap_or(now_ms)) as i64);
+            }
             writer.u32(producer.batches.len() as u32);
             for batch in &producer.batches {
                 writer.i32(batch.last_sequence);
@@ -49,9 +59,10 @@ impl ProducerStateManager {
         writer.finish()
     }
 
-    /// Decodes a snapshot file; `None` if it is damaged.
-    pub fn decode(file: &[u8]) -> Option<Self> {
-        let (mut reader, _) = Reader::new(file, TRANSACTIONS_VERSION)?;
+    /// Decodes a snapshot file; `None` if it is damaged. `written_ms` is when it was written, on
+    /// the monotonic clock.
+    pub fn decode(file: &[u8], written_ms: i64) -> Option<Self> {
+        let (mut reader, version) = Reader::new(file, IDLE_TIME_VERSION)?;
         let mut state = Self::default();
         for _ in 0..reader.count(PRODUCER_BYTES)? {
             let id = reader.i64()?;
@@ -59,6 +70,12 @@ impl ProducerStateManager {
             producer.coordinator_epoch = reader.i32()?;
             producer.last_timestamp = reader.i64()?;
             producer.transaction_start = Some(reader.i64()?).filter(|first| *first >= 0);
+            let idle_ms = if version >= IDLE_TIME_VERSION {
+                reader.i64().filter(|ms| *ms >= 0)?
+            } else {
+                0
+            };
+            producer.idle_since = Some(written_ms.saturating_sub(idle_ms));
             let count = reader.count(BATCH_BYTES)?;
             if count > BATCHES_PER_PRODUCER {
                 return None;

@@ -3,9 +3,11 @@
 
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use crate::ids::Offset;
 use crate::io::disk::{Disk, OpenMode, is_full_error, remove_if_there};
+use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::files;
 
@@ -67,9 +69,9 @@ impl ProducerSnapshots {
     /// Writes the producer state at the offset `at`, and removes snapshots that are no longer
     /// needed: one per segment is enough. `segment_bases` are the base offsets of all segments, and
     /// `version` is that of `producers`.
-    pub(crate) fn store(
+    pub(in crate::log) fn store(
         &mut self,
-        disk: &dyn Disk,
+        context: &LogContext,
         folder: &Path,
         at: Offset,
         version: u64,
@@ -81,8 +83,14 @@ impl ProducerSnapshots {
             self.latest_version = version;
             return Ok(());
         }
-        let path = files::snapshot_path(folder, at);
-        let bytes = producers.encode();
+        // The file has the same state already, and a crash while it is overwritten would tear it.
+        if self.latest == Some(at) && load_snapshot(context, folder, at)?.is_some() {
+            self.latest_version = version;
+            return Ok(());
+        }
+        let (disk, path) = (&*context.disk, files::snapshot_path(folder, at));
+        let has_idle_times = context.stores_idle_times.load(Ordering::Relaxed);
+        let bytes = producers.encode(has_idle_times.then(|| context.monotonic_ms()));
         disk.open(&path, OpenMode::Create)
             .and_then(|file| {
                 // The file is not emptied first. ext4 would write it to the disk when it is closed,
@@ -173,14 +181,27 @@ fn remove_snapshot(disk: &dyn Disk, folder: &Path, at: Offset) -> Result<(), Log
     remove_if_there(disk, &path).map_err(LogError::io("removing", &path))
 }
 
-/// Reads a snapshot; `None` if the file is missing or damaged.
-pub(crate) fn load_snapshot(
-    disk: &dyn Disk,
+/// Reads a snapshot; `None` if the file is missing or damaged. Its producers have been idle since
+/// it was written, also while the node was down, unless later batches say otherwise.
+pub(in crate::log) fn load_snapshot(
+    context: &LogContext,
     folder: &Path,
     at: Offset,
 ) -> Result<Option<ProducerStateManager>, LogError> {
-    let path = files::snapshot_path(folder, at);
+    let (disk, path) = (&*context.disk, files::snapshot_path(folder, at));
     let bytes = files::read_small(disk, &path, MAX_SNAPSHOT_BYTES)
         .map_err(LogError::io("reading", &path))?;
-    Ok(bytes.and_then(|bytes| ProducerStateManager::decode(&bytes)))
+    let Some(bytes) = bytes else { return Ok(None) };
+    let modified_ms = disk
+        .open(&path, OpenMode::Read)
+        .and_then(|file| file.modified_ms())
+        .map_err(LogError::io("reading the time of", &path))?;
+    // The time may have been lost in a copy, or the clock set back. To expire late does no harm.
+    let age_ms = if modified_ms > 0 {
+        context.clock.wall_ms().saturating_sub(modified_ms).max(0)
+    } else {
+        0
+    };
+    let written_ms = context.monotonic_ms() - age_ms;
+    Ok(ProducerStateManager::decode(&bytes, written_ms))
 }

@@ -361,7 +361,7 @@ impl Recovery<'_> {
         // A snapshot from after the recovery point contains batches that were being truncated. If a
         // producer sent them again, they would be taken for duplicates and lost.
         let snapshot = if at <= checkpoint.recovery_point {
-            load_snapshot(&*self.context.disk, self.folder, at)?
+            load_snapshot(self.context, self.folder, at)?
         } else {
             None
         };
@@ -381,7 +381,7 @@ impl Recovery<'_> {
         let newest_usable = end.min(checkpoint.recovery_point);
         let usable = snapshots.partition_point(|at| *at <= newest_usable);
         let (from, producers) = replay_producer_state(
-            &*self.context.disk,
+            self.context,
             self.folder,
             &snapshots[..usable],
             Offset::FIRST,

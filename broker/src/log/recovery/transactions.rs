@@ -63,7 +63,7 @@ impl Recovery<'_> {
         let usable = snapshots.partition_point(|at| *at <= self.replay_from.min(*first_base));
         let mut found = Vec::new();
         replay_producer_state(
-            &*self.context.disk,
+            self.context,
             self.folder,
             &snapshots[..usable],
             Offset::FIRST,

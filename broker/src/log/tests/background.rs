@@ -312,7 +312,7 @@ fn retention_passes_over_a_segment_that_compaction_has_emptied() {
     let log = node.log(cleanable());
     fill(&node, &log);
     node.manager.checkpoint(false).expect("checkpointed");
-    node.manager.compact(START_MS).expect("compacted");
+    node.manager.compact_due().expect("compacted");
     assert_eq!(
         log.state().segments()[0].size(),
         0,

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::record::batch::HEADER_BYTES;
 
-fn keyed(key: u8, value: Option<u16>) -> Bytes {
+pub(super) fn keyed(key: u8, value: Option<u16>) -> Bytes {
     let value = value.map(|value| value.to_string());
     BatchBuilder::new(Compression::Lz4)
         .record(
@@ -20,7 +20,7 @@ fn keyed(key: u8, value: Option<u16>) -> Bytes {
 }
 
 /// The newest value of each key, as a consumer that reads the whole log gets it.
-fn newest_values(log: &Log) -> BTreeMap<String, String> {
+pub(super) fn newest_values(log: &Log) -> BTreeMap<String, String> {
     let mut table = BTreeMap::new();
     for seen in read_all(log) {
         let key = seen.key.expect("every record has a key");
@@ -32,7 +32,7 @@ fn newest_values(log: &Log) -> BTreeMap<String, String> {
     table
 }
 
-fn fill(node: &Node, log: &Log, records: &[(u8, Option<u16>)]) {
+pub(super) fn fill(node: &Node, log: &Log, records: &[(u8, Option<u16>)]) {
     for (key, value) in records {
         append(log, keyed(*key, *value), 0).expect("appended");
     }
@@ -157,7 +157,7 @@ fn a_crash_before_or_after_any_operation_of_a_swap_loses_nothing() {
         node.manager.checkpoint(false).expect("checkpointed");
         let (expected, end) = (newest_values(&log), log.offsets().log_end);
         node.disk.crash_at(point);
-        let done = node.manager.compact(START_MS).is_ok() && !node.disk.has_crashed();
+        let done = node.manager.compact_due().is_ok() && !node.disk.has_crashed();
         drop(log);
         let node = node.crash(point);
         let log = node.log(compacted());

@@ -3,7 +3,9 @@
 mod background;
 mod basics;
 mod checkpoints;
+mod cleaner;
 mod compaction;
+mod compaction_passes;
 mod deletion;
 mod follower;
 mod full_disk;
@@ -23,7 +25,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::compaction::{CompactionLimits, compact_log};
+use super::compaction::compact_log;
 use super::{
     AppendError, AppendOrigin, CleanupPolicy, FetchIsolation, Log, LogAppendInfo, LogAppendRequest,
     LogConfig, LogError, LogManager, LogManagerOptions, LogReadRequest, Offloadable, ReadBatches,
@@ -43,21 +45,25 @@ use crate::wal::{Admission, Durability, GroupCommitWal, WalError, WalOptions};
 pub(super) const START_MS: i64 = 1_000_000;
 
 /// A clock that moves only when a test calls `advance`.
-pub(super) struct TestClock(AtomicI64);
+pub(super) struct TestClock {
+    wall_ms: AtomicI64,
+    /// The wall time at which the monotonic clock was 0.
+    origin_ms: i64,
+}
 
 impl TestClock {
     pub(super) fn advance(&self, ms: i64) {
-        self.0.fetch_add(ms, Ordering::Relaxed);
+        self.wall_ms.fetch_add(ms, Ordering::Relaxed);
     }
 }
 
 impl Clock for TestClock {
     fn wall_ms(&self) -> i64 {
-        self.0.load(Ordering::Relaxed)
+        self.wall_ms.load(Ordering::Relaxed)
     }
 
     fn monotonic(&self) -> Duration {
-        Duration::from_millis(self.wall_ms() as u64)
+        Duration::from_millis((self.wall_ms() - self.origin_ms) as u64)
     }
 }
 
@@ -89,6 +95,8 @@ pub(super) fn manager_options() -> LogManagerOptions {
         retention_check_interval_ms: 0,
         cleaner_backoff_ms: 0,
         cleaner_dedupe_bytes: 1 << 20,
+        cleaner_threads: 1,
+        is_internal_topic: crate::metadata::topic_names::is_internal,
         cleaner_io_bytes_per_second: None,
         producer_id_expiration_ms: 86_400_000,
     }
@@ -108,7 +116,19 @@ impl Node {
         clean: bool,
         options: WalOptions,
     ) -> Result<Self, String> {
-        let clock = Arc::new(TestClock(AtomicI64::new(START_MS)));
+        Self::start_at(disk, clean, options, START_MS)
+    }
+
+    pub(super) fn start_at(
+        disk: SimDisk,
+        clean: bool,
+        options: WalOptions,
+        now_ms: i64,
+    ) -> Result<Self, String> {
+        let clock = Arc::new(TestClock {
+            wall_ms: AtomicI64::new(now_ms),
+            origin_ms: now_ms - START_MS,
+        });
         let disk = disk.with_clock(Some(Arc::clone(&clock) as _));
         let io: Arc<dyn crate::io::disk::Disk> = Arc::new(disk.clone());
         let folder = PathBuf::from("data/wal/__commit");
@@ -263,11 +283,8 @@ pub(super) fn read(
 }
 
 pub(super) fn compact(log: &Log, io_bytes_per_second: Option<u64>) -> Result<(), LogError> {
-    let limits = CompactionLimits {
-        offset_map_bytes: 1 << 20,
-        io_bytes_per_second,
-    };
-    compact_log(log, START_MS, limits)
+    log.context().set_compaction_rate(io_bytes_per_second);
+    compact_log(log, START_MS, 1 << 20).map(drop)
 }
 
 /// Appends and waits until it is durable and committed.

@@ -107,19 +107,15 @@ fn a_retry_of_old_records_is_known_until_their_producer_has_been_silent_for_long
                 .expect("known")
                 .duplicate
         );
-        node.clock.advance(DAY_MS / 2);
+        node.clock.advance(DAY_MS / 4);
     }
     drop(log);
-    let node = node.restart();
+    let now_ms = node.clock.wall_ms();
+    let node = Node::start_at(node.disk.kill(), false, wal_options(), now_ms).expect("starts");
     let log = node.log(small_segments());
-    node.clock.advance(2 * DAY_MS);
     node.maintain();
-    assert_eq!(
-        log.producers().len(),
-        1,
-        "the silence counts from the start"
-    );
-    node.clock.advance(DAY_MS);
+    assert_eq!(log.producers().len(), 1, "it was silent for half a day");
+    node.clock.advance(DAY_MS / 2);
     node.maintain();
     assert_eq!(log.producers(), []);
 }
@@ -284,5 +280,66 @@ fn a_producer_whose_batches_were_removed_is_known_after_a_power_loss() {
         drop(log);
         let log = node.crash(seed).log(small_segments());
         assert_eq!(log.producers().len(), 1, "seed {seed}");
+    }
+}
+
+/// Producer 7 writes once. Then the node starts again every 20 minutes. If the log
+/// `is_busy`, another producer writes each time. Returns after how many starts producer 7
+/// has expired, with a limit of 90 minutes.
+fn starts_until_expiry(stores_idle_times: bool, is_busy: bool, crashes: bool) -> Option<i32> {
+    let mut node = Node::start(SimDisk::new());
+    append_flushed(
+        &node,
+        &node.log(small_segments()),
+        idempotent_batch(0, 0, &["a"]),
+    );
+    for start in 0..10 {
+        if stores_idle_times {
+            node.manager.store_idle_times();
+        }
+        node.manager.set_options(LogManagerOptions {
+            producer_id_expiration_ms: 90 * 60_000,
+            ..manager_options()
+        });
+        let log = node.log(small_segments());
+        if is_busy {
+            let other =
+                BatchBuilder::new(Compression::None).idempotent(ProducerId::new(8), EPOCH, start);
+            append_flushed(
+                &node,
+                &log,
+                other.record(START_MS, None, Some(b"x")).build(),
+            );
+        }
+        node.maintain();
+        let known: Vec<_> = log.producers().iter().map(|it| it.producer_id).collect();
+        assert_eq!(known.contains(&ProducerId::new(8)), is_busy);
+        if !known.contains(&PRODUCER) {
+            return Some(start);
+        }
+        for path in super::transactions::files_with_suffix(&node.disk, ".snapshot") {
+            let bytes = crate::log::files::read_small(&node.disk, &path, 1000).expect("readable");
+            let version = bytes.expect("a snapshot")[0];
+            assert_eq!(version, if stores_idle_times { 3 } else { 1 });
+        }
+        drop(log);
+        if !crashes {
+            node.manager.close().expect("closed");
+            node.wal.shutdown().expect("shut down");
+        }
+        let now_ms = START_MS + i64::from(start + 1) * 20 * 60_000;
+        node = Node::start_at(node.disk.kill(), !crashes, wal_options(), now_ms).expect("starts");
+    }
+    None
+}
+
+#[test]
+fn the_idle_time_of_a_producer_survives_restarts_and_crashes() {
+    for crashes in [false, true] {
+        assert_eq!(starts_until_expiry(true, true, crashes), Some(5));
+        assert_eq!(starts_until_expiry(true, false, crashes), Some(5));
+        // The format of release 0.2 tells only when the snapshot was written.
+        assert_eq!(starts_until_expiry(false, false, crashes), Some(5));
+        assert_eq!(starts_until_expiry(false, true, crashes), None);
     }
 }

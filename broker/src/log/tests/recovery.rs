@@ -162,7 +162,7 @@ fn damage_in_a_compacted_segment_never_removes_those_behind_it() {
         append_flushed(&node, &log, batch(&[&format!("value {number}")]));
     }
     node.manager.checkpoint(false).expect("checkpointed");
-    node.manager.compact(START_MS).expect("compacted");
+    node.manager.compact_due().expect("compacted");
     let disk = node.disk.kill();
     let segments = |disk: &SimDisk| {
         let names = disk

@@ -173,6 +173,11 @@ impl Model {
 
     fn run(&mut self, node: Node, step: Step) -> Node {
         let log = open(&node);
+        // Half of the compactions have room for two keys only, and so end within a segment.
+        node.manager.set_options(LogManagerOptions {
+            cleaner_dedupe_bytes: [90, 1 << 20][self.entries.len() % 2],
+            ..manager_options()
+        });
         let before_end = |count| {
             self.entries
                 .len()
