@@ -23,6 +23,8 @@ pub(crate) enum PlantedBug {
     WipedElectable,
     /// Compaction includes records above the high watermark.
     CompactionAboveHighWatermark,
+    /// A follower continues its log although its leader has purged tombstones or markers after its end.
+    StaleReplicaResumes,
     /// Markers are sent before the record that prepares them is committed.
     MarkerBeforePrepare,
     /// A marker does not clear the verification guard of its producer.

@@ -1,12 +1,15 @@
 //! Transactions as an operator sees them: with `chronik` and with `kafka-transactions`.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use chronik_broker::ids::{ProducerEpoch, ProducerId};
 use chronik_broker::record::{BatchBuilder, Compression};
-use chronik_tests::clients::{client_config, create_transactional_producer};
+use chronik_tests::clients::{client_config, create_producer, create_transactional_producer};
 use chronik_tests::raw_connection::{RawConnection, api_key};
-use chronik_tests::{CommandOutput, Node, WAIT_TIMEOUT, run_chronik, skip, wait_for, wait_until};
+use chronik_tests::{
+    Cluster, CommandOutput, Node, WAIT_TIMEOUT, run_chronik, skip, wait_for, wait_until,
+};
 use futures::FutureExt;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
@@ -49,8 +52,11 @@ fn expect_committed(node: &Node, lines: &str) {
 
 fn begin_with(producer: &FutureProducer, value: &str) {
     producer.begin_transaction().expect("none is open");
-    let delivery = producer.send_result(FutureRecord::<str, str>::to("t").payload(value));
-    let mut delivery = delivery.expect("the queue has room");
+    deliver(producer, FutureRecord::to("t").payload(value));
+}
+
+fn deliver(producer: &FutureProducer, record: FutureRecord<'_, str, str>) {
+    let mut delivery = producer.send_result(record).expect("the queue has room");
     let outcome = wait_for("the delivery", || (&mut delivery).now_or_never());
     outcome
         .expect("the producer exists")
@@ -211,4 +217,72 @@ fn kafkas_tool_lists_describes_and_ends_transactions() {
         assert!(output.status.success() && is_expected, "{line}: {output:?}");
     }
     expect_committed(&node, "plain\n");
+}
+
+/// Sends a record to `t`, and waits for the acknowledgement.
+fn send_keyed(producer: &FutureProducer, key: &str, value: Option<&str>) {
+    let mut record = FutureRecord::<str, str>::to("t").key(key);
+    record.payload = value;
+    deliver(producer, record);
+}
+
+#[test]
+fn a_replica_that_was_away_for_longer_than_delete_retention_has_the_same_keys() {
+    let mut cluster = Cluster::start(
+        3,
+        &[
+            ("transaction.state.log.num.partitions", "1"),
+            ("replica.lag.time.max.ms", "3000"),
+            ("log.cleanup.policy", "compact"),
+            ("log.roll.ms", "100"),
+            ("log.retention.check.interval.ms", "100"),
+            ("log.cleaner.backoff.ms", "100"),
+            ("log.cleaner.min.cleanable.ratio", "0"),
+            ("log.cleaner.delete.retention.ms", "100"),
+        ],
+    );
+    cluster[0].create_topic("t", 1, 3);
+    let plain = create_producer(&cluster, &[]);
+    let aborts = create_transactional_producer(&cluster, "aborts");
+    let commits = create_transactional_producer(&cluster, "commits");
+    send_keyed(&plain, "deleted", Some("old"));
+    for (producer, key) in [(&aborts, "aborted"), (&commits, "replaced")] {
+        producer.begin_transaction().expect("none is open");
+        send_keyed(producer, key, Some("old"));
+    }
+    let leader = cluster.wait_until_in_sync(0, "t")[0]
+        .leader
+        .expect("it has one");
+    let absent = (leader + 1) % 3;
+    cluster[absent].stop();
+
+    aborts.abort_transaction(WAIT_TIMEOUT).expect("aborted");
+    commits.commit_transaction(WAIT_TIMEOUT).expect("committed");
+    // The last marker of a producer is never purged.
+    for producer in [&aborts, &commits] {
+        producer.begin_transaction().expect("none is open");
+        send_keyed(producer, "replaced", Some("new"));
+        producer
+            .commit_transaction(WAIT_TIMEOUT)
+            .expect("committed");
+    }
+    send_keyed(&plain, "deleted", None);
+    let committed = |node: &Node| {
+        let command = "consume t --from-beginning --exit-at-end --read-committed --format %k=%v";
+        let lines = run(node, command).expect_success();
+        lines.lines().map(str::to_owned).collect::<BTreeSet<_>>()
+    };
+    let expected = BTreeSet::from(["later=x", "replaced=new"].map(str::to_owned));
+    wait_until("the tombstone to be purged", || {
+        send_keyed(&plain, "later", Some("x"));
+        committed(&cluster[leader]) == expected
+    });
+
+    cluster[absent].start();
+    cluster.wait_until_in_sync(leader, "t");
+    cluster.start_reassignment(&[("t", 0, &[absent])]);
+    cluster.wait_for_partitions(absent, "t", "the replica to lead", |it| {
+        it.leader == Some(absent)
+    });
+    assert_eq!(committed(&cluster[absent]), expected);
 }

@@ -19,6 +19,8 @@ const VERSION: u32 = 1;
 /// Adds `SegmentCheckpoint::aborted`. Only written if a segment has aborted transactions, so that
 /// until then a program without transactions can read the file.
 const TRANSACTIONS_VERSION: u32 = 2;
+/// Adds `LogCheckpoint::purged_end`. Only written from cluster version 4 on.
+const PURGE_VERSION: u32 = 3;
 /// No checkpoint is larger than this: 10,000 partitions take a few MiB.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 /// Encoded size of a log without epochs and segments.
@@ -58,6 +60,8 @@ pub struct LogCheckpoint {
     pub recovery_point: Offset,
     /// The end of the last compaction. Below it no key occurs twice.
     pub cleaned_end: Offset,
+    /// See [`super::PurgeState::end`]. `None` if it is not recorded.
+    pub purged_end: Option<Offset>,
     /// Offset of the producer snapshot for the recovery point; `None` if there was no producer
     /// state.
     pub producer_snapshot: Option<Offset>,
@@ -75,11 +79,14 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
     let mut segments = checkpoint.values().flat_map(|log| &log.segments);
     let has_aborted =
         segments.any(|segment| segment.aborted != TransactionIndexCheckpoint::default());
-    let mut writer = Writer::new(if has_aborted {
+    let version = if checkpoint.values().any(|log| log.purged_end.is_some()) {
+        PURGE_VERSION
+    } else if has_aborted {
         TRANSACTIONS_VERSION
     } else {
         VERSION
-    });
+    };
+    let mut writer = Writer::new(version);
     let mut logs: Vec<_> = checkpoint.iter().collect();
     logs.sort_by_key(|(id, _)| **id);
     writer.u32(logs.len() as u32);
@@ -90,6 +97,9 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
         writer.i64(log.high_watermark.get());
         writer.i64(log.recovery_point.get());
         writer.i64(log.cleaned_end.get());
+        if version >= PURGE_VERSION {
+            writer.i64(log.purged_end.map_or(-1, Offset::get));
+        }
         writer.i64(log.producer_snapshot.map_or(-1, Offset::get));
         writer.u32(log.epochs.entries().len() as u32);
         for entry in log.epochs.entries() {
@@ -103,7 +113,7 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
             writer.i64(i64::from(segment.size));
             writer.i64(segment.max_timestamp);
             writer.i64(segment.first_timestamp);
-            if has_aborted {
+            if version >= TRANSACTIONS_VERSION {
                 writer.u32(segment.aborted.entries);
                 writer.u32(segment.aborted.checksum);
             }
@@ -114,7 +124,7 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
 
 /// Decodes the checkpoint file; `None` if it is damaged.
 pub fn decode(file: &[u8]) -> Option<Checkpoint> {
-    let (mut reader, version) = Reader::new(file, TRANSACTIONS_VERSION)?;
+    let (mut reader, version) = Reader::new(file, PURGE_VERSION)?;
     let mut checkpoint = Checkpoint::new();
     for _ in 0..reader.count(LOG_BYTES)? {
         let topic = TopicId::from_bytes(reader.raw()?)?;
@@ -132,6 +142,11 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
     let high_watermark = Offset::try_from(reader.i64()?).ok()?;
     let recovery_point = Offset::try_from(reader.i64()?).ok()?;
     let cleaned_end = Offset::try_from(reader.i64()?).ok()?;
+    let purged_end = if version >= PURGE_VERSION {
+        Offset::try_from(reader.i64()?).ok()
+    } else {
+        None
+    };
     let producer_snapshot = Offset::try_from(reader.i64()?).ok();
     let mut epochs = Vec::new();
     for _ in 0..reader.count(EPOCH_BYTES)? {
@@ -168,6 +183,7 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
         high_watermark,
         recovery_point,
         cleaned_end,
+        purged_end,
         producer_snapshot,
         epochs,
         segments,
@@ -231,6 +247,17 @@ impl CurrentCheckpoint {
     pub fn set(&mut self, id: TopicPartition, log: LogCheckpoint) {
         self.logs.insert(id, log);
         self.changes += 1;
+    }
+
+    /// Raises the purged end of a log, if it is recorded. It must be saved before the purge.
+    pub fn raise_purged_end(&mut self, id: &TopicPartition, end: Offset) {
+        let log = self.logs.get_mut(id);
+        if let Some(recorded) = log.and_then(|log| log.purged_end.as_mut())
+            && *recorded < end
+        {
+            *recorded = end;
+            self.changes += 1;
+        }
     }
 
     /// Whether the file on disk lacks a change.
@@ -326,6 +353,7 @@ impl CheckpointFile {
             high_watermark: start,
             recovery_point: start,
             cleaned_end: start,
+            purged_end: None,
             producer_snapshot: None,
             epochs: LeaderEpochCache::default(),
             segments: Vec::new(),
@@ -390,6 +418,7 @@ mod tests {
             high_watermark: Offset::new(8),
             recovery_point: Offset::new(9),
             cleaned_end: Offset::new(4),
+            purged_end: None,
             producer_snapshot: Some(Offset::new(9)),
             epochs,
             segments: vec![segment],
@@ -400,6 +429,11 @@ mod tests {
     #[test]
     fn what_is_encoded_is_decoded() {
         assert_eq!(decode(&encode(&example())), Some(example()));
+        let mut purged = example();
+        for log in purged.values_mut() {
+            log.purged_end = Some(Offset::new(6));
+        }
+        assert_eq!(decode(&encode(&purged)), Some(purged));
     }
 
     #[test]

@@ -30,8 +30,8 @@ pub(super) struct LogContext {
     /// See [`Self::compaction_rate`]; 0 is unlimited.
     pub compaction_bytes_per_second: AtomicU64,
     pub running_compactions: AtomicU64,
-    /// Whether producer snapshots may have the version with idle times.
-    pub stores_idle_times: AtomicBool,
+    /// Whether checkpoints and producer snapshots may have the versions of data format 4.
+    pub writes_format_4: AtomicBool,
 }
 
 /// A renamed file or folder that will be deleted.

@@ -46,6 +46,7 @@ pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEntry, LeaderEpochCache};
 pub use manager::LogManager;
 pub use partition_log::{Log, trim_empty_batch};
+pub use state::PurgeState;
 pub use types::{
     AppendObserver, AppendOrigin, FetchIsolation, LogAppendInfo, LogAppendRequest, LogListener,
     LogOffsets, LogReadRequest, Offloadable, ProducerState, ReadBatches, TimestampOffset,

@@ -15,7 +15,7 @@ use crate::datadir::DataDir;
 use crate::io::blocking;
 use crate::io::memory::memory_limit_bytes;
 use crate::log::{LogManager, LogManagerOptions};
-use crate::metadata::{ClusterVersion, Image};
+use crate::metadata::Image;
 use crate::wal::{GroupCommitWal, WalError, WalOptions, WalRunMode};
 
 /// The folder of the journal, next to the folders of the topics.
@@ -128,9 +128,6 @@ async fn follow_settings(
     let max_dedupe_bytes = memory_limit_bytes() / CLEANER_MEMORY_DIVISOR;
     loop {
         let image = images.borrow_and_update().clone();
-        if image.cluster_version() >= ClusterVersion::OPERATIONS {
-            logs.store_idle_times();
-        }
         let options = settings.broker(&image).log_manager_options();
         logs.set_options(LogManagerOptions {
             cleaner_dedupe_bytes: options.cleaner_dedupe_bytes.min(max_dedupe_bytes),

@@ -253,6 +253,11 @@ impl BatchHeader {
         self.attributes & TRANSACTIONAL != 0
     }
 
+    /// Whether some of the batch's offsets have no record, because compaction has removed it.
+    pub fn has_gaps(&self) -> bool {
+        self.count <= self.last_offset_delta
+    }
+
     /// Whether the batch has control records, which are not for applications.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0

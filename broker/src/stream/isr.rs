@@ -143,6 +143,11 @@ impl Isr {
         self.replica(node).is_some_and(|replica| replica.is_member)
     }
 
+    /// Whether the leader has proposed to add a node to the ISR, and does not know the outcome.
+    pub(super) fn is_joining(&self, node: NodeId) -> bool {
+        self.replica(node).is_some_and(|replica| replica.is_joining)
+    }
+
     /// Whether the committed ISR is large enough for acks=all.
     pub(super) fn has_minimum(&self) -> bool {
         self.replicas

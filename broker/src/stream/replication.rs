@@ -252,11 +252,12 @@ pub trait LeaderReplicas: Send + Sync + 'static {
     /// Reads batches from `from` on: at least one, and at most `max_bytes` if there are more. At
     /// the end of what is on the leader's disk the chunk is empty.
     ///
-    /// Fails also if the log no longer has `from`, or cannot be read. A new session then finds
-    /// another resume point. Blocks on the disk.
+    /// Fails also if the log no longer has `from`, lacks tombstones or markers that the follower needs
+    /// (rule 17), or cannot be read. A new session then finds another resume point. Blocks on the disk.
     fn read(
         &self,
         led: LedPartition,
+        follower: NodeId,
         from: Offset,
         max_bytes: usize,
     ) -> Result<LogChunk, NotLeading>;

@@ -5,6 +5,8 @@
 //! - A tombstone, and a transaction marker, is kept until its batch's delete horizon (KIP-534):
 //!   `delete.retention.ms` after compaction first finds it. A marker is also kept as long as a
 //!   batch of its transaction is, and as long as it is the last one of its producer (txn rule 12).
+//! - Neither is removed for its age (*purged*) while a follower that copies the log still needs it
+//!   (rule 17 of the replication).
 //! - Records of aborted transactions are removed at once.
 //! - A tombstone or a marker gets its horizon, and is removed, only if the offset map covers its
 //!   whole batch. Otherwise the records that it deletes or ends may still be there.
@@ -46,6 +48,10 @@ pub(super) struct BatchFilter<'a> {
     /// The first offset that the map does not cover. It may be within a batch.
     end: Offset,
     now_ms: i64,
+    /// Nothing is purged from here on.
+    purge_limit: Option<Offset>,
+    /// The end of the last batch with a purge, until `take_purged_end`.
+    purged_end: Option<Offset>,
     /// Producers with a kept batch in a transaction whose marker is still to come.
     open_transactions: HashSet<i64>,
     buffer: Vec<u8>,
@@ -58,6 +64,7 @@ impl<'a> BatchFilter<'a> {
         producers: &'a ProducerHistory<'a>,
         end: Offset,
         now_ms: i64,
+        purge_limit: Option<Offset>,
     ) -> Self {
         Self {
             config,
@@ -65,6 +72,8 @@ impl<'a> BatchFilter<'a> {
             producers,
             end,
             now_ms,
+            purge_limit,
+            purged_end: None,
             open_transactions: HashSet::new(),
             buffer: Vec::new(),
         }
@@ -102,15 +111,33 @@ impl<'a> BatchFilter<'a> {
         header.is_control() && self.open_transactions.contains(&header.producer_id)
     }
 
+    /// The end of the last batch that has lost a tombstone or a marker since the last call.
+    pub(super) fn take_purged_end(&mut self) -> Option<Offset> {
+        self.purged_end.take()
+    }
+
+    /// Whether the tombstones or the marker of a batch are to be purged. If so, notes that they are.
+    fn purges(&mut self, header: &BatchHeader) -> bool {
+        let is_expired = header
+            .delete_horizon_ms()
+            .is_some_and(|horizon| horizon <= self.now_ms);
+        let is_held = self.purge_limit.is_some_and(|limit| header.end() > limit);
+        let purges = is_expired && !is_held && self.covers(header);
+        if purges {
+            self.purged_end = Some(header.end());
+        }
+        purges
+    }
+
     fn filter_marker(&mut self, batch: &ScannedBatch<'_>) -> FilteredBatch {
         let header = &batch.header;
         if self.open_transactions.remove(&header.producer_id) || !self.covers(header) {
             return FilteredBatch::Unchanged;
         }
         match header.delete_horizon_ms() {
-            Some(horizon) if horizon > self.now_ms => FilteredBatch::Unchanged,
             Some(_) if header.end() == self.end => FilteredBatch::Unchanged,
-            Some(_) => FilteredBatch::Removed,
+            Some(_) if self.purges(header) => FilteredBatch::Removed,
+            Some(_) => FilteredBatch::Unchanged,
             None if self.producers.may_be_last_marker(header) => FilteredBatch::Unchanged,
             None => {
                 let records = Records::new(&batch.bytes[HEADER_BYTES..], header.count).flatten();
@@ -158,15 +185,11 @@ impl<'a> BatchFilter<'a> {
         header.end() == self.end || self.producers.may_be_last_batch(header)
     }
 
-    fn must_keep(&self, header: &BatchHeader, record: &Record<'_>) -> bool {
+    fn must_keep(&mut self, header: &BatchHeader, record: &Record<'_>) -> bool {
         let Some(key) = record.key else { return false };
         let offset = header.base_offset + i64::from(record.offset_delta);
-        let is_expired_tombstone = record.value.is_none()
-            && self.covers(header)
-            && header
-                .delete_horizon_ms()
-                .is_some_and(|horizon| horizon <= self.now_ms);
-        !is_expired_tombstone && self.newest_offsets.is_newest(key, offset)
+        self.newest_offsets.is_newest(key, offset)
+            && (record.value.is_some() || !self.purges(header))
     }
 
     /// Encodes the batch with only these records. Its offsets, epoch, producer and sequence don't

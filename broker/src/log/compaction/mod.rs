@@ -120,7 +120,15 @@ fn run(
     )?;
     let Some(end) = filled else { return Ok(false) };
     let segments = &plan.segments[..plan.segments.partition_point(|it| it.base() < end)];
-    let mut filter = BatchFilter::new(&config, &newest_offsets, &producers, end, now_ms);
+    let purge_limit = log.with_purge_state(|purge| purge.limit());
+    let mut filter = BatchFilter::new(
+        &config,
+        &newest_offsets,
+        &producers,
+        end,
+        now_ms,
+        purge_limit,
+    );
     for group in group_segments(segments, config.segment_bytes) {
         if !compact_group(log, maintenance, group, &mut filter, &mut throttle)? {
             return Ok(false);
@@ -206,7 +214,7 @@ fn compact_group(
     let replaced = output
         .finish(&compacted.segment)
         .and_then(|()| remove_outdated_snapshots(log, maintenance, &compacted))
-        .and_then(|()| replace_group(log, group, compacted.segment, output.path()));
+        .and_then(|()| replace_group(log, group, compacted, output.path()));
     match replaced {
         Ok(()) => {
             LogCounters::add(&context.counters.compaction_bytes_written, bytes);
@@ -228,6 +236,8 @@ struct CompactedGroup {
     segment: Segment,
     is_changed: bool,
     last_removed_marker: Option<Offset>,
+    /// The end of the last batch that has lost a tombstone or a marker.
+    purged_end: Option<Offset>,
 }
 
 /// Removes the producer snapshots from before a removed marker. Its transaction may be open in them,
@@ -307,6 +317,7 @@ fn write_compacted(
         segment: compacted,
         is_changed,
         last_removed_marker,
+        purged_end: filter.take_purged_end(),
     }))
 }
 
@@ -334,14 +345,26 @@ fn copy_batches(
 fn replace_group(
     log: &Log,
     group: &[Segment],
-    compacted: Segment,
+    compacted: CompactedGroup,
     written: &Path,
 ) -> Result<(), LogError> {
     let context = log.context();
     let disk = &*context.disk;
-    let (base, end) = (group[0].base(), group[group.len() - 1].end());
+    let last = &group[group.len() - 1];
+    // A segment that compaction has emptied ends at its base, and is to be replaced too.
+    let (base, end) = (
+        group[0].base(),
+        last.end().max(Offset::new(last.base().get() + 1)),
+    );
     let replaced: Vec<Offset> = group.iter().map(Segment::base).collect();
     let is_replaced = |segment: &SegmentCheckpoint| replaced.contains(&segment.base);
+    if let Some(purged_end) = compacted.purged_end {
+        // Saved with the invalidation.
+        context
+            .checkpoints
+            .current()
+            .raise_purged_end(&log.id(), purged_end);
+    }
     context
         .checkpoints
         .invalidate(disk, &log.id(), is_replaced, None)?;
@@ -362,17 +385,18 @@ fn finish_replacement(
     log: &Log,
     context: &LogContext,
     replaced: &[Offset],
-    mut compacted: Segment,
+    compacted: CompactedGroup,
     end: Offset,
 ) -> Result<(), LogError> {
+    let (purged_end, mut compacted) = (compacted.purged_end, compacted.segment);
     let (disk, folder, base) = (&*context.disk, log.folder(), compacted.base());
     files::sync_folder(disk, folder)?;
     compacted.set_all_flushed();
     // Reads use the swap name until the file has its final name.
     let swap_file = log.open_segment_file(files::swap_path(folder, base, end), base);
-    log.replace_segments(replaced, compacted.with_file(swap_file));
+    log.replace_segments(replaced, compacted.with_file(swap_file), purged_end);
     finish_swap(disk, folder, base, end, replaced)?;
     let file = log.open_segment_file(files::segment_path(folder, base), base);
-    log.replace_segments(&[base], compacted.with_file(file));
+    log.replace_segments(&[base], compacted.with_file(file), None);
     Ok(())
 }

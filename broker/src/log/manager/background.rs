@@ -51,11 +51,11 @@ impl LogManager {
         *self.options.lock() = options;
     }
 
-    /// Stores the idle times of producers from now on. Release 0.2 can't read such snapshots.
-    pub fn store_idle_times(&self) {
-        self.context
-            .stores_idle_times
-            .store(true, Ordering::Relaxed);
+    /// Stores the purged ends of logs and the idle times of producers from now on, in files that
+    /// releases up to 0.2 can't read. The logs must have their topics' settings, on which a purged end
+    /// that was not recorded depends.
+    pub fn write_format_4(&self) {
+        self.context.writes_format_4.store(true, Ordering::Release);
     }
 
     pub(super) fn options(&self) -> LogManagerOptions {

@@ -119,7 +119,7 @@ impl LogManager {
             shutdown: ShutdownSignal::default(),
             compaction_bytes_per_second: AtomicU64::default(),
             running_compactions: AtomicU64::default(),
-            stores_idle_times: AtomicBool::default(),
+            writes_format_4: AtomicBool::default(),
         });
         context.set_compaction_rate(options.cleaner_io_bytes_per_second);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;

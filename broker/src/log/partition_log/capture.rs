@@ -6,6 +6,7 @@
 //! appends.
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use crate::ids::Offset;
 use crate::log::checkpoint::LogCheckpoint;
@@ -31,11 +32,13 @@ impl Log {
     pub(crate) fn capture_checkpoint(&self) -> Option<CheckpointCapture> {
         let maintenance = self.maintenance.try_lock()?;
         let state = self.state.lock();
+        let records_purged_end = self.context.writes_format_4.load(Ordering::Acquire);
         let checkpoint = LogCheckpoint {
             log_start: state.log_start(),
             high_watermark: state.high_watermark(),
             recovery_point: state.log_end(),
             cleaned_end: maintenance.cleaned_end,
+            purged_end: records_purged_end.then(|| state.purge().end()),
             producer_snapshot: maintenance.snapshots.latest(),
             epochs: state.epochs().below(state.log_end()),
             segments: state.segments().iter().map(Segment::checkpoint).collect(),

@@ -33,7 +33,7 @@ use super::context::{LogContext, LogCounters};
 use super::error::ReadError;
 use super::leader_epochs::LeaderEpochCache;
 use super::segment::{Segment, SegmentFile, SegmentListener, SegmentListenerCell};
-use super::state::{AppendSize, LogState, MaintenanceState};
+use super::state::{AppendSize, LogState, MaintenanceState, PurgeState};
 use super::types::{AppendObserver, LogListener, LogOffsets, ProducerState};
 
 pub use follow::trim_empty_batch;
@@ -146,6 +146,9 @@ impl Log {
     }
 
     pub fn set_config(&self, config: Arc<LogConfig>) {
+        if config.cleanup_policy.compact {
+            self.state.lock().purge_mut().assume_compacted();
+        }
         self.config.store(config);
     }
 
@@ -160,6 +163,11 @@ impl Log {
     /// Moves the high watermark forward, but not past the last durable record.
     pub fn advance_high_watermark(&self, to: Offset) {
         self.state.lock().advance_high_watermark(to);
+    }
+
+    /// Reads or changes what followers need of the tombstones and markers, under the log's lock.
+    pub fn with_purge_state<T>(&self, work: impl FnOnce(&mut PurgeState) -> T) -> T {
+        work(self.state.lock().purge_mut())
     }
 
     /// The leader epochs that begin below `end`.
@@ -303,9 +311,18 @@ impl Log {
         )
     }
 
-    /// Replaces neighbouring segments with a compacted one.
-    pub(crate) fn replace_segments(&self, replaced: &[Offset], compacted: Segment) {
+    /// Replaces neighbouring segments with a compacted one, which lacks tombstones or markers below
+    /// `purged_end`. No read can see the segment before the purge is known.
+    pub(crate) fn replace_segments(
+        &self,
+        replaced: &[Offset],
+        compacted: Segment,
+        purged_end: Option<Offset>,
+    ) {
         let mut state = self.state.lock();
+        if let Some(end) = purged_end {
+            state.purge_mut().record_purge(end);
+        }
         if !state.is_closed() {
             state.replace_segments(replaced, compacted);
         }

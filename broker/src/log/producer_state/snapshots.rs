@@ -89,7 +89,7 @@ impl ProducerSnapshots {
             return Ok(());
         }
         let (disk, path) = (&*context.disk, files::snapshot_path(folder, at));
-        let has_idle_times = context.stores_idle_times.load(Ordering::Relaxed);
+        let has_idle_times = context.writes_format_4.load(Ordering::Relaxed);
         let bytes = producers.encode(has_idle_times.then(|| context.monotonic_ms()));
         disk.open(&path, OpenMode::Create)
             .and_then(|file| {

@@ -27,8 +27,8 @@ use super::producer_state::{
 use super::segment::{
     DEFAULT_INDEX_INTERVAL_BYTES, Segment, SegmentFile, SegmentListenerCell, remove_segment_files,
 };
-use super::state::{LogState, MaintenanceState, RecoveredState};
-use crate::io::disk::remove_if_there;
+use super::state::{LogState, MaintenanceState, PurgeState, RecoveredState};
+use crate::io::disk::{OpenMode, remove_if_there};
 use folder::{FolderContent, clean_up_folder, split_deleted};
 
 /// What is known about the checkpoint of all logs.
@@ -88,6 +88,7 @@ pub(super) fn recover(
         has_lost_producers: false,
         lost_transaction_indexes: BTreeSet::new(),
         has_lost_end: false,
+        last_gap_end: Offset::FIRST,
         end: None,
     };
     recovery.run(content)
@@ -116,6 +117,8 @@ struct Recovery<'a> {
     /// The newest segment is shorter than in the checkpoint. It is read from its beginning, and
     /// ends after its last whole batch.
     has_lost_end: bool,
+    /// The end of the last batch with gaps that is not in the checkpoint.
+    last_gap_end: Offset,
     /// The end of the segments so far.
     end: Option<Offset>,
 }
@@ -124,6 +127,7 @@ impl Recovery<'_> {
     fn run(&mut self, content: FolderContent) -> Result<(LogState, MaintenanceState), LogError> {
         let log_start = self.checkpoint.map(|checkpoint| checkpoint.log_start);
         let (mut unneeded, bases) = split_deleted(&content.segments, log_start);
+        let bases = self.remove_leftover_segments(bases)?;
         self.load_producers()?;
         let mut is_intact = true;
         for (at, base) in bases.iter().enumerate() {
@@ -144,6 +148,32 @@ impl Recovery<'_> {
         self.rebuild_transaction_indexes(&content.snapshots)?;
         let snapshots = self.remove_snapshots_after(&content.snapshots, end)?;
         Ok(self.finish(log_start, end, snapshots))
+    }
+
+    /// Removes empty files among the compacted segments that the checkpoint does not know, and returns
+    /// the other segments. Releases up to 0.2 could leave such a file within the offsets of another
+    /// segment, where it would look like the end of the log.
+    fn remove_leftover_segments(&self, mut bases: Vec<Offset>) -> Result<Vec<Offset>, LogError> {
+        let known = self.checkpoint.map_or(&[][..], |it| &it.segments);
+        let mut leftovers = Vec::new();
+        for &base in bases.iter().skip(1).rev().skip(1) {
+            if self.must_be_contiguous(base)
+                || known.binary_search_by_key(&base, |it| it.base).is_ok()
+            {
+                continue;
+            }
+            let path = files::segment_path(self.folder, base);
+            let file = self.context.disk.open(&path, OpenMode::Read);
+            if file
+                .and_then(|it| it.is_empty())
+                .map_err(LogError::io("reading", &path))?
+            {
+                leftovers.push(base);
+            }
+        }
+        self.remove_segments(&leftovers)?;
+        bases.retain(|base| !leftovers.contains(base));
+        Ok(bases)
     }
 
     fn finish(
@@ -183,6 +213,7 @@ impl Recovery<'_> {
             epochs: std::mem::take(&mut self.epochs),
             producers: std::mem::take(&mut self.producers),
             producers_version: u64::from(!is_saved),
+            purge: self.purge_state(cleaned_end > log_start, end),
         });
         let maintenance = MaintenanceState {
             snapshots: ProducerSnapshots::new(snapshots, snapshot, no_producers_until),
@@ -190,6 +221,22 @@ impl Recovery<'_> {
             is_unreadable: false,
         };
         (state, maintenance)
+    }
+
+    /// What the log may lack of its tombstones and markers. Where that was not recorded, any that
+    /// compaction could reach may be gone.
+    fn purge_state(&self, was_compacted: bool, end: Offset) -> PurgeState {
+        let recorded = self.checkpoint.and_then(|it| it.purged_end);
+        let unrecorded_end = match recorded {
+            Some(_) => Offset::FIRST,
+            None => self.contiguous_from.unwrap_or(end),
+        };
+        let purged_end = recorded.unwrap_or(Offset::FIRST).max(self.last_gap_end);
+        let mut purge = PurgeState::new(purged_end.min(end), unrecorded_end.min(end));
+        if was_compacted {
+            purge.assume_compacted();
+        }
+        purge
     }
 
     /// Opens a segment, and reads the part that is not in the checkpoint. `next` is the base of the

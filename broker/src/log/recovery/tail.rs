@@ -48,6 +48,9 @@ impl Recovery<'_> {
             }
             segment.grow_and_index(header, DEFAULT_INDEX_INTERVAL_BYTES);
             self.newest_epoch = header.leader_epoch;
+            if header.has_gaps() && self.must_be_contiguous(header.base()) {
+                self.last_gap_end = header.end();
+            }
             self.epochs.assign(header.stored_epoch(), header.base());
             self.replay_batch(segment, header, batch.transaction_marker());
         }

@@ -99,6 +99,10 @@ impl LogState {
             self.epochs.assign(header.stored_epoch(), base);
             active.grow_and_index(&header, index_interval_bytes);
             self.log_end = header.end();
+            if header.has_gaps() {
+                // The leader may have purged a tombstone or a marker among the missing records.
+                self.purge.record_purge(header.end());
+            }
             if let Some(aborted) = self.producers.aborted_by(&header, marker) {
                 active.aborted_mut().push(aborted);
                 self.may_have_aborted = true;

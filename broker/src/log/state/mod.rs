@@ -7,6 +7,7 @@
 
 mod appends;
 mod maintenance;
+mod purge;
 mod segments;
 
 use std::collections::VecDeque;
@@ -22,6 +23,7 @@ use appends::PendingAppend;
 
 pub(crate) use appends::{AppendSize, PlacedBatch};
 pub(crate) use maintenance::MaintenanceState;
+pub use purge::PurgeState;
 
 /// Whether a log accepts appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,7 @@ pub(crate) struct LogState {
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
     guards: VerificationGuards,
+    purge: PurgeState,
     /// If not, reads need not search the segments for aborted transactions.
     may_have_aborted: bool,
     /// Appends that are not durable yet, in log order.
@@ -70,6 +73,7 @@ pub(crate) struct RecoveredState {
     pub producers: ProducerStateManager,
     /// Version 0 is the state that is stored in a snapshot.
     pub producers_version: u64,
+    pub purge: PurgeState,
 }
 
 impl LogState {
@@ -90,6 +94,7 @@ impl LogState {
             producers: recovered.producers,
             producers_version: recovered.producers_version,
             guards: VerificationGuards::default(),
+            purge: recovered.purge,
             pending: VecDeque::new(),
             next_token: 1,
             append_state: AppendState::Open,
@@ -164,6 +169,14 @@ impl LogState {
 
     pub(crate) fn guards_mut(&mut self) -> &mut VerificationGuards {
         &mut self.guards
+    }
+
+    pub(crate) fn purge(&self) -> &PurgeState {
+        &self.purge
+    }
+
+    pub(crate) fn purge_mut(&mut self) -> &mut PurgeState {
+        &mut self.purge
     }
 
     pub(crate) fn append_state(&self) -> AppendState {

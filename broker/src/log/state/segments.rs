@@ -124,6 +124,7 @@ impl LogState {
         self.producers
             .forget_ended_transactions(self.high_watermark);
         self.epochs.truncate_from_end(to);
+        self.purge.truncate(to);
         self.segments_version += 1;
     }
 
@@ -136,6 +137,7 @@ impl LogState {
         self.producers = ProducerStateManager::default();
         self.producers_version += 1;
         self.epochs.truncate_from_end(Offset::FIRST);
+        self.purge.truncate(Offset::FIRST);
         self.log_start = start;
         self.log_end = start;
         self.flushed_end = start;

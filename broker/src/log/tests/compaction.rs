@@ -305,3 +305,48 @@ fn a_log_keeps_its_end_when_its_last_records_are_compacted_away() {
         );
     }
 }
+
+/// Compacts a log with three batches in a segment, whose second segment loses all its records.
+fn log_with_emptied_segment(node: &Node) -> Arc<Log> {
+    let log = node.log(LogConfig {
+        segment_bytes: 300,
+        min_cleanable_dirty_ratio: 0.0,
+        ..compacted()
+    });
+    for keys in [&[0, 1, 2, 3, 3, 3, 3, 4, 5, 6][..], &[7, 8, 9]] {
+        let records: Vec<_> = keys.iter().map(|key| (*key, Some(1))).collect();
+        fill(node, &log, &records);
+        node.clock.advance(10_000);
+        node.maintain();
+    }
+    log
+}
+
+#[test]
+fn an_emptied_segment_at_the_end_of_a_group_leaves_no_file() {
+    let node = Node::start(SimDisk::new());
+    let log = log_with_emptied_segment(&node);
+    let files = super::transactions::files_with_suffix(&node.disk, ".log");
+    assert!(!files.contains(&crate::log::files::segment_path(folder(), offset(3))));
+    assert_eq!(files.len(), log.segment_count(), "{files:?}");
+}
+
+#[test]
+fn an_empty_file_that_release_0_2_left_within_a_segment_costs_no_record() {
+    use crate::io::disk::{Disk, OpenMode};
+    for is_clean in [true, false] {
+        let node = Node::start(SimDisk::new());
+        let before = read_all(&log_with_emptied_segment(&node));
+        let leftover = crate::log::files::segment_path(folder(), offset(1));
+        node.disk
+            .open(&leftover, OpenMode::Create)
+            .expect("created");
+        node.disk.sync_dir(folder()).expect("synced");
+        let node = if is_clean {
+            node.restart()
+        } else {
+            node.crash(1)
+        };
+        assert_eq!(read_all(&node.log(compacted())), before);
+    }
+}

@@ -11,6 +11,7 @@ mod follower;
 mod full_disk;
 mod model;
 mod producers;
+mod purge;
 mod record_age;
 mod recovery;
 mod regions;

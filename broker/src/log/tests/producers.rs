@@ -286,7 +286,7 @@ fn a_producer_whose_batches_were_removed_is_known_after_a_power_loss() {
 /// Producer 7 writes once. Then the node starts again every 20 minutes. If the log
 /// `is_busy`, another producer writes each time. Returns after how many starts producer 7
 /// has expired, with a limit of 90 minutes.
-fn starts_until_expiry(stores_idle_times: bool, is_busy: bool, crashes: bool) -> Option<i32> {
+fn starts_until_expiry(writes_format_4: bool, is_busy: bool, crashes: bool) -> Option<i32> {
     let mut node = Node::start(SimDisk::new());
     append_flushed(
         &node,
@@ -294,8 +294,8 @@ fn starts_until_expiry(stores_idle_times: bool, is_busy: bool, crashes: bool) ->
         idempotent_batch(0, 0, &["a"]),
     );
     for start in 0..10 {
-        if stores_idle_times {
-            node.manager.store_idle_times();
+        if writes_format_4 {
+            node.manager.write_format_4();
         }
         node.manager.set_options(LogManagerOptions {
             producer_id_expiration_ms: 90 * 60_000,
@@ -320,7 +320,7 @@ fn starts_until_expiry(stores_idle_times: bool, is_busy: bool, crashes: bool) ->
         for path in super::transactions::files_with_suffix(&node.disk, ".snapshot") {
             let bytes = crate::log::files::read_small(&node.disk, &path, 1000).expect("readable");
             let version = bytes.expect("a snapshot")[0];
-            assert_eq!(version, if stores_idle_times { 3 } else { 1 });
+            assert_eq!(version, if writes_format_4 { 3 } else { 1 });
         }
         drop(log);
         if !crashes {

@@ -63,7 +63,7 @@ impl Partition {
         if resume_point.truncate_to < offsets.high_watermark {
             tracing::warn!(
                 topic = %self.topic, partition = %self.index(), high_watermark = %offsets.high_watermark,
-                to = %resume_point.truncate_to, "the log is truncated below its high watermark, because it differs from the leader's"
+                to = %resume_point.truncate_to, "the log is truncated below its high watermark, because it differs from the leader's, or is too far behind it"
             );
         }
         self.truncate(id, resume_point)
@@ -107,7 +107,9 @@ impl Partition {
         if truncate_to < start_at || truncate_to < before.log_start {
             // This log ends before the leader's begins, or shares nothing with it: it starts over
             // (rule 4).
-            if before.log_start != start_at || before.log_end != start_at {
+            // Even a log without records can have an open transaction, whose marker it may never get.
+            let has_producers = !self.log.producers().is_empty();
+            if before.log_start != start_at || before.log_end != start_at || has_producers {
                 self.log.truncate_fully_and_start_at(start_at)?;
                 return Ok(());
             }

@@ -51,6 +51,7 @@ impl Partition {
         {
             return Err(NotLeading);
         }
+        self.advance_purge_hold(leader, follower);
         leader.isr.reset(follower);
         let offsets = self.log.offsets();
         let batch_at_log_start = leader
@@ -64,7 +65,17 @@ impl Partition {
             flushed_end: offsets.flushed_end,
         };
         let is_eligible = leader.isr.is_member(follower) || leader.elr.contains(&follower);
-        Ok(resume_point(&leader_log, follower_state, is_eligible))
+        let mut point = resume_point(&leader_log, follower_state, is_eligible);
+        if !self.begin_purge_hold(leader, follower, &point, leader_log.start) {
+            if point.truncate_to > follower_state.log_start {
+                tracing::warn!(
+                    topic = %self.topic, partition = %self.index(), %follower, log_end = %point.truncate_to,
+                    "a follower copies the whole partition again, because compaction may have removed tombstones or transaction markers that it lacks"
+                );
+            }
+            (point.truncate_to, point.start_at) = (Offset::FIRST, leader_log.start);
+        }
+        Ok(point)
     }
 
     pub(in crate::stream) fn subscribe(
@@ -98,6 +109,7 @@ impl Partition {
     pub(in crate::stream) fn read_records(
         &self,
         epoch: LeaderEpoch,
+        follower: NodeId,
         from: Offset,
         max_bytes: usize,
     ) -> Result<LogChunk, NotLeading> {
@@ -120,6 +132,7 @@ impl Partition {
                 }
             }
         })?;
+        self.check_purge_hold(epoch, follower, from)?;
         let mut batches = Vec::new();
         let mut previous = from;
         for data in read.data {
@@ -286,6 +299,7 @@ impl Partition {
         if let Some((planner, inputs)) = state.isr_planner(self.log.offsets().log_end, lag_max) {
             planner.tick(now, inputs);
         }
+        self.update_purge_holds(&state, now, lag_max);
         self.send_leader_offsets(&state);
     }
 

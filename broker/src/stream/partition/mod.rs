@@ -17,6 +17,7 @@ mod delete_records;
 mod follower;
 mod high_watermark;
 mod leader;
+mod purge_holds;
 mod read;
 mod registration;
 mod state;

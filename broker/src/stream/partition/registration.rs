@@ -84,6 +84,7 @@ impl Partition {
             }
             _ => {
                 fail_waiters(state, due);
+                self.release_purge_holds();
                 epoch
             }
         };
@@ -143,6 +144,7 @@ impl Partition {
             _ => None,
         };
         fail_waiters(state, due);
+        self.release_purge_holds();
         state.epoch = Some(registration.leader_epoch);
         // The registration may name this node, but for an earlier start of its process. Then there
         // is no leader to follow.

@@ -723,7 +723,12 @@ fn a_follower_that_ends_within_what_its_leader_filled_goes_on_there() {
     node.flush();
     for max_bytes in [1, 1 << 20] {
         let records = leader
-            .read_records(LeaderEpoch::new(3), Offset::new(5), max_bytes)
+            .read_records(
+                LeaderEpoch::new(3),
+                NodeId::new(1),
+                Offset::new(5),
+                max_bytes,
+            )
             .expect("this node still leads")
             .batches;
         let first = &records[0];
@@ -735,7 +740,7 @@ fn a_follower_that_ends_within_what_its_leader_filled_goes_on_there() {
     let mut end = 5;
     while end < 12 {
         for batch in leader
-            .read_records(LeaderEpoch::new(3), Offset::new(end), 1)
+            .read_records(LeaderEpoch::new(3), NodeId::new(1), Offset::new(end), 1)
             .expect("this node still leads")
             .batches
         {
@@ -786,7 +791,7 @@ fn a_read_that_ends_with_a_segment_is_not_the_last() {
     let (mut from, mut last) = (Offset::FIRST, Vec::new());
     while from < Offset::new(8) {
         let read = partition
-            .read_records(registration.leader_epoch, from, 1 << 20)
+            .read_records(registration.leader_epoch, NodeId::new(1), from, 1 << 20)
             .expect("this node leads");
         from = read.batches.last().expect("there is more").end;
         last.push(read.is_last);
@@ -909,7 +914,7 @@ fn a_follower_goes_on_within_a_hole_that_its_leader_has_filled() {
         let mut at = Offset::new(from);
         while at < Offset::new(8) {
             let records = partition
-                .read_records(epoch, at, 1 << 20)
+                .read_records(epoch, NodeId::new(1), at, 1 << 20)
                 .expect("the records exist")
                 .batches;
             sent.extend(
@@ -928,7 +933,7 @@ fn a_follower_goes_on_within_a_hole_that_its_leader_has_filled() {
     }
     assert!(
         partition
-            .read_records(epoch, Offset::new(1), 1 << 20)
+            .read_records(epoch, NodeId::new(1), Offset::new(1), 1 << 20)
             .is_err(),
         "a batch with records is not split"
     );

@@ -20,7 +20,7 @@ use super::signals::ReplicaSignals;
 use super::{LeadershipListener, Partition, TopicSettings};
 use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
 use crate::log::{LogError, LogManager};
-use crate::metadata::Image;
+use crate::metadata::{ClusterVersion, Image};
 use crate::wal::GroupCommitWal;
 
 /// All replicas of this node.
@@ -149,6 +149,9 @@ impl ReplicaManager {
         match &before {
             None => changes.apply_first()?,
             Some(before) => changes.apply_since(before)?,
+        }
+        if image.cluster_version() >= ClusterVersion::OPERATIONS {
+            self.logs.write_format_4();
         }
         let ImageChanges {
             replicas,

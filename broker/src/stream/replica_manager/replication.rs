@@ -121,10 +121,12 @@ impl LeaderReplicas for ReplicaManager {
     fn read(
         &self,
         led: LedPartition,
+        follower: NodeId,
         from: Offset,
         max_bytes: usize,
     ) -> Result<LogChunk, NotLeading> {
-        self.leader(led)?.read_records(led.epoch, from, max_bytes)
+        self.leader(led)?
+            .read_records(led.epoch, follower, from, max_bytes)
     }
 
     fn leader_offsets(&self, led: LedPartition) -> Result<LeaderOffsets, NotLeading> {

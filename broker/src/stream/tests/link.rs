@@ -175,7 +175,7 @@ impl Link {
     ) -> Stage {
         let records = match subscribed_from {
             Some(from) if next >= from => self.records.0.lock().pop_front().into_iter().collect(),
-            _ => match self.leaders.read(self.led, next, 200) {
+            _ => match self.leaders.read(self.led, self.follower, next, 200) {
                 Ok(chunk) => chunk.batches,
                 Err(_) => return Stage::Ended(None),
             },

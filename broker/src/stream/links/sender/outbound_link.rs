@@ -156,7 +156,8 @@ impl OutboundLink {
     fn start_read(&self, read: LogRead) -> RunningLogRead {
         let leaders = Arc::clone(&self.context.leaders);
         Box::pin(blocking(move || {
-            (read, leaders.read(read.led, read.from, READ_BYTES))
+            let chunk = leaders.read(read.led, read.follower, read.from, READ_BYTES);
+            (read, chunk)
         }))
     }
 

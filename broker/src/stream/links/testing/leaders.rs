@@ -186,6 +186,7 @@ impl LeaderReplicas for FakeLeaders {
     fn read(
         &self,
         led: LedPartition,
+        _follower: NodeId,
         from: Offset,
         max_bytes: usize,
     ) -> Result<LogChunk, NotLeading> {

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::{SessionManager, SessionOutput, find_current};
-use crate::ids::{Offset, TopicPartition};
+use crate::ids::{NodeId, Offset, TopicPartition};
 use crate::stream::links::codec::MAX_ENTRIES;
 use crate::stream::links::frame::{Frame, Lane, PartitionProgress, PartitionSession};
 use crate::stream::links::sender::live_queue::LiveUpdates;
@@ -22,6 +22,7 @@ const NEARLY_CAUGHT_UP_BYTES: usize = READ_BYTES / 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogRead {
     pub(crate) led: LedPartition,
+    pub(crate) follower: NodeId,
     session: SessionId,
     pub(crate) from: Offset,
 }
@@ -127,6 +128,7 @@ impl SessionManager {
         let session = &self.sessions[&partition];
         Some(LogRead {
             led: session.led,
+            follower: self.follower.node,
             session: session.id,
             from: session
                 .position()

@@ -91,7 +91,9 @@ impl Leader {
 
     fn read_log(&mut self) -> SessionOutput {
         let read = self.sessions.next_read(|_| false).expect("a read is due");
-        let chunk = self.leaders.read(read.led, read.from, READ_BYTES);
+        let chunk = self
+            .leaders
+            .read(read.led, read.follower, read.from, READ_BYTES);
         let now = self.now;
         self.step(|sessions, output| sessions.handle_read(read, chunk, now, output))
     }
@@ -152,7 +154,9 @@ fn records_from_the_log_and_live_batches_join_without_gap_or_overlap() {
         "live records wait for those from the log"
     );
     let read = leader.sessions.next_read(|_| false).unwrap();
-    let chunk = leader.leaders.read(read.led, read.from, READ_BYTES);
+    let chunk = leader
+        .leaders
+        .read(read.led, read.follower, read.from, READ_BYTES);
     leader.leaders.append(0, batch(5, 6));
     leader.take_live_updates();
     let now = leader.now;
