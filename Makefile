@@ -26,7 +26,7 @@ test: ## every test that needs no Kubernetes: unit, property, real processes, re
 	tests/clients/run
 
 # Its own profile: the runtime's draws can be seeded only by what Tokio calls unstable.
-sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups
+sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long
 	RUSTFLAGS="--cfg tokio_unstable" SEED=$(SEED) SEEDS=$(SEEDS) $(CARGO) test -j$(JOBS) --profile sim \
 		-p chronik-broker --lib sim::tests::by_hand -- --ignored --nocapture
 

@@ -44,6 +44,8 @@ pub(super) enum FaultSequence {
     CoordinatorLosesIsr,
     /// Responses of coordinators to leaders are so slow that markers overtake them (txn rule 3).
     SlowVerification,
+    /// A node is away until compaction has purged what it missed (rule 17).
+    LongAbsence,
 }
 
 /// Interval at which the metadata is checked for the effect of a step.
@@ -69,7 +71,7 @@ impl FaultSequence {
             }
             Self::PrepareNotCommitted | Self::MarkerNotCommitted => scenario.lag_max_ms = 3_000,
             Self::OfflineInTransaction => scenario.topics[0].replicas = 1,
-            Self::SlowVerification => {}
+            Self::SlowVerification | Self::LongAbsence => {}
             // Followers that the leader cannot reach should stay in the ISR for a while.
             Self::DeposedLeaderReturns => {
                 scenario.lag_max_ms = if rng.random_bool(0.7) { 10_000 } else { 3_000 }
@@ -104,6 +106,7 @@ impl Nemesis {
                 FaultSequence::OfflineInTransaction => self.offline_in_transaction().await,
                 FaultSequence::CoordinatorLosesIsr => self.coordinator_loses_isr().await,
                 FaultSequence::SlowVerification => self.slow_verification().await,
+                FaultSequence::LongAbsence => self.long_absence(end).await,
             };
             note!(
                 self.cluster.env.trace,

@@ -368,6 +368,7 @@ impl Machine {
         let coordinators = scenario.coordinators.iter();
         let settings =
             (settings.into_iter()).chain(coordinators.flat_map(CoordinatorPlan::settings));
+        let settings = settings.chain(scenario.expiry_settings());
         load(
             None,
             [],

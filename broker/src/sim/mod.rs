@@ -15,11 +15,13 @@
 //! - `producers` and `consumers`: the load
 //! - `nemesis` and `voters`: random faults, and the work of administrators
 //! - `fault_sequences`: faults that build on each other
-//! - `checker`: the rules that must hold
+//! - `checker` and `views`: the rules that must hold
+//! - `absences`: runs in which a node is away for longer than records and producers are kept
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
 //! - `panics`: a panic in any task fails the run
 //! - `trace`: the events of a run, for the report of a failed seed
 
+mod absences;
 mod checker;
 mod clock;
 mod cluster;
@@ -34,6 +36,7 @@ mod producers;
 mod scenario;
 mod tests;
 mod trace;
+mod views;
 mod voters;
 
 use std::cell::RefCell;
@@ -204,6 +207,9 @@ async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
     if let Some(plan) = scenario.coordinators {
         return coordinators::run(cluster, plan).await;
     }
+    if scenario.has_key_writers {
+        return absences::run(cluster).await;
+    }
     let stop = CancellationToken::new();
     let mut clients = tokio::task::JoinSet::new();
     for id in 0..scenario.producers {
@@ -238,6 +244,7 @@ async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
     }
     wait_for_recovery(cluster, &nemesis).await?;
     cluster.check_final_logs();
+    cluster.check_views(|_| None)?;
     for (partition, plan) in cluster.partitions() {
         if !cluster.is_offline(partition) {
             read_to_end(cluster, partition, &plan).await?;

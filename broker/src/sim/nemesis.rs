@@ -62,7 +62,7 @@ impl Nemesis {
                 scenario.faults[self.cluster.rng.below(scenario.faults.len() as u64) as usize];
             note!(self.cluster.env.trace, "fault: {fault:?}");
             self.start_fault(fault);
-            if scenario.coordinators.is_none() && self.cluster.chance(30) {
+            if scenario.producers > 0 && self.cluster.chance(30) {
                 self.cluster.check_replicas();
             }
         }

@@ -124,6 +124,10 @@ pub(super) struct Scenario {
     pub(super) fault_sequence: Option<FaultSequence>,
     /// If set, transactions and groups are the load, instead of `producers` and `consumers`.
     pub(super) coordinators: Option<CoordinatorPlan>,
+    /// Whether the writers of `absences` are the load instead.
+    pub(super) has_key_writers: bool,
+    /// `delete.retention.ms` of all topics. With the default, a run purges nothing.
+    pub(super) delete_retention_ms: Option<u64>,
 }
 
 impl Scenario {
@@ -191,6 +195,8 @@ impl Scenario {
             faults,
             fault_sequence: None,
             coordinators: None,
+            has_key_writers: false,
+            delete_retention_ms: None,
         }
     }
 
@@ -249,6 +255,10 @@ impl Scenario {
             || self.fault_sequence == Some(FaultSequence::EligibleReplicaWiped);
         if has_wipes { 2 } else { 1 }
     }
+}
+
+pub(super) fn one_of<T: Copy, const N: usize>(rng: &mut SmallRng, choices: [T; N]) -> T {
+    choices[rng.random_range(0..N)]
 }
 
 fn topic(number: usize, nodes: i32, rng: &mut SmallRng) -> TopicPlan {

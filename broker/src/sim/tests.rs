@@ -107,9 +107,12 @@ pub(super) fn assert_holds(seed: u64, scenario: ScenarioVersion) -> RunResult {
 
 /// The report of a failed run.
 fn report(seed: u64, scenario: ScenarioVersion, violation: &str, last_notes: &str) -> String {
-    let load = scenario(seed)
-        .coordinators
-        .map_or("", |_| " COORDINATORS=1");
+    let scenario = scenario(seed);
+    let load = match scenario.coordinators {
+        Some(_) => " COORDINATORS=1",
+        None if scenario.has_key_writers => " ABSENCES=1",
+        None => "",
+    };
     format!(
         "seed {seed}: {violation}\n\n\
          The last events, with the simulated time in seconds:\n{last_notes}\n\
@@ -164,6 +167,7 @@ fn a_seed_repeats_its_whole_run() {
     for seed in 0..40 {
         assert_eq!(first_difference(seed, Scenario::from_seed), None);
         assert_eq!(first_difference(seed, Scenario::with_coordinators), None);
+        assert_eq!(first_difference(seed, Scenario::with_absences), None);
     }
 }
 
@@ -237,12 +241,13 @@ fn plants_by_hand() {
     let wanted = number("FINDINGS").unwrap_or(1) as usize;
     let selected = std::env::var("PLANT").ok();
     let scenario = selected_scenario();
-    let bugs = match scenario(first).coordinators {
-        Some(_) => PlantedBug::OF_COORDINATORS,
-        None => PlantedBug::OF_REPLICATION,
+    let bugs: &[PlantedBug] = match scenario(first).coordinators {
+        Some(_) => &PlantedBug::OF_COORDINATORS,
+        None if scenario(first).has_key_writers => &[PlantedBug::StaleReplicaResumes],
+        None => &PlantedBug::OF_REPLICATION,
     };
-    for bug in bugs
-        .into_iter()
+    for &bug in bugs
+        .iter()
         .filter(|bug| selected.as_ref().is_none_or(|it| *it == format!("{bug:?}")))
     {
         println!("{bug:?}:");
@@ -252,10 +257,12 @@ fn plants_by_hand() {
     }
 }
 
-/// The runs by hand have coordinators if `COORDINATORS` is 1.
+/// The runs by hand have coordinators if `COORDINATORS` is 1, and long absences if `ABSENCES` is 1.
 fn selected_scenario() -> ScenarioVersion {
     if number("COORDINATORS") == Some(1) {
         Scenario::with_coordinators
+    } else if number("ABSENCES") == Some(1) {
+        Scenario::with_absences
     } else {
         Scenario::from_seed
     }

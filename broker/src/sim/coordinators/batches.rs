@@ -1,6 +1,8 @@
 //! Record batches, and the few fields of the coordinators' records that the checker needs. These are
 //! read by Kafka's formats and not with the coordinators' code, which is under test.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf as _, Bytes};
 
 use super::checker::{ProducerIdAndEpoch, WriteId};
@@ -14,7 +16,7 @@ use crate::stream::Partition;
 /// A group, and the index of a partition for which it has an offset.
 pub(super) type OffsetKey = (String, i32);
 
-pub(super) struct Batch {
+pub(in crate::sim) struct Batch {
     pub(super) header: BatchHeader,
     pub(super) marker: Option<TransactionResult>,
     /// Empty if the batch is a marker.
@@ -22,11 +24,11 @@ pub(super) struct Batch {
 }
 
 #[derive(Clone)]
-pub(super) struct Record {
-    pub(super) offset: i64,
-    key: Bytes,
+pub(in crate::sim) struct Record {
+    pub(in crate::sim) offset: i64,
+    pub(in crate::sim) key: Bytes,
     /// Empty for a tombstone.
-    value: Bytes,
+    pub(in crate::sim) value: Bytes,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +76,7 @@ fn string(input: &mut &[u8]) -> String {
 }
 
 /// Parses complete batches without compression.
-pub(super) fn parse_batches(mut bytes: &[u8]) -> Vec<Batch> {
+pub(in crate::sim) fn parse_batches(mut bytes: &[u8]) -> Vec<Batch> {
     let mut batches = Vec::new();
     while !bytes.is_empty() {
         let header = BatchHeader::read_stored(bytes).expect("a node returns valid batches");
@@ -99,6 +101,27 @@ pub(super) fn parse_batches(mut bytes: &[u8]) -> Vec<Batch> {
         });
     }
     batches
+}
+
+/// The records that a consumer hands to its application. It skips the batches of a producer from the
+/// first offset of an aborted transaction up to the next abort marker. `aborted` has the producer id
+/// and the first offset of each.
+pub(in crate::sim) fn without_aborted(
+    batches: &[Batch],
+    mut aborted: Vec<(i64, i64)>,
+) -> Vec<&Record> {
+    let mut skipped_producers = BTreeSet::new();
+    let mut records = Vec::new();
+    for batch in batches {
+        let begun = aborted.extract_if(.., |(_, first)| *first <= batch.header.last_offset());
+        skipped_producers.extend(begun.map(|(producer, _)| producer));
+        if batch.marker == Some(TransactionResult::Abort) {
+            skipped_producers.remove(&batch.header.producer_id);
+        } else if !skipped_producers.contains(&batch.header.producer_id) {
+            records.extend(&batch.records);
+        }
+    }
+    records
 }
 
 /// Reads the batches of a replica from `from` up to, but not including, `upto`.

@@ -9,7 +9,7 @@
 //! - `batches`: record batches, as the readers and the checker see them
 //! - `checker`: the rules that must hold
 
-mod batches;
+pub(super) mod batches;
 mod checker;
 mod client;
 mod faults;
@@ -152,6 +152,7 @@ impl Workload {
         let reads = reader::read_everything(self);
         step("records or offsets cannot be read", reads).await?;
         self.wait_for_transactions().await?;
+        cluster.check_views(|_| None)?;
         let history = self.history.lock();
         if !history.logs.is_complete(CoordinatorType::Group.topic()) {
             self.count("runs without a check of offsets");

@@ -5,7 +5,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::sim::fault_sequences::FaultSequence;
-use crate::sim::scenario::{CleanupPolicy, Fault, Scenario, TopicPlan};
+use crate::sim::scenario::{CleanupPolicy, Fault, Scenario, TopicPlan, one_of};
 
 /// The topic that transactions write to, and that the group subscribes to.
 pub(super) const TOPIC: &str = "orders";
@@ -147,6 +147,14 @@ impl Scenario {
             // The disk may be the only one in an ISR. Markers would wait for the partition for ever.
             scenario.faults.retain(|fault| *fault != Fault::Wipe);
         }
+        let rng = &mut SmallRng::seed_from_u64(seed ^ 0x0ab5_e9ce);
+        if scenario.fault_sequence.is_none() && rng.random_ratio(1, 12) {
+            scenario.add_long_absence(rng);
+            scenario.max_fault_interval_ms = 6_000;
+            plan.internal_segment_ms = Some(SEGMENT_MS);
+            let topic = &mut scenario.topics[0];
+            (topic.cleanup, topic.segment_ms) = (CleanupPolicy::Compaction, Some(SEGMENT_MS));
+        }
         scenario.coordinators = Some(plan);
         scenario
     }
@@ -161,8 +169,4 @@ fn topic(name: &str, partitions: usize, rng: &mut SmallRng) -> TopicPlan {
         cleanup: one_of(rng, [CleanupPolicy::Never, CleanupPolicy::Compaction]),
         segment_ms: one_of(rng, [None, Some(SEGMENT_MS)]),
     }
-}
-
-fn one_of<T: Copy, const N: usize>(rng: &mut SmallRng, choices: [T; N]) -> T {
-    choices[rng.random_range(0..N)]
 }

@@ -1,23 +1,21 @@
 //! Reads records with `read_committed`, and committed offsets. The checker gets all that was read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_wire::fetch_request::{FetchPartition, FetchTopic};
-use kafka_wire::fetch_response::AbortedTransaction;
 use kafka_wire::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_wire::{FetchRequest, OffsetFetchRequest};
 
 use super::Workload;
-use super::batches::{Batch, Record, parse_batches};
-use super::checker::{OffsetRead, RecordsRead, WriteId};
+use super::batches::{Record, parse_batches, without_aborted};
+use super::checker::{OffsetRead, RecordsRead};
 use super::client::{Client, CoordinatorType, Destination};
 use super::plan::{GROUP, TOPIC};
 use super::producer::transactional_id;
 use crate::ids::TopicPartition;
 use crate::message;
 use crate::protocol::ErrorCode;
-use crate::record::TransactionResult;
 use crate::sim::machine::ServingNode;
 
 /// Reads random partitions at leaders and followers, and sometimes seeks back.
@@ -83,32 +81,18 @@ async fn fetch(client: &Client, node: &Arc<ServingNode>, id: TopicPartition, fro
     let Some(end) = batches.last().map(|batch| batch.header.end().get()) else {
         return from;
     };
+    let aborted = data.aborted_transactions.iter().flatten();
+    let aborted = aborted.map(|it| (it.producer_id, it.first_offset));
+    let records = without_aborted(&batches, aborted.collect());
     let read = RecordsRead {
         node: node.process.machine,
         partition: id,
         offsets: from..end,
-        writes: without_aborted(&batches, data.aborted_transactions.unwrap_or_default()),
+        writes: records.into_iter().map(Record::write).collect(),
     };
     workload.history.lock().transactions.record_read(read);
     workload.count("reads of records");
     end
-}
-
-/// The records that a consumer hands to its application. It skips the batches of a producer from the
-/// first offset of an aborted transaction up to the next abort marker.
-fn without_aborted(batches: &[Batch], mut aborted: Vec<AbortedTransaction>) -> Vec<WriteId> {
-    let mut skipped_producers = BTreeSet::new();
-    let mut writes = Vec::new();
-    for batch in batches {
-        let begun = aborted.extract_if(.., |it| it.first_offset <= batch.header.last_offset());
-        skipped_producers.extend(begun.map(|it| it.producer_id));
-        if batch.marker == Some(TransactionResult::Abort) {
-            skipped_producers.remove(&batch.header.producer_id);
-        } else if !skipped_producers.contains(&batch.header.producer_id) {
-            writes.extend(batch.records.iter().map(Record::write));
-        }
-    }
-    writes
 }
 
 /// Asks once for the offsets of a group. `None` if that fails.
