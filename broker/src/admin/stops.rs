@@ -40,6 +40,11 @@ pub fn stop_safety(image: &Image, node: NodeId) -> IsSafeToStopResponse {
             .filter_map(|id| named_partition(image, id))
             .collect()
     };
+    let only_copies: Vec<TopicPartition> = image
+        .partitions()
+        .filter(|(_, partition)| partition.isr == [node])
+        .map(|(id, _)| id)
+        .collect();
     IsSafeToStopResponse {
         safe: safety.is_safe(),
         reasons,
@@ -47,6 +52,8 @@ pub fn stop_safety(image: &Image, node: NodeId) -> IsSafeToStopResponse {
         unavoidable: list(&safety.unavoidable),
         quorum_unavoidable: safety.quorum == QuorumSafety::Unavoidable,
         truncated: safety.blocking.len().max(safety.unavoidable.len()) > MAX_LISTED_PARTITIONS,
+        only_copies: list(&only_copies),
+        only_copies_total: Some(only_copies.len() as u32),
     }
 }
 

@@ -100,3 +100,23 @@ async fn a_granted_stop_can_be_cancelled() {
         .await
         .expect("the next one is granted at once");
 }
+
+#[tokio::test]
+async fn only_copies_are_told_apart_from_partitions_that_a_stop_interrupts() {
+    let cluster = Cluster::of(3).await;
+    cluster.topic(&[&[0, 1], &[1]], 1).await;
+    let minimum = Command::SetConfigs {
+        resource: ConfigResource::Topic("t".into()),
+        changes: vec![("min.insync.replicas".to_owned(), Some("2".to_owned()))],
+    };
+    assert_eq!(cluster.apply(minimum).await, Outcome::Done);
+    for (node, unavoidable, only_copies) in [(0, 1, vec![]), (1, 2, vec![1])] {
+        let request = Request::new(IsSafeToStopRequest { node });
+        let answer = cluster.service().is_safe_to_stop(request).await;
+        let answer = answer.expect("answered").into_inner();
+        assert_eq!(answer.unavoidable.len(), unavoidable);
+        assert_eq!(answer.only_copies_total, Some(only_copies.len() as u32));
+        let listed: Vec<i32> = answer.only_copies.iter().map(|it| it.partition).collect();
+        assert_eq!(listed, only_copies);
+    }
+}
