@@ -125,9 +125,10 @@ pub fn plan_fill(image: &Image, nodes: &[i32]) -> Result<Vec<Move>, Status> {
         let text = format!("fill nodes: {why}; see: chronik cluster nodes");
         match why {
             FillError::Unknown(_) => Status::not_found(text),
-            FillError::Draining(_) | FillError::Fenced(_) | FillError::Stopping(_) => {
-                Status::failed_precondition(text)
-            }
+            FillError::Draining(_)
+            | FillError::Fenced(_)
+            | FillError::Stopping(_)
+            | FillError::NoAddresses(_) => Status::failed_precondition(text),
         }
     })
 }

@@ -17,7 +17,7 @@ use crate::config::Settings;
 use crate::config::check::{ConfigOverrides, check_topic};
 use crate::ids::{NodeId, PartitionIndex, TopicId};
 use crate::io::blocking;
-use crate::metadata::placement::{MAX_NEW_PARTITIONS, place};
+use crate::metadata::placement::{MAX_NEW_PARTITIONS, place_in};
 use crate::metadata::topic_names::{CLUSTER_METADATA, check_collision, check_name, is_internal};
 use crate::metadata::{Command, ConfigResource, FullDisks, Image, Move, NewTopic, Refused, Topic};
 
@@ -220,13 +220,12 @@ impl TopicPlanner {
             let why = format!("a request can create at most {MAX_NEW_PARTITIONS} partitions");
             return Err(invalid(&self.attempt, why));
         }
-        let (nodes, start) = (self.image.nodes_for_replicas(), rand::random::<u32>());
-        place(
-            nodes,
+        place_in(
+            &self.image,
             &self.full_disks,
             partitions,
             replicas,
-            start as usize,
+            rand::random::<u32>() as usize,
         )
         .map_err(|why| Status::failed_precondition(format!("{}: {why}", self.attempt)))
     }

@@ -8,7 +8,7 @@ use crate::config::check::check_topic;
 use crate::ids::{NodeId, TopicId};
 use crate::metadata::ClusterVersion;
 pub(super) use crate::metadata::placement::MAX_NEW_PARTITIONS;
-use crate::metadata::placement::place;
+use crate::metadata::placement::place_in;
 pub use crate::metadata::topic_names::is_internal;
 use crate::metadata::topic_names::{
     self, CLUSTER_METADATA, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicNameError,
@@ -165,8 +165,8 @@ impl RequestedTopic {
             let message = "Number of partitions was set to an invalid non-positive value.";
             return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
         }
-        place(
-            image.nodes_for_replicas(),
+        place_in(
+            image,
             &controller.metadata.full_disks(),
             partitions as usize,
             replicas.max(0) as usize,

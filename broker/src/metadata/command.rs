@@ -180,6 +180,8 @@ pub enum Command {
         /// The node's registration. An older registration is refused.
         epoch: BrokerEpoch,
         endpoints: ListenerEndpoints,
+        /// Whether the node has further listeners, whose addresses it does not know yet.
+        awaits_addresses: bool,
     },
     /// Deletes the ACLs that fit a filter, then creates ACLs. No image shows the state in between.
     /// Returns the deleted ACLs.
@@ -241,6 +243,10 @@ impl Command {
         match self {
             Self::UnderLease { command, .. } => command.since(),
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
+            Self::SetEndpoints {
+                awaits_addresses: true,
+                ..
+            } => ClusterVersion::OPERATIONS,
             Self::SetEndpoints { .. }
             | Self::AlterAcls { .. }
             | Self::AlterScramCredentials { .. }

@@ -14,10 +14,22 @@ pub(super) struct Candidate {
     pub epoch: BrokerEpoch,
     /// Whether the node is about to stop. It is elected only if no other replica can lead.
     pub stopping: bool,
+    /// Whether some clients can't reach the node yet. It is elected only before a stopping node.
+    pub awaits_addresses: bool,
+}
+
+impl Candidate {
+    /// The rank of a node against which nothing speaks.
+    const BEST_RANK: (bool, bool) = (false, false);
+
+    /// Lower is better. Without nodes that await addresses, this is the order of all earlier releases.
+    fn rank(self) -> (bool, bool) {
+        (self.stopping, self.awaits_addresses)
+    }
 }
 
 /// The registration of a new partition. All replicas that are alive are in the ISR, and the first
-/// of them leads, preferably one that is not about to stop. `None` if no replica is alive.
+/// of those with the best rank leads. `None` if no replica is alive.
 pub(super) fn initial_registration(
     replicas: &[NodeId],
     alive: impl Fn(NodeId) -> Option<Candidate>,
@@ -27,12 +39,8 @@ pub(super) fn initial_registration(
         .copied()
         .filter(|&replica| alive(replica).is_some())
         .collect();
-    let stays = |replica: &NodeId| alive(*replica).is_some_and(|candidate| !candidate.stopping);
-    let leader = isr
-        .iter()
-        .copied()
-        .find(stays)
-        .or_else(|| isr.first().copied())?;
+    let rank = |replica: &NodeId| alive(*replica).map(Candidate::rank);
+    let leader = isr.iter().copied().min_by_key(rank)?;
     Some(PartitionRegistration {
         replicas: replicas.to_vec(),
         isr,
@@ -51,24 +59,24 @@ pub(super) fn initial_registration(
 /// are empty, the last leader may lead again, provided that it still has its data folder. Otherwise
 /// there is no leader.
 ///
-/// A stopping node is elected only if there is no other candidate. If all candidates are stopping,
-/// the current leader stays.
+/// A node that is stopping or awaits addresses is elected only if there is no better candidate. Among
+/// such nodes of the same rank, the current leader stays.
 fn next_leader(
     partition: &PartitionRegistration,
     alive: impl Fn(NodeId) -> Option<Candidate>,
 ) -> Option<(NodeId, BrokerEpoch)> {
     let candidate = |eligible: &[NodeId]| {
-        let candidates = || {
-            let eligible = partition
-                .replicas
-                .iter()
-                .filter(|replica| eligible.contains(replica));
-            eligible.filter_map(|&replica| alive(replica).map(|candidate| (replica, candidate)))
-        };
-        let staying = candidates().find(|(_, candidate)| !candidate.stopping);
-        staying
-            .or_else(|| candidates().find(|(replica, _)| partition.leader == Some(*replica)))
-            .or_else(|| candidates().next())
+        partition
+            .replicas
+            .iter()
+            .filter(|replica| eligible.contains(replica))
+            .filter_map(|&replica| alive(replica).map(|candidate| (replica, candidate)))
+            .min_by_key(|(replica, candidate)| {
+                let rank = candidate.rank();
+                let is_needless_change =
+                    rank != Candidate::BEST_RANK && partition.leader != Some(*replica);
+                (rank, is_needless_change)
+            })
     };
     let elected = candidate(&partition.isr)
         .or_else(|| candidate(&partition.elr))
@@ -104,7 +112,14 @@ pub(super) fn would_change_leader(
     next_leader(partition, alive).is_some_and(|(next, _)| partition.leader != Some(next))
 }
 
-/// Elects the first replica, if it is alive, in sync and not about to stop (KIP-460).
+/// Whether the preferred replica may take over from the leader: it is not about to stop, and no
+/// fewer clients reach it.
+pub(super) fn may_take_over(preferred: Candidate, leader: Option<Candidate>) -> bool {
+    !preferred.stopping
+        && (!preferred.awaits_addresses || leader.is_none_or(|it| it.awaits_addresses))
+}
+
+/// Elects the first replica, if it is alive, in sync and [may take over](may_take_over) (KIP-460).
 pub(super) fn elect_preferred(
     partition: &mut PartitionRegistration,
     minimum: usize,
@@ -121,7 +136,7 @@ pub(super) fn elect_preferred(
     if partition.leader == Some(preferred) {
         return Err(Refused::ElectionNotNeeded);
     }
-    if candidate.stopping {
+    if !may_take_over(candidate, partition.leader.and_then(&alive)) {
         return Err(Refused::PreferredLeaderNotAvailable);
     }
     lead(partition, Some((preferred, candidate.epoch)));
@@ -237,6 +252,7 @@ mod tests {
         |node| {
             let epoch = BrokerEpoch::new(100 + i64::from(node.get()));
             ids.contains(&node.get()).then(|| Candidate {
+                awaits_addresses: false,
                 epoch,
                 stopping: stopping.contains(&node.get()),
             })

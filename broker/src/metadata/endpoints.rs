@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::image::Image;
 use super::topology::Node;
+use crate::ids::NodeId;
 
 /// The advertised address of each listener of a node, by the listener's name.
 pub type ListenerEndpoints = BTreeMap<Arc<str>, super::Endpoint>;
@@ -29,6 +30,18 @@ impl Image {
     /// The addresses of a node's named listeners. `None` if it has published none.
     pub fn endpoints(&self, node: &Node) -> Option<&ListenerEndpoints> {
         self.endpoints.get(&node.id).map(Arc::as_ref)
+    }
+
+    /// Whether a node has a listener without an address, for example until its load balancer has one.
+    /// The clients of that listener can't reach it, so it leads only what no other replica can.
+    /// Never before cluster version 4.
+    pub fn awaits_addresses(&self, node: NodeId) -> bool {
+        self.awaiting_addresses.contains(&node)
+    }
+
+    /// Whether a node is alive, and has an address for each of its listeners.
+    pub(super) fn is_reachable(&self, node: NodeId) -> bool {
+        self.active_epoch(node).is_some() && !self.awaits_addresses(node)
     }
 
     /// The host and port of a node for the clients of a listener. `None` if the node lacks it.

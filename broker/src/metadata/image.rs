@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 
 use super::command::Command;
 use super::election::Candidate;
@@ -43,6 +43,8 @@ pub struct Image {
     /// Only of nodes with named listeners. They outlast a registration, so that a node that
     /// restarts has addresses at once.
     pub(super) endpoints: OrdMap<NodeId, Arc<ListenerEndpoints>>,
+    /// The nodes in `endpoints` that have further listeners, without an address.
+    pub(super) awaiting_addresses: OrdSet<NodeId>,
     pub(super) topics_by_id: OrdMap<TopicId, Arc<Topic>>,
     pub(super) topics_by_name: OrdMap<Arc<str>, Arc<Topic>>,
     /// The last `MAX_DELETED_TOPICS` deleted topics, oldest first.
@@ -93,6 +95,7 @@ impl Image {
             cluster_id: cluster_id.into(),
             nodes: OrdMap::new(),
             endpoints: OrdMap::new(),
+            awaiting_addresses: OrdSet::new(),
             topics_by_id: OrdMap::new(),
             topics_by_name: OrdMap::new(),
             deleted_topics: Vector::new(),
@@ -262,6 +265,7 @@ impl Image {
         Some(Candidate {
             epoch: node.epoch,
             stopping: node.stopping,
+            awaits_addresses: self.awaits_addresses(id),
         })
     }
 

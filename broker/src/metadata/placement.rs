@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::heartbeat::FullDisks;
+use super::image::Image;
 use super::topology::Node;
 use crate::ids::NodeId;
 
@@ -30,7 +31,44 @@ pub enum PlacementError {
     NoReplicas,
 }
 
-/// Places the replicas of `partitions` new partitions on these nodes (`Image::nodes_for_replicas`).
+/// Places the replicas of new partitions on the nodes of a cluster, as [`place`] does.
+///
+/// Nodes that await addresses get their share, because the placement outlasts that wait, and another
+/// replica leads meanwhile. Only a partition without such a replica is placed around them.
+pub fn place_in(
+    image: &Image,
+    full_disks: &FullDisks,
+    partitions: usize,
+    replication_factor: usize,
+    start: usize,
+) -> Result<Vec<Vec<NodeId>>, PlacementError> {
+    let avoiding = |avoided: &FullDisks| {
+        place(
+            image.nodes_for_replicas(),
+            avoided,
+            partitions,
+            replication_factor,
+            start,
+        )
+    };
+    let mut placed = avoiding(full_disks)?;
+    if image.awaiting_addresses.is_empty() {
+        return Ok(placed);
+    }
+    let mut avoided = full_disks.clone();
+    avoided.extend(image.awaiting_addresses.iter().copied());
+    let can_lead = |node: &NodeId| {
+        !avoided.contains(node) && image.candidate(*node).is_some_and(|it| !it.stopping)
+    };
+    for (replicas, around) in placed.iter_mut().zip(avoiding(&avoided)?) {
+        if !replicas.iter().any(can_lead) && around.iter().any(can_lead) {
+            *replicas = around;
+        }
+    }
+    Ok(placed)
+}
+
+/// Places the replicas of `partitions` new partitions on these nodes.
 ///
 /// Leaders are spread evenly over the nodes that are alive. Followers go to racks without a replica
 /// first. Nodes that are fenced or stopping, or whose disks are full, get replicas only if there are

@@ -40,6 +40,7 @@ pub fn encode(image: &Image) -> Vec<u8> {
         .map(|(node, endpoints)| proto::NodeEndpoints {
             node: node.get(),
             endpoints: endpoints_to(endpoints),
+            awaits_addresses: image.awaits_addresses(*node),
         });
     let users = &image.scram_users;
     let credentials = users
@@ -106,7 +107,11 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     image.throttle = snapshot.throttle;
     for node in snapshot.endpoints {
         let endpoints = Arc::new(endpoints_from(node.endpoints)?);
-        image.endpoints.insert(node.node.try_into()?, endpoints);
+        let id = node.node.try_into()?;
+        image.endpoints.insert(id, endpoints);
+        if node.awaits_addresses {
+            image.awaiting_addresses.insert(id);
+        }
     }
     for acl in snapshot.acls {
         Arc::make_mut(&mut image.acls).insert(acl_from(acl)?);

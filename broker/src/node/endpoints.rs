@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::config::{NamedAddress, NodeConfig};
 use crate::ids::{BrokerEpoch, NodeId};
 use crate::io::text::decode_text;
-use crate::metadata::{Command, ListenerEndpoints, MetadataPlane};
+use crate::metadata::{ClusterVersion, Command, ListenerEndpoints, MetadataPlane};
 
 /// Interval between two looks at the file and at the metadata.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -111,7 +111,12 @@ impl EndpointPublisher {
         endpoints.extend(self.from_file.clone());
         let image = self.metadata.image();
         let published = image.node(self.node).and_then(|node| image.endpoints(node));
-        if published.map_or(endpoints.is_empty(), |published| *published == endpoints) {
+        let mut further = self.further_listeners.iter();
+        let awaits_addresses = image.cluster_version() >= ClusterVersion::OPERATIONS
+            && further.any(|name| !endpoints.contains_key(name));
+        if published.map_or(endpoints.is_empty(), |published| *published == endpoints)
+            && image.awaits_addresses(self.node) == awaits_addresses
+        {
             return Ok(());
         }
         let listed: Vec<String> = endpoints
@@ -122,6 +127,7 @@ impl EndpointPublisher {
             node: self.node,
             epoch: self.epoch,
             endpoints,
+            awaits_addresses,
         };
         if !image.allows(&command) {
             return Err(format!(
@@ -142,6 +148,7 @@ impl EndpointPublisher {
         }
         tracing::info!(
             advertised = listed.join(","),
+            awaits_addresses,
             "published the addresses of the listeners"
         );
         Ok(())
@@ -153,7 +160,7 @@ mod tests {
     use super::*;
     use crate::config::load;
     use crate::metadata::testing::{InMemoryMetadata, node};
-    use crate::metadata::{ClusterVersion, Endpoint, ListenerId, Outcome};
+    use crate::metadata::{Endpoint, ListenerId, Outcome};
 
     #[tokio::test]
     async fn addresses_follow_the_file_once_the_cluster_version_allows_it() {
@@ -221,6 +228,19 @@ mod tests {
             let index = metadata.image().index();
             publisher.publish().await;
             assert_eq!(metadata.image().index(), index, "nothing has changed");
+        }
+
+        let awaits_addresses = || metadata.image().awaits_addresses(NodeId::new(0));
+        assert!(
+            !awaits_addresses(),
+            "nodes of 0.2 would elect other leaders"
+        );
+        let raise = Command::SetClusterVersion(ClusterVersion::OPERATIONS);
+        metadata.propose(raise).await.unwrap();
+        for (content, expected) in [("", true), ("OUT://a:1", false), ("NEXT://d:4", true)] {
+            std::fs::write(&file, content).unwrap();
+            publisher.publish().await;
+            assert_eq!(awaits_addresses(), expected, "{content}");
         }
     }
 }

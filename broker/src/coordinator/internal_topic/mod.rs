@@ -42,7 +42,7 @@ use crate::config::{Settings, usable_segment_bytes};
 use crate::ids::{NodeId, TopicId};
 use crate::io::flood::RateLimitedLog;
 use crate::io::rng::Rng;
-use crate::metadata::placement::{PlacementError, place};
+use crate::metadata::placement::{PlacementError, place, place_in};
 use crate::metadata::propose::{CommandError, propose, propose_each};
 use crate::metadata::{
     Command, FullDisks, Image, MetadataPlane, Move, NewTopic, ProposeError, Refused, TargetRole,
@@ -207,8 +207,8 @@ pub(super) async fn create(
 ) -> Result<(), InternalTopicError> {
     let image = metadata.image();
     let random_start = rng.u64() as usize;
-    let assignment = place(
-        image.nodes_for_replicas(),
+    let assignment = place_in(
+        &image,
         &metadata.full_disks(),
         options.partitions as usize,
         new_topic_replicas(&image, options, waited)?,

@@ -13,7 +13,7 @@ use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
 use crate::kafka::errors::{ApiError, error_fields};
 use crate::kafka::topics::{MAX_NEW_PARTITIONS, check_assignment, check_partitions_may_change};
 use crate::message;
-use crate::metadata::placement::place;
+use crate::metadata::placement::place_in;
 use crate::metadata::{Command, FullDisks, Image, Topic};
 use crate::protocol::ErrorCode;
 use crate::security::acl::AclOperation;
@@ -147,8 +147,8 @@ fn assignment(
         .first()
         .map_or(1, |partition| partition.target().len());
     let Some(assignments) = &requested.assignments else {
-        return place(
-            image.nodes_for_replicas(),
+        return place_in(
+            image,
             full_disks,
             additional,
             replicas,

@@ -71,6 +71,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
             endpoints: endpoints_from(message.endpoints)?,
+            awaits_addresses: message.awaits_addresses,
         },
         Kind::AlterAcls(message) => Command::AlterAcls {
             delete: each_from(message.delete, acl_filter_from)?,
@@ -253,10 +254,12 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             node,
             epoch,
             endpoints,
+            awaits_addresses,
         } => Kind::SetEndpoints(proto::SetEndpoints {
             node: node.get(),
             epoch: epoch.get(),
             endpoints: endpoints_to(endpoints),
+            awaits_addresses: *awaits_addresses,
         }),
         Command::AlterAcls { delete, create } => Kind::AlterAcls(proto::AlterAcls {
             delete: delete.iter().map(acl_filter_to).collect(),

@@ -359,11 +359,14 @@ impl Controller {
         let Some(preferred) = partition.replicas.first() else {
             return false;
         };
-        let stays =
-            |node: &Node| !node.fenced && !node.stopping && self.image.drain(node.id).is_none();
+        let may_take_over = |candidate| {
+            let leader = partition.leader.and_then(|it| self.image.candidate(it));
+            election::may_take_over(candidate, leader)
+        };
         partition.leader != Some(*preferred)
             && partition.isr.contains(preferred)
-            && self.image.node(*preferred).is_some_and(stays)
+            && self.image.drain(*preferred).is_none()
+            && self.image.candidate(*preferred).is_some_and(may_take_over)
     }
 
     fn track_partitions<'a>(

@@ -1,5 +1,6 @@
 //! Plans where the replicas of drained nodes go: to a rack that has no replica of the partition,
 //! and there to the node with the fewest replicas. A node with a full disk is the last choice.
+//! A partition that all clients can reach keeps a replica that they can reach.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,9 @@ pub enum DrainBlocker {
     /// No node can hold a new replica.
     #[error("no other node that is alive and is not drained")]
     NoNode,
+    /// Some clients could reach none of the new replicas.
+    #[error("the other nodes have no addresses for some of their listeners yet")]
+    NoAddresses,
     /// The node that is to hold the new replica is fenced.
     #[error("moving to node {0}, which is fenced (start it, or drain it)")]
     Fenced(NodeId),
@@ -36,8 +40,7 @@ pub fn drain_blocker(image: &Image, partition: &PartitionRegistration) -> Option
             &ReplicaCounts::default(),
             partition,
         )
-        .is_none()
-        .then_some(DrainBlocker::NoNode);
+        .err();
     }
     partition
         .adding()
@@ -66,7 +69,7 @@ pub fn next_drain_moves(image: &Image, full_disks: &FullDisks, max_moves: usize)
         if partition.leader.is_none() || !needs_new_target(image, partition) {
             continue;
         }
-        let Some(target) = target_without_drained(image, full_disks, &counts, partition) else {
+        let Ok(target) = target_without_drained(image, full_disks, &counts, partition) else {
             continue;
         };
         counts.replace(partition.target(), &target);
@@ -135,23 +138,29 @@ impl ReplicaCounts {
 }
 
 /// The target replicas, with each drained or unregistered node replaced. The order stays the same,
-/// so that preferred leaders remain evenly spread. `None` if a replacement is missing.
+/// so that preferred leaders remain evenly spread.
 fn target_without_drained(
     image: &Image,
     full_disks: &FullDisks,
     counts: &ReplicaCounts,
     partition: &PartitionRegistration,
-) -> Option<Vec<NodeId>> {
+) -> Result<Vec<NodeId>, DrainBlocker> {
     let mut target = partition.target().to_vec();
     for place in 0..target.len() {
         if !can_hold_replicas(image, target[place]) {
-            target[place] = replacement(image, full_disks, counts, partition, &target, place)?;
+            target[place] = replacement(image, full_disks, counts, partition, &target, place)
+                .ok_or(DrainBlocker::NoNode)?;
         }
     }
-    Some(target)
+    let is_reachable = |node: &NodeId| image.is_reachable(*node);
+    if partition.replicas.iter().any(is_reachable) && !target.iter().any(is_reachable) {
+        return Err(DrainBlocker::NoAddresses);
+    }
+    Ok(target)
 }
 
-/// The best node for one place in `target`. Nodes with full disks come last. Among equally good
+/// The best node for one place in `target`. Nodes with full disks come last, and so do those that
+/// await addresses, unless clients reach another replica. Among equally good
 /// racks, a node that already has the partition's data from an earlier target comes first.
 fn replacement(
     image: &Image,
@@ -175,12 +184,14 @@ fn replacement(
             .count(),
         None => 0,
     };
+    let is_reached = others().any(|it| can_hold_replicas(image, it) && image.is_reachable(it));
     image
         .nodes_for_replicas()
         .filter(|node| !node.fenced && !node.stopping && !target.contains(&node.id))
         .min_by_key(|node| {
             (
                 full_disks.contains(&node.id),
+                !is_reached && image.awaits_addresses(node.id),
                 in_rack(node),
                 !partition.replicas.contains(&node.id),
                 counts.get(node.id),

@@ -27,6 +27,8 @@ pub enum FillError {
     Fenced(NodeId),
     #[error("node {0} is about to stop")]
     Stopping(NodeId),
+    #[error("node {0} has no addresses for some of its listeners yet")]
+    NoAddresses(NodeId),
 }
 
 /// Plans the reassignments that even out the replicas and preferred leaders between `nodes` and the
@@ -47,6 +49,9 @@ pub fn fill_moves(image: &Image, nodes: &BTreeSet<NodeId>) -> Result<Vec<Move>, 
         }
         if node.stopping {
             return Err(FillError::Stopping(id));
+        }
+        if image.awaits_addresses(id) {
+            return Err(FillError::NoAddresses(id));
         }
     }
     let mut plan = FillPlan::of(image, nodes);

@@ -120,7 +120,8 @@ impl State {
                 node,
                 epoch,
                 endpoints,
-            } => self.set_endpoints(node, epoch, endpoints),
+                awaits_addresses,
+            } => self.set_endpoints(node, epoch, endpoints, awaits_addresses),
             Command::AlterAcls { delete, create } => Ok(self.alter_acls(&delete, create)),
             Command::AlterScramCredentials {
                 alterations,

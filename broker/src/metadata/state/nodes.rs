@@ -69,18 +69,36 @@ impl State {
         Ok(Outcome::Registered(epoch))
     }
 
+    /// Leaders that await addresses hand their partitions over where that has become possible.
     pub(super) fn set_endpoints(
         &mut self,
         id: NodeId,
         epoch: BrokerEpoch,
         endpoints: ListenerEndpoints,
+        awaits_addresses: bool,
     ) -> Result<Outcome, Refused> {
         self.registered(id, epoch)?;
+        if awaits_addresses && !endpoints.is_empty() {
+            self.image.awaiting_addresses.insert(id);
+        } else {
+            self.image.awaiting_addresses.remove(&id);
+        }
         if endpoints.is_empty() {
             self.image.endpoints.remove(&id);
         } else {
             self.image.endpoints.insert(id, Arc::new(endpoints));
         }
+        let awaiting = self.image.awaiting_addresses.clone();
+        self.update_partitions(
+            |partition| {
+                partition
+                    .leader
+                    .is_some_and(|leader| awaiting.contains(&leader))
+            },
+            |image, minimum, partition| {
+                election::elect(partition, minimum, |node| image.candidate(node));
+            },
+        );
         Ok(Outcome::Done)
     }
 
@@ -156,6 +174,7 @@ impl State {
         }
         self.image.nodes.remove(&id);
         self.image.endpoints.remove(&id);
+        self.image.awaiting_addresses.remove(&id);
         self.image.drains.remove(&id);
         self.image.stop = self.image.stop.filter(|grant| grant.node != id);
         self.update_partitions(

@@ -14,7 +14,8 @@ impl State {
     /// Rule 8: the leader and its epochs must be those that the proposer saw. Otherwise the
     /// partition has changed meanwhile, and the command is refused.
     ///
-    /// A leader that is not in the ISR that it proposes resigns, and another member is elected.
+    /// A leader that is not in the ISR that it proposes resigns, and another member is elected. One
+    /// that awaits addresses hands over as soon as a member has all of its own.
     pub(super) fn alter_partition(&mut self, change: &AlterPartition) -> Result<Outcome, Refused> {
         self.registered(change.leader, change.leader_broker_epoch)?;
         self.update_partition(change.partition, |image, min_insync, partition| {
@@ -45,7 +46,7 @@ impl State {
             let resigns = !isr.contains(&change.leader);
             let minimum = partition.minimum_isr(min_insync);
             election::replace_isr(partition, isr, minimum);
-            if resigns {
+            if resigns || image.awaits_addresses(change.leader) {
                 election::elect(partition, minimum, |node| image.candidate(node));
             }
             Ok(Ok(Outcome::Done))

@@ -200,6 +200,17 @@ impl Cluster {
         });
     }
 
+    /// Publishes the address of a node's first listener, and whether a second one still lacks its own.
+    pub(crate) fn set_awaits_addresses(&mut self, id: i32, awaits_addresses: bool) {
+        let Node { host, port, .. } = node(id);
+        self.done(Command::SetEndpoints {
+            node: NodeId::new(id),
+            epoch: self.epoch(id),
+            endpoints: [("INNER".into(), crate::metadata::Endpoint { host, port })].into(),
+            awaits_addresses,
+        });
+    }
+
     /// Makes these nodes the only voters of the Raft group.
     pub(crate) fn set_voters(&mut self, voters: &[i32]) {
         self.0.set_voting_roles(

@@ -73,6 +73,7 @@ pub(crate) fn security_commands(epoch: BrokerEpoch) -> [Command; 4] {
             node: NodeId::new(3),
             epoch,
             endpoints: [("OUTER".into(), outer)].into(),
+            awaits_addresses: false,
         },
         Command::AlterAcls {
             delete: vec![AclBindingFilter::default(), AclBindingFilter::exactly(&acl)],

@@ -1,5 +1,6 @@
 //! Tests of the replicated state: what each command does, and properties that hold for any log.
 
+mod addresses;
 mod large_topics;
 mod operations;
 mod partitions;

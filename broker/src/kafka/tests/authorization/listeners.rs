@@ -23,6 +23,7 @@ fn with_two_listeners() -> TestBroker {
             port: 1,
         };
         test.node.command(Command::SetEndpoints {
+            awaits_addresses: false,
             node,
             epoch: test.broker.metadata.image().node(node).unwrap().epoch,
             endpoints: names

@@ -19,6 +19,7 @@ use crate::metadata::heartbeat::{
 use crate::metadata::testing::{Cluster, InMemoryMetadata, ids, node};
 use crate::metadata::{Command, Image, MetadataPlane, Node, Outcome, Proposal, ProposeError};
 
+mod addresses;
 mod unclean;
 
 /// Runs a controller on node 0 against a cluster state, with a simulated clock.
