@@ -56,6 +56,14 @@ pub const OWNED_SETTINGS: &str = "chronik.io/owned-settings";
 /// Annotation of a pod or a volume claim, set by a person: the volume is lost and must be replaced by
 /// an empty one.
 pub const REPLACE_VOLUME: &str = "chronik.io/replace-volume";
+/// Annotation of a pod or a volume claim, set by a person: the volume is replaced although it has the only
+/// copy of partitions.
+pub const ACCEPT_DATA_LOSS: &str = "chronik.io/accept-data-loss";
+/// Annotation of a volume claim: it was marked as lost while its node served the only copy of partitions. A
+/// node that is down can't tell that, so a restart would otherwise end the protection.
+pub const HELD: &str = "chronik.io/held";
+/// Label of a Secret, set by a person: a `ChronikUser` may take its password from it.
+pub const PASSWORD_SOURCE: &str = "chronik.io/password-source";
 
 /// Annotations of a volume claim that protect it from Argo CD. Argo CD treats every object as part of
 /// the application that [`INSTANCE`] names, and deletes those that have neither an owner nor a
@@ -162,6 +170,11 @@ pub fn cluster_ca_secret(cluster: &str) -> String {
 /// The Secret with the files that the brokers' listeners read.
 pub fn listeners_secret(cluster: &str) -> String {
     format!("{cluster}-listeners")
+}
+
+/// The Secret with copies of the passwords that the operator has generated for users.
+pub fn passwords_secret(cluster: &str) -> String {
+    format!("{cluster}-chronikusers")
 }
 
 /// The Secret with the operator's certificate.

@@ -12,7 +12,8 @@ use super::proto::admin_client::AdminClient;
 use super::proto::{
     AcquireOperatorLeaseRequest, CheckConfigFileRequest, DescribeClusterRequest,
     DescribeClusterResponse, DescribeConfigsRequest, DescribeNodeRequest, DescribeNodeResponse,
-    IsSafeToStopRequest, IsSafeToStopResponse, NodesConfig,
+    IsSafeToStopRequest, IsSafeToStopResponse, ListUnhealthyPartitionsRequest, NodesConfig,
+    UnhealthyPartition,
 };
 use crate::certificates;
 
@@ -55,6 +56,9 @@ pub struct AdminResponses {
     /// Whether the node that has the stop grant can stop now; `None` without a grant or without an
     /// answer.
     pub can_stop: Option<IsSafeToStopResponse>,
+    /// The unhealthy partitions, those without a leader first. Empty while all have a leader, and without
+    /// an answer.
+    pub unhealthy: Vec<UnhealthyPartition>,
     /// The settings that all nodes share. `None` without a leader, or if its version can't describe
     /// them.
     pub settings: Option<Vec<NodesConfig>>,
@@ -175,11 +179,18 @@ impl BrokerConnections {
             Some(grant) => self.can_stop(grant.node).await,
             None => None,
         };
+        let counts = cluster.as_ref().and_then(|cluster| cluster.partitions);
+        let unhealthy = if counts.is_some_and(|it| it.offline > 0) {
+            self.unhealthy_partitions().await.unwrap_or_default()
+        } else {
+            Vec::new()
+        };
         let settings = self.describe_settings().await;
         AdminResponses {
             nodes,
             cluster,
             can_stop,
+            unhealthy,
             settings,
             config_error: None,
         }
@@ -201,6 +212,19 @@ impl BrokerConnections {
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
             Err(status) => Err(status),
         }
+    }
+
+    async fn unhealthy_partitions(&self) -> Option<Vec<UnhealthyPartition>> {
+        let mut client = self.leader_client()?;
+        let listed =
+            read(client.list_unhealthy_partitions(ListUnhealthyPartitionsRequest {})).await;
+        let listed = listed.inspect_err(|status| {
+            tracing::debug!(
+                why = root_cause(status),
+                "the leader did not list the partitions without a leader"
+            );
+        });
+        Some(listed.ok()?.partitions)
     }
 
     async fn describe_settings(&self) -> Option<Vec<NodesConfig>> {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use super::connections::AdminResponses;
 use super::proto::{DescribeNodeResponse, IsSafeToStopResponse, RaftRole};
-use crate::lifecycle::{BrokerReport, ClusterMember, ClusterMetadata, StopGrant};
+use crate::lifecycle::{
+    BrokerReport, ClusterMember, ClusterMetadata, LeaderlessPartition, OnlyCopies, StopGrant,
+};
 
 pub fn broker_report(response: &DescribeNodeResponse) -> BrokerReport {
     BrokerReport {
@@ -35,6 +37,11 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         member.disk_full = node.disk_full;
     }
     let partitions = cluster.partitions.unwrap_or_default();
+    let leaderless = responses.unhealthy.iter().filter(|it| it.leader.is_none());
+    let leaderless = leaderless.map(|it| LeaderlessPartition {
+        name: partition_name(&it.topic, it.partition),
+        replicas: it.replicas.clone(),
+    });
     Some(ClusterMetadata {
         leader: raft.leader?,
         cluster_version: cluster.cluster_version,
@@ -45,7 +52,37 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         }),
         under_replicated: partitions.under_replicated,
         offline: partitions.offline,
+        leaderless: leaderless.collect(),
+        only_copies: BTreeMap::new(),
     })
+}
+
+/// A partition as `chronik cluster elect` takes it.
+fn partition_name(topic: &str, partition: i32) -> String {
+    format!("{topic}:{partition}")
+}
+
+/// The partitions that would be lost with a node's volume.
+///
+/// Brokers up to 0.2 tell only which ones a stop makes unavailable. Those with one replica are among them.
+pub fn only_copies(can_stop: Option<&IsSafeToStopResponse>) -> OnlyCopies {
+    let Some(response) = can_stop else {
+        return OnlyCopies::Unknown;
+    };
+    let (listed, total) = match response.only_copies_total {
+        Some(total) => (&response.only_copies, total as usize),
+        None => (&response.unavoidable, response.unavoidable.len()),
+    };
+    if total == 0 {
+        return OnlyCopies::Nothing;
+    }
+    let names = listed
+        .iter()
+        .map(|it| partition_name(&it.topic, it.partition));
+    OnlyCopies::Partitions {
+        names: names.collect(),
+        total,
+    }
 }
 
 /// Why a node that has the stop grant can't stop now.

@@ -6,6 +6,7 @@ use std::iter;
 use serde_json::{Value, json};
 
 use super::layout::profile;
+use super::source_ranges::source_ranges;
 use super::{DesiredCluster, Kind, Object};
 use crate::crd::{Listener, ListenerType};
 use crate::names;
@@ -75,6 +76,12 @@ fn service(desired: &DesiredCluster, listener: &Listener, node: Option<&(i32, St
         if !listener.allowed_peers.is_empty() {
             spec["externalTrafficPolicy"] = json!("Local");
         }
+    }
+    // Not every network enforces the NetworkPolicy.
+    if listener.kind == ListenerType::LoadBalancer
+        && let Some(ranges) = source_ranges(listener)
+    {
+        spec["loadBalancerSourceRanges"] = json!(ranges);
     }
     let name = names::listener_service(&desired.name, &listener.name, id);
     let value = json!({

@@ -63,13 +63,18 @@ pub fn profile(listener: &Listener) -> String {
     format!("{reach}.{transport}.{login}")
 }
 
+/// Whether a [`profile`] is that of an external listener.
+pub fn is_external_profile(profile: &str) -> bool {
+    profile.starts_with("external.")
+}
+
 impl ListenerPort {
     pub(super) fn has_profile_of(&self, listener: &Listener) -> bool {
         self.profile == profile(listener)
     }
 
     pub(super) fn is_internal(&self) -> bool {
-        self.profile.starts_with("internal.")
+        !is_external_profile(&self.profile)
     }
 
     pub(super) fn has_tls(&self) -> bool {

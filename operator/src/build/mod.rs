@@ -13,12 +13,14 @@ mod objects;
 mod pod;
 mod policy;
 mod services;
+mod source_ranges;
 mod stateful_set;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::Value;
 
 use crate::crd::{ChronikClusterSpec, Pool};
@@ -28,7 +30,7 @@ use crate::names;
 pub use containers::broker_container;
 pub use existing::ExistingObjects;
 pub use hash::{hash, template_hash};
-pub use layout::{DesiredListeners, SECURITY_VERSION, profile};
+pub use layout::{DesiredListeners, SECURITY_VERSION, is_external_profile, profile};
 pub use listener_settings::broker_name;
 pub use objects::{Kind, Object};
 pub use policy::disruption_budgets;
@@ -204,13 +206,34 @@ pub fn template_hashes(desired: &DesiredCluster) -> BTreeMap<String, String> {
     desired.pools.iter().map(hash).collect()
 }
 
-/// Builds a Secret.
+/// Builds a Secret that is deleted with the cluster's resource.
 pub fn secret(
     desired: &DesiredCluster,
     name: &str,
     annotations: BTreeMap<String, String>,
     data: &BTreeMap<String, Vec<u8>>,
 ) -> Object {
+    secret_with(
+        desired.metadata_with(name, names::labels(&desired.name), annotations),
+        data,
+    )
+}
+
+/// Builds a Secret with further owners. Kubernetes deletes it when the resource and all of these are gone.
+pub fn lasting_secret(
+    desired: &DesiredCluster,
+    name: &str,
+    owners: &[OwnerReference],
+    data: &BTreeMap<String, Vec<u8>>,
+) -> Object {
+    let mut metadata = desired.metadata(name);
+    let all = metadata["ownerReferences"].as_array_mut();
+    let all = all.expect("every object is built with an owner");
+    all.extend(owners.iter().map(|it| serde_json::json!(it)));
+    secret_with(metadata, data)
+}
+
+fn secret_with(metadata: Value, data: &BTreeMap<String, Vec<u8>>) -> Object {
     let data: BTreeMap<&str, Value> = data
         .iter()
         .map(|(key, value)| {
@@ -224,7 +247,7 @@ pub fn secret(
     let value = serde_json::json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": desired.metadata_with(name, names::labels(&desired.name), annotations),
+        "metadata": metadata,
         "type": "Opaque",
         "data": data,
     });

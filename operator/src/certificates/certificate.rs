@@ -8,6 +8,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
 };
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use time::OffsetDateTime;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::pem::parse_x509_pem;
@@ -78,6 +80,9 @@ pub(super) struct CertificateInfo {
     /// The host names and IP addresses among the subject alternative names.
     pub(super) hosts: BTreeSet<String>,
     pub(super) is_ca: bool,
+    /// Whether its extended key usage, if it has one, allows TLS servers.
+    pub(super) is_for_servers: bool,
+    common_name: Option<String>,
     key_id: Option<Vec<u8>>,
     issuer_key_id: Option<Vec<u8>>,
 }
@@ -206,6 +211,12 @@ pub(super) fn parse(pem: &[u8]) -> Option<CertificateInfo> {
         uris: Vec::new(),
         hosts: BTreeSet::new(),
         is_ca: certificate.is_ca(),
+        is_for_servers: true,
+        common_name: certificate
+            .subject()
+            .iter_common_name()
+            .find_map(|it| it.as_str().ok())
+            .map(str::to_owned),
         key_id: None,
         issuer_key_id: None,
     };
@@ -216,6 +227,9 @@ pub(super) fn parse(pem: &[u8]) -> Option<CertificateInfo> {
                     info.add_name(name);
                 }
             }
+            ParsedExtension::ExtendedKeyUsage(usage) => {
+                info.is_for_servers = usage.server_auth || usage.any;
+            }
             ParsedExtension::SubjectKeyIdentifier(id) => info.key_id = Some(id.0.to_vec()),
             ParsedExtension::AuthorityKeyIdentifier(id) => {
                 info.issuer_key_id = id.key_identifier.as_ref().map(|id| id.0.to_vec());
@@ -224,6 +238,13 @@ pub(super) fn parse(pem: &[u8]) -> Option<CertificateInfo> {
         }
     }
     Some(info)
+}
+
+/// All certificates in `pem`, as DER. `None` if one is damaged, because brokers then refuse the file.
+pub(super) fn parse_all(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let is_valid = |der: &CertificateDer<'_>| x509_parser::parse_x509_certificate(der).is_ok();
+    all.ok().filter(|all| all.iter().all(is_valid))
 }
 
 impl CertificateInfo {
@@ -240,6 +261,26 @@ impl CertificateInfo {
             }
             _ => {}
         }
+    }
+
+    /// Whether a client that connects to `host` accepts the certificate's names. A wildcard stands for one
+    /// label. Java and OpenSSL use the common name if there is no other host name.
+    pub(super) fn has_name(&self, host: &str) -> bool {
+        let is_address = |name: &str| name.parse::<IpAddr>().is_ok();
+        if is_address(host) {
+            return self.hosts.contains(host);
+        }
+        let has_no_names = self.hosts.iter().all(|it| is_address(it));
+        let common_name = self.common_name.iter().filter(|_| has_no_names);
+        let wildcard = host
+            .split_once('.')
+            .map(|(_, domain)| format!("*.{domain}"));
+        self.hosts.iter().chain(common_name).any(|name| {
+            name.eq_ignore_ascii_case(host)
+                || wildcard
+                    .as_ref()
+                    .is_some_and(|it| name.eq_ignore_ascii_case(it))
+        })
     }
 
     /// A CA that is renewed with a new key may keep its name, so the ids of the keys count, too.

@@ -1,11 +1,13 @@
 //! The clients' authority of a cluster, and the certificates that it issues to users. It is the
 //! operator's own CA, or the one in the Secret that `spec.clientsCa` names.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 
 use super::authority::{CA_KEY, NEXT_CA, PREVIOUS_CA};
 use super::certificate::{self, CertificateError, CertifiedKey, Subject};
-use super::{CA, CERTIFICATE, KEY, SecretData};
+use super::{CA, CERTIFICATE, KEY, ProvidedSecret, SecretData};
 use crate::crd::ChronikClusterSpec;
 use crate::names;
 
@@ -14,6 +16,13 @@ pub const USER_CERTIFICATE: &str = "user.crt";
 /// The entry of a user's Secret with the private key, as PKCS#8.
 pub const USER_KEY: &str = "user.key";
 
+/// Annotation of the Secret with a clients' authority, set by a person: listeners trust `all` its
+/// certificates, or only the `issuer`, which is the first one in `tls.crt`.
+pub const TRUST_ANNOTATION: &str = "chronik.io/trust";
+
+/// The length of a line of base64 in PEM (RFC 7468).
+const PEM_LINE_BYTES: usize = 64;
+
 /// The longest common name of a certificate (RFC 5280, `ub-common-name`).
 const MAX_NAME_LENGTH: usize = 64;
 
@@ -21,6 +30,10 @@ const MAX_NAME_LENGTH: usize = 64;
 pub enum ClientsCaError {
     #[error("the clients' authority has no certificate of a CA in ca.crt or tls.crt")]
     NoCertificate,
+    #[error("a certificate of the clients' authority is damaged")]
+    Damaged,
+    #[error("the annotation {TRUST_ANNOTATION} must be issuer or all")]
+    UnknownTrust,
     #[error("the clients' authority has no private key in ca.key or tls.key")]
     NoKey,
     #[error(
@@ -44,9 +57,70 @@ pub fn secret_name(cluster: &str, spec: &ChronikClusterSpec) -> String {
     }
 }
 
+/// The authorities that listeners trust.
+pub struct Trust {
+    /// Their certificates, as PEM.
+    pub(super) bundle: Vec<u8>,
+    /// The subjects of those that stay only because they are trusted now, and applications may depend on
+    /// that. The annotation [`TRUST_ANNOTATION`] decides about them.
+    pub(super) undecided: Vec<String>,
+}
+
+/// Chooses the authorities that listeners trust. `current` has those that they trust now.
+///
+/// If `tls.crt` is an authority, only that one is trusted. cert-manager writes the authorities above it
+/// after it and into `ca.crt`, and these issue certificates for any name to others, too.
+pub(super) fn trust(secret: &ProvidedSecret, current: &[u8]) -> Result<Trust, ClientsCaError> {
+    let everything = ClientsCa::read(&secret.data)?.certificates;
+    let all = certificate::parse_all(&everything).ok_or(ClientsCaError::Damaged)?;
+    let chain = secret.data.get(CERTIFICATE);
+    let chain = chain.filter(|it| is_ca(it) && !secret.data.contains_key(CA_KEY));
+    let issuer = chain.and_then(|it| certificate::parse_all(it)?.into_iter().next());
+    let (issuer, current) = match secret.annotation(TRUST_ANNOTATION) {
+        None => (issuer, certificate::parse_all(current).unwrap_or_default()),
+        Some("issuer") => (issuer, Vec::new()),
+        Some("all") => (None, Vec::new()),
+        Some(_) => return Err(ClientsCaError::UnknownTrust),
+    };
+    let Some(issuer) = issuer else {
+        return Ok(Trust {
+            bundle: everything,
+            undecided: Vec::new(),
+        });
+    };
+    let others = all.iter().filter(|it| **it != issuer);
+    let (kept, dropped): (Vec<_>, Vec<_>) = others.partition(|it| current.contains(it));
+    let kept: Vec<Vec<u8>> = kept.into_iter().map(|it| pem(it)).collect();
+    let subjects = kept.iter().filter_map(|it| certificate::parse(it));
+    let mut undecided: Vec<String> = subjects.map(|it| it.subject).collect();
+    undecided.sort();
+    undecided.dedup();
+    let bundle = if dropped.is_empty() {
+        everything
+    } else {
+        [pem(&issuer), kept.concat()].concat()
+    };
+    Ok(Trust { bundle, undecided })
+}
+
+fn pem(der: &[u8]) -> Vec<u8> {
+    let text = STANDARD.encode(der);
+    let lines: Vec<&[u8]> = text.as_bytes().chunks(PEM_LINE_BYTES).collect();
+    let (begin, end) = (
+        "-----BEGIN CERTIFICATE-----\n",
+        "\n-----END CERTIFICATE-----\n",
+    );
+    [begin.as_bytes(), &lines.join(&b'\n')[..], end.as_bytes()].concat()
+}
+
+fn is_ca(pem: &[u8]) -> bool {
+    certificate::parse(pem).is_some_and(|it| it.is_ca)
+}
+
 /// The authority of client certificates.
 pub struct ClientsCa {
-    trusted: Vec<u8>,
+    /// The certificates of all CAs in its Secret, as PEM.
+    certificates: Vec<u8>,
     /// `None` if the Secret has no private key.
     issuer: Option<CertifiedKey>,
 }
@@ -54,27 +128,24 @@ pub struct ClientsCa {
 impl ClientsCa {
     /// Reads the data of the Secret that [`secret_name`] names.
     pub fn read(secret: &SecretData) -> Result<Self, ClientsCaError> {
-        let is_ca = |pem: &&Vec<u8>| certificate::parse(pem).is_some_and(|it| it.is_ca);
         let mut certificates: Vec<&[u8]> = [CA, CERTIFICATE, NEXT_CA, PREVIOUS_CA]
             .into_iter()
-            .filter_map(|entry| Some(secret.get(entry).filter(is_ca)?.trim_ascii()))
+            .filter_map(|entry| Some(secret.get(entry).filter(|it| is_ca(it))?.trim_ascii()))
             .collect();
         certificates.dedup();
         if certificates.is_empty() {
             return Err(ClientsCaError::NoCertificate);
         }
-        let mut trusted = certificates.join(&b'\n');
-        trusted.push(b'\n');
+        let mut certificates = certificates.join(&b'\n');
+        certificates.push(b'\n');
         let issuer = [(CA, CA_KEY), (CERTIFICATE, KEY)]
             .into_iter()
             .filter_map(|(certificate, key)| CertifiedKey::read(secret, certificate, key))
-            .find(|it| is_ca(&&it.certificate));
-        Ok(Self { trusted, issuer })
-    }
-
-    /// The certificates of all CAs that listeners trust, as PEM.
-    pub fn trust_bundle(&self) -> &[u8] {
-        &self.trusted
+            .find(|it| is_ca(&it.certificate));
+        Ok(Self {
+            certificates,
+            issuer,
+        })
     }
 
     /// The entries `ca.crt`, `user.crt` and `user.key` that a user's Secret should have. `secret`
@@ -104,7 +175,7 @@ impl ClientsCa {
             None => certificate::issue(issuer, &Subject::User(name), now)?,
         };
         Ok(SecretData::from([
-            (CA.to_owned(), self.trusted.clone()),
+            (CA.to_owned(), self.certificates.clone()),
             (USER_CERTIFICATE.to_owned(), issued.certificate),
             (USER_KEY.to_owned(), issued.key),
         ]))

@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
+use super::SecretData;
 use super::authority::ClusterCa;
 use super::certificate::{self, CertificateError, CertifiedKey, Subject};
-use super::clients::{ClientsCa, ClientsCaError};
-use super::{CERTIFICATE, KEY, SecretData};
+use super::clients::{self, ClientsCaError};
+use super::provided::{CertificateProblem, ProvidedSecret, missing_names};
 
 /// Takes the place of a listener's name in the entries for the clients' authority. Names of listeners
 /// have no `_`.
@@ -30,14 +31,21 @@ pub enum Source {
     Copied(String),
 }
 
+/// What a listener's certificate is needed for.
+pub struct Usage {
+    /// The names that clients connect to. `None` if the spec does not say: then those of the current
+    /// certificate count.
+    pub hosts: Option<BTreeSet<String>>,
+    /// Whether pods have the listener already, and would not start without a certificate.
+    pub is_served: bool,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
     #[error("it does not exist")]
     NoSecret,
-    #[error("it has no certificate in tls.crt")]
-    NoCertificate,
-    #[error("it has no unencrypted private key in tls.key")]
-    NoKey,
+    #[error(transparent)]
+    Certificate(#[from] CertificateProblem),
     #[error(transparent)]
     ClientsCa(#[from] ClientsCaError),
 }
@@ -122,29 +130,50 @@ impl ListenerFiles {
         Ok(())
     }
 
-    /// Copies a certificate from the Secret `name`, whose data is `secret`. After an error the current
-    /// one stays.
+    /// Copies a listener's certificate from the Secret `name`.
+    ///
+    /// After an error the current certificate stays. One that only lacks names is copied nevertheless if the
+    /// nodes have no better one. So a new address does not end the renewals.
     pub fn copy(
         &mut self,
         listener: &str,
         name: &str,
-        secret: Option<&SecretData>,
+        secret: &ProvidedSecret,
+        usage: &Usage,
+        now: Timestamp,
     ) -> Result<(), CopyError> {
-        let secret = secret.ok_or(CopyError::NoSecret)?;
-        let certificate = if listener == CLIENTS_CA {
-            ClientsCa::read(secret)?.trust_bundle().to_vec()
-        } else {
-            let certificate = secret.get(CERTIFICATE);
-            let certificate = certificate.filter(|pem| certificate::parse(pem).is_some());
-            let certificate = certificate.ok_or(CopyError::NoCertificate)?;
-            let key = secret.get(KEY).filter(|pem| is_plain_key(pem));
-            let key = key.ok_or(CopyError::NoKey)?;
-            self.data.insert(key_entry(listener), key.clone());
-            certificate.clone()
-        };
-        self.data.insert(certificate_entry(listener), certificate);
-        self.data.insert(source_entry(listener), name.into());
-        Ok(())
+        let provided = CertifiedKey::provided(secret)?;
+        let parsed = provided.if_usable(now)?;
+        let (certificate, key) = (certificate_entry(listener), key_entry(listener));
+        let current = CertifiedKey::read(&self.data, &certificate, &key);
+        let usable = current.as_ref().and_then(|it| it.if_usable(now).ok());
+        let hosts = usage.hosts.as_ref().or(usable.as_ref().map(|it| &it.hosts));
+        let missing = hosts.map_or_else(Vec::new, |it| missing_names(secret, &parsed, it));
+        let loses_name = usable.is_some_and(|it| missing.iter().any(|host| it.has_name(host)));
+        if missing.is_empty() || ((current.is_some() || usage.is_served) && !loses_name) {
+            self.data.insert(certificate, provided.certificate);
+            self.data.insert(key, provided.key);
+            self.data.insert(source_entry(listener), name.into());
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(CertificateProblem::MissingNames(missing).into())
+    }
+
+    /// Copies the authorities that listeners trust from the Secret `name`. After an error the current ones
+    /// stay. Returns the subjects of [those that a person must decide about](clients::Trust::undecided).
+    pub fn copy_clients_ca(
+        &mut self,
+        name: &str,
+        secret: &ProvidedSecret,
+    ) -> Result<Vec<String>, CopyError> {
+        let entry = certificate_entry(CLIENTS_CA);
+        let current = self.data.get(&entry).map_or(&[][..], Vec::as_slice);
+        let trust = clients::trust(secret, current)?;
+        self.data.insert(entry, trust.bundle);
+        self.data.insert(source_entry(CLIENTS_CA), name.into());
+        Ok(trust.undecided)
     }
 
     /// Whether clients can be sent to `host`: the brokers have had the time to load a certificate with
@@ -156,9 +185,4 @@ impl ListenerFiles {
             || parsed
                 .is_some_and(|it| it.hosts.contains(host) && it.age_seconds(now) >= RELOAD_SECONDS)
     }
-}
-
-fn is_plain_key(pem: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(pem);
-    text.contains("PRIVATE KEY-----") && !text.contains("ENCRYPTED")
 }

@@ -7,19 +7,22 @@
 //! Secret should have.
 //!
 //! Reading order: [`certificate`] (issue and parse one certificate), [`authority`] (the CA and its
-//! rotation), [`nodes`] (the certificates of nodes and of the operator), [`listeners`], [`clients`].
+//! rotation), [`nodes`] (the certificates of nodes and of the operator), [`provided`] (the checks
+//! of a person's certificate), [`listeners`], [`clients`].
 
 mod authority;
 mod certificate;
 pub mod clients;
 pub mod listeners;
 mod nodes;
+mod provided;
 #[cfg(test)]
 mod tests;
 
 pub use authority::{CaPurpose, ClusterCa, ROTATE_ANNOTATION};
 pub use certificate::{CertificateError, tls_server_name};
 pub use nodes::{node_certificates, operator_certificate};
+pub use provided::{CHECK_NAMES_ANNOTATION, CertificateProblem, ProvidedSecret};
 
 /// The data of a Secret.
 pub type SecretData = std::collections::BTreeMap<String, Vec<u8>>;

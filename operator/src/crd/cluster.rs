@@ -139,8 +139,9 @@ pub struct ChronikClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<Authorization>,
 
-    /// Secret with the authority of client certificates. Listeners trust the certificates in its
-    /// `ca.crt` and `tls.crt`. With the private key, as PKCS#8 in `ca.key` or `tls.key`, the
+    /// Secret with the authority of client certificates. Listeners trust the first certificate in its
+    /// `tls.crt` if that is an authority, and otherwise those in `ca.crt`. With the annotation
+    /// `chronik.io/trust: all` on the Secret they trust all. With the private key, as PKCS#8 in `ca.key` or `tls.key`, the
     /// operator also issues the certificates of users. Defaults to an authority that the operator
     /// creates and rotates.
     #[serde(default, skip_serializing_if = "Option::is_none")]

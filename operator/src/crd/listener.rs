@@ -58,7 +58,7 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<Authentication>,
     /// Secret with the listener's certificate in `tls.crt` and its key in `tls.key`, as cert-manager
-    /// writes them. Defaults to a certificate that the operator issues and renews.
+    /// writes them. The nodes get it only if its key, its dates and its names are right. Defaults to a certificate that the operator issues and renews.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<SecretRef>,
     /// Host name of each node, such as `kafka-{nodeId}.example.com`. Defaults to the address of the
@@ -93,7 +93,8 @@ pub struct Listener {
     #[schemars(length(min = 1, max = 253))]
     pub class: Option<String>,
     /// Peers that may connect to the listener, as in a NetworkPolicy. Defaults to all. Nodes of the
-    /// cluster may always connect. It has no effect on a network that ignores NetworkPolicies.
+    /// cluster may always connect. The `ipBlock`s are also the `loadBalancerSourceRanges` of a
+    /// `LoadBalancer` listener. All else has no effect on a network that ignores NetworkPolicies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub allowed_peers: Vec<NetworkPolicyPeer>,

@@ -127,7 +127,8 @@ pub struct Password {
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PasswordSource {
-    /// An entry of a Secret in the same namespace.
+    /// An entry of a Secret in the same namespace. The Secret needs the label
+    /// `chronik.io/password-source: "true"`, unless it has the name of this resource.
     pub secret_key_ref: SecretKeyRef,
 }
 

@@ -57,6 +57,8 @@ pub enum Step {
     DeletePod(PodRef),
     /// Marks a claim whose pod a person has marked: its volume is lost.
     MarkClaim(ClaimRef),
+    /// Notes on a marked claim that it has the only copy of partitions, or removes that note.
+    HoldClaim { claim: ClaimRef, held: bool },
     /// Deletes a volume claim.
     DeleteClaim(ClaimRef),
     /// Starts to move all replicas away from a node.

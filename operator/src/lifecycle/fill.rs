@@ -79,7 +79,7 @@ fn has_begun(state: &ClusterState, pool: &PoolState, fill: Fill) -> bool {
         && node_ids(pool, fill).all(|id| state.filled.contains(&id) || is_draining(state, id))
 }
 
-/// Asks for the moves to all new nodes at once, when the last of them serves.
+/// Asks for the moves to all new nodes at once, when the last of them serves and has its addresses.
 pub(super) fn fill_new_nodes(
     state: &ClusterState,
     pending: &BTreeMap<String, Fill>,
@@ -106,6 +106,18 @@ pub(super) fn fill_new_nodes(
             return Recommendation::in_progress(
                 SCALE_UP,
                 format!("Waiting until nodes {names} serve, to move partitions to them"),
+            );
+        }
+        let awaits_addresses = |id: &&i32| {
+            let pod = state.nodes.get(*id).and_then(|node| node.pod.as_ref());
+            pod.is_some_and(|pod| pod.awaits_addresses)
+        };
+        if let Some(id) = new.iter().find(awaits_addresses) {
+            return Recommendation::in_progress(
+                SCALE_UP,
+                format!(
+                    "Waiting until node {id} has addresses for all listeners, to move partitions to it"
+                ),
             );
         }
         let message = format!("Planning which partitions move to nodes {names}");

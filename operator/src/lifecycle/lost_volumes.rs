@@ -1,12 +1,92 @@
-//! Replaces volumes that a person has marked as lost.
+//! Replaces volumes that a person has marked as lost. A volume that turns out to have the only copy of
+//! partitions is kept, until a person accepts their loss.
 
 use std::collections::BTreeSet;
 
-use super::decision::{PodRef, Step};
+use super::decision::{PodRef, Problem, Step};
 use super::recommendation::Recommendation;
-use super::state::ClusterState;
+use super::state::{ClusterState, OnlyCopies};
+use crate::names;
+use crate::text::{count, first_names};
 
 pub(super) const VOLUME_REPLACEMENT: &str = "VolumeReplacement";
+const VOLUME_NEEDED: &str = "VolumeNeeded";
+
+/// Keeps the note on each claim that says whether its marked volume has only copies. Otherwise the next
+/// restart of the node would make the volume look lost.
+pub(super) fn hold_claims(state: &ClusterState) -> Recommendation {
+    for (&id, node) in &state.nodes {
+        let Some(claim) = node.claim.as_ref().filter(|claim| !claim.terminating) else {
+            continue;
+        };
+        let held = (node.is_marked() || claim.replace_volume) && state.has_only_copies(id);
+        if held != claim.held {
+            let message = format!("Noting whether the volume of node {id} is needed");
+            let claim = claim.into();
+            return Recommendation::step(
+                VOLUME_REPLACEMENT,
+                message,
+                Step::HoldClaim { claim, held },
+            );
+        }
+    }
+    Recommendation::Nothing
+}
+
+/// Why a marked volume is kept, and whether that may end without a person.
+fn why_needed(state: &ClusterState, id: i32) -> (String, bool) {
+    match state.only_copies(id) {
+        Some(OnlyCopies::Partitions { names, total }) => {
+            let (partitions, names) = (count(*total, "partition"), first_names(names, *total));
+            let do_replicas_lag = state
+                .metadata
+                .as_ref()
+                .is_some_and(|it| it.under_replicated > 0);
+            (
+                format!("no other node can take over {partitions} ({names})"),
+                do_replicas_lag,
+            )
+        }
+        Some(_) => (
+            "the brokers did not answer whether other nodes have its partitions".to_owned(),
+            true,
+        ),
+        None => (
+            "no other node could take over some partitions when it last served".to_owned(),
+            false,
+        ),
+    }
+}
+
+fn needed(state: &ClusterState) -> impl Iterator<Item = (i32, (String, bool))> {
+    let ids = state.nodes.keys().copied();
+    ids.filter(|id| state.is_volume_needed(*id))
+        .map(|id| (id, why_needed(state, id)))
+}
+
+/// Reports a marked volume that is kept until other replicas have caught up, or the brokers answer.
+pub(super) fn await_other_copies(state: &ClusterState) -> Recommendation {
+    let Some((id, (why, _))) = needed(state).find(|(_, (_, may_end))| *may_end) else {
+        return Recommendation::Nothing;
+    };
+    let message = format!("Waiting to replace the volume of node {id}: {why}");
+    Recommendation::in_progress(VOLUME_REPLACEMENT, message)
+}
+
+/// Marked volumes that are kept until a person acts.
+pub(super) fn needed_volumes(state: &ClusterState) -> impl Iterator<Item = Problem> {
+    let lasting = needed(state).filter(|(_, (_, may_end))| !may_end);
+    lasting.map(|(id, (why, _))| Problem {
+        reason: VOLUME_NEEDED,
+        message: format!(
+            "The volume of node {id} is not replaced, because {why}. Move them or add replicas with `chronik topic reassign`, \
+             or delete their topics. To lose their records, annotate the pod with {}=true. To keep the volume, remove {} from \
+             the pod and then from its claim.",
+            names::ACCEPT_DATA_LOSS,
+            names::REPLACE_VOLUME
+        ),
+    })
+}
 
 /// Marks the claims of marked pods. A pod may go at any time, and its mark with it.
 pub(super) fn mark_claims(state: &ClusterState) -> Recommendation {
@@ -68,7 +148,7 @@ pub(super) fn replace_lost_volumes(state: &ClusterState) -> Recommendation {
                 "The volume of node {id} is not replaced while another node is down or there is no Raft leader, because it \
                  may hold the last copy of some data. Bring the other nodes back first."
             );
-            return Recommendation::problem(VOLUME_REPLACEMENT, "VolumeNeeded", message);
+            return Recommendation::problem(VOLUME_REPLACEMENT, VOLUME_NEEDED, message);
         }
         return delete_lost_volume(state, VOLUME_REPLACEMENT, id, &lost_volumes).unwrap_or_else(
             || {

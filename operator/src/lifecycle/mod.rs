@@ -27,7 +27,8 @@ pub use decision::{ClaimRef, Decision, Operation, PodRef, Problem, Step};
 pub use problems::volumes_cannot_grow;
 pub use state::{
     BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata, ClusterState,
-    ConfigChanges, Fill, NodeState, PodState, PoolState, StopGrant,
+    ConfigChanges, Fill, LeaderlessPartition, NodeState, OnlyCopies, PodState, PoolState,
+    StopGrant,
 };
 
 use recommendation::Activity;
@@ -52,6 +53,7 @@ pub fn decide(state: &ClusterState) -> Decision {
         .or_else(|| storage::grow_volumes(state));
     if identities_match {
         next = next
+            .or_else(|| lost_volumes::hold_claims(state))
             .or_else(|| lost_volumes::mark_claims(state))
             .or_else(|| storage::replace_pending_claims(state))
             .or_else(|| roll::replace_dead_pods(state))
@@ -70,7 +72,8 @@ pub fn decide(state: &ClusterState) -> Decision {
             .or_else(|| storage::delete_unused_volumes(state))
             .or_else(|| scale::delete_empty_pools(state))
             .or_else(|| fill::fill_new_nodes(state, &decision.fill))
-            .or_else(|| roll::cancel_unneeded_stop(state));
+            .or_else(|| roll::cancel_unneeded_stop(state))
+            .or_else(|| lost_volumes::await_other_copies(state));
     }
     if let Some(Activity {
         operation,
@@ -86,6 +89,10 @@ pub fn decide(state: &ClusterState) -> Decision {
     if identities_match {
         settings::update_during_wait(state, &mut decision);
     }
+    decision.problems.extend(problems::lost_partitions(state));
+    decision
+        .problems
+        .extend(lost_volumes::needed_volumes(state));
     decision.problems.extend(problems::refused_templates(state));
     decision.problems.extend(problems::pod_cannot_start(state));
     decision.problems.extend(sizes.problems);

@@ -1,7 +1,8 @@
 //! Problems that only a person can solve, and that no single operation reports.
 
 use super::decision::Problem;
-use super::state::{ClusterState, PoolState};
+use super::state::{ClusterState, LeaderlessPartition, PoolState};
+use crate::text::first_names;
 
 /// Pods whose broker has another node id or cluster id than the pod should have. Somebody has mixed
 /// up volumes or names, and any step could hit the wrong node.
@@ -44,6 +45,23 @@ pub(super) fn pod_cannot_start(state: &ClusterState) -> Option<Problem> {
             "Pod {}{others} can't start: {error}. The operator stops no other node meanwhile. Correct the spec, and the pod \
              is replaced.",
             pod.name
+        ),
+    })
+}
+
+/// Partitions that have no leader although no replica is down. No node that returns can end that.
+pub(super) fn lost_partitions(state: &ClusterState) -> Option<Problem> {
+    let may_return = |id: &i32| state.member(*id).is_some_and(|it| !it.is_active());
+    let is_lost = |partition: &&LeaderlessPartition| !partition.replicas.iter().any(may_return);
+    let lost = state.metadata.as_ref()?.leaderless.iter().filter(is_lost);
+    let names: Vec<&str> = lost.map(|it| it.name.as_str()).collect();
+    let first = names.first()?;
+    Some(Problem {
+        reason: "PartitionsOffline",
+        message: format!(
+            "No leader for {}: no replica has all records. Accept the loss with `chronik cluster elect --unclean {first}`, \
+             or delete the topic. Until then no pod can be evicted.",
+            first_names(&names, names.len())
         ),
     })
 }

@@ -312,7 +312,7 @@ fn unready_members(state: &ClusterState, metadata: &ClusterMetadata) -> BTreeSet
     let is_unready = |id: &i32| {
         let node = &state.nodes[id];
         let pod = node.pod.as_ref();
-        pod.is_some_and(|pod| pod.running && !pod.ready) && !node.has_lost_volume()
+        pod.is_some_and(|pod| pod.running && !pod.ready) && !state.has_lost_volume(*id)
     };
     let is_active = |id: &i32| {
         let member = metadata.members.get(id);

@@ -126,7 +126,7 @@ pub struct NodeState {
 
 impl NodeState {
     /// Whether a person has marked the volume as lost, and the pod that uses it still exists.
-    pub fn has_lost_volume(&self) -> bool {
+    pub fn is_marked(&self) -> bool {
         let claim_is_marked = self
             .claim
             .as_ref()
@@ -164,6 +164,10 @@ pub struct PodState {
     pub zone: Option<String>,
     /// Whether a person has marked the pod's volume as lost.
     pub replace_volume: bool,
+    /// Whether a person has allowed to replace its volume even with the only copy of partitions.
+    pub accepts_data_loss: bool,
+    /// Whether one of its external listeners has no address yet.
+    pub awaits_addresses: bool,
     /// Why the pod can't start, as Kubernetes reports it.
     pub start_error: Option<String>,
     /// What the broker reports about itself; `None` if it does not answer.
@@ -190,6 +194,10 @@ pub enum ClaimPhase {
 }
 
 /// The claim of a node's volume.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent observations"
+)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimState {
     pub name: String,
@@ -206,6 +214,10 @@ pub struct ClaimState {
     pub terminating: bool,
     /// Whether a person has marked the volume as lost.
     pub replace_volume: bool,
+    /// Whether a person has allowed to replace it even with the only copy of partitions.
+    pub accepts_data_loss: bool,
+    /// Whether it had the only copy of partitions when its node last served, after it was marked.
+    pub held: bool,
 }
 
 /// The cluster's metadata, as the Raft leader reports it.
@@ -221,6 +233,30 @@ pub struct ClusterMetadata {
     pub under_replicated: u32,
     /// Partitions without a leader.
     pub offline: u32,
+    /// Those of them that the brokers have listed.
+    pub leaderless: Vec<LeaderlessPartition>,
+    /// What would be lost with each volume that a person has marked, by node.
+    pub only_copies: BTreeMap<i32, OnlyCopies>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaderlessPartition {
+    /// `TOPIC:PARTITION`.
+    pub name: String,
+    pub replicas: Vec<i32>,
+}
+
+/// The partitions of a node that no other node could take over.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OnlyCopies {
+    Nothing,
+    /// `names` has the first of them, as `TOPIC:PARTITION`.
+    Partitions {
+        names: Vec<String>,
+        total: usize,
+    },
+    /// The brokers did not answer.
+    Unknown,
 }
 
 /// A node in the cluster's metadata.
@@ -315,21 +351,59 @@ impl ClusterState {
             .collect()
     }
 
+    /// What would be lost with the marked volume of a node. `None` unless its broker runs and takes part in
+    /// the cluster, which shows that the volume is not lost yet.
+    pub fn only_copies(&self, id: i32) -> Option<&OnlyCopies> {
+        let pod = self.nodes.get(&id)?.pod.as_ref()?;
+        let is_alive = pod.running && self.member(id)?.is_active();
+        let found = self.metadata.as_ref()?.only_copies.get(&id);
+        is_alive.then(|| found.unwrap_or(&OnlyCopies::Nothing))
+    }
+
+    /// Whether a marked volume may have the only copy of partitions, or did when its node last served.
+    pub fn has_only_copies(&self, id: i32) -> bool {
+        let claim = self.nodes.get(&id).and_then(|node| node.claim.as_ref());
+        let is_held = claim.is_some_and(|claim| claim.held);
+        self.only_copies(id)
+            .map_or(is_held, |it| *it != OnlyCopies::Nothing)
+    }
+
+    /// Whether a marked volume is kept, because it may have the only copy of partitions.
+    pub fn is_volume_needed(&self, id: i32) -> bool {
+        let Some(
+            node @ NodeState {
+                pod: Some(pod),
+                claim: Some(claim),
+                ..
+            },
+        ) = self.nodes.get(&id)
+        else {
+            return false;
+        };
+        let is_given_up = claim.terminating || claim.accepts_data_loss || pod.accepts_data_loss;
+        node.is_marked() && !is_given_up && self.has_only_copies(id)
+    }
+
+    /// Whether a node's volume is marked as lost, and is not needed.
+    pub fn has_lost_volume(&self, id: i32) -> bool {
+        self.nodes.get(&id).is_some_and(NodeState::is_marked) && !self.is_volume_needed(id)
+    }
+
     /// The nodes whose volume a person has marked as lost, until both the volume and the pod that
     /// uses it are replaced.
     ///
     /// A terminating pod may still use the volume, unless its machine is gone. Then only the claim is
     /// left to delete, because Kubernetes removes the pod.
     pub fn lost_volumes(&self) -> BTreeSet<i32> {
-        let is_lost = |node: &NodeState| {
+        let is_lost = |id: i32, node: &NodeState| {
             let has_claim = node.claim.as_ref().is_some_and(|claim| !claim.terminating);
             let can_be_replaced =
                 |pod: &PodState| !pod.terminating || (pod.machine_lost && has_claim);
-            node.has_lost_volume() && node.pod.as_ref().is_some_and(can_be_replaced)
+            self.has_lost_volume(id) && node.pod.as_ref().is_some_and(can_be_replaced)
         };
         self.nodes
             .iter()
-            .filter(|(_, node)| is_lost(node))
+            .filter(|(id, node)| is_lost(**id, node))
             .map(|(id, _)| *id)
             .collect()
     }
@@ -363,9 +437,7 @@ impl ClusterState {
     /// Whether all nodes that are down have lost their volumes. Only then may these volumes be replaced:
     /// while another node is down, a marked volume may hold the last copy of some data.
     pub fn can_replace_volumes(&self) -> bool {
-        self.down()
-            .iter()
-            .all(|id| self.nodes[id].has_lost_volume())
+        self.down().iter().all(|id| self.has_lost_volume(*id))
     }
 
     /// Whether a node can be removed: it holds no replica, is no voter, and does not lead the Raft

@@ -50,7 +50,7 @@ pub(super) fn wait_for_node(state: &ClusterState, kind: &'static str, id: i32) -
 
 fn waiting_for_node(state: &ClusterState, id: i32) -> String {
     let message = format!("Waiting until node {id} is ready");
-    let node = state.nodes.get(&id).filter(|node| node.has_lost_volume());
+    let node = state.nodes.get(&id).filter(|_| state.has_lost_volume(id));
     match node.and_then(|node| node.pod.as_ref()) {
         Some(pod) if pod.terminating && pod.machine_lost => {
             format!("{message}. Kubernetes removes pod {}", pod.name)

@@ -63,6 +63,13 @@ pub(super) struct ListenerAddresses {
     pub(super) nodes: BTreeMap<String, Address>,
 }
 
+impl ListenerAddresses {
+    pub(super) fn hosts(&self) -> impl Iterator<Item = String> {
+        let all = self.bootstrap.iter().chain(self.nodes.values());
+        all.map(|it| it.host.clone())
+    }
+}
+
 /// By the name of the listener.
 pub(super) type Addresses = BTreeMap<String, ListenerAddresses>;
 

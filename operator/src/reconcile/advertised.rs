@@ -31,6 +31,23 @@ pub(super) fn annotated(pod: &Pod, listener: &Listener) -> Option<Address> {
     entries.find_map(|entry| Address::parse(entry.strip_prefix(&prefix)?))
 }
 
+/// Whether a pod has an external listener for which it was given no address yet.
+pub(super) fn awaits_addresses(pod: &Pod) -> bool {
+    let prefix = names::listener_label("");
+    let external = pod
+        .labels()
+        .iter()
+        .filter(|(_, profile)| build::is_external_profile(profile));
+    let mut listeners = external.filter_map(|(label, _)| label.strip_prefix(&prefix));
+    listeners.any(|name| {
+        let listener = Listener {
+            name: name.to_owned(),
+            ..Listener::default()
+        };
+        annotated(pod, &listener).is_none()
+    })
+}
+
 /// Whether a pod has a listener as the spec describes it.
 fn serves(pod: &Pod, listener: &Listener) -> bool {
     pod.labels().get(&names::listener_label(&listener.name)) == Some(&build::profile(listener))

@@ -7,8 +7,9 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::ResourceExt;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Api, Patch, PatchParams};
+use kube::{Resource, ResourceExt};
 use serde_json::{Map, Value, json};
 
 use super::context::{ClusterMemory, Context};
@@ -136,6 +137,22 @@ async fn update(
 pub(super) fn is_of(claim: &PersistentVolumeClaim, cluster_id: &str) -> bool {
     let id = claim.annotations().get(names::CLUSTER_ID);
     id.map(String::as_str) == Some(cluster_id)
+}
+
+/// The claims with the data of a cluster, as the owners of an object that must last as long as that data.
+pub(super) fn as_owners(
+    context: &Context,
+    namespace: &str,
+    cluster_id: &str,
+) -> Vec<OwnerReference> {
+    let claims = context.stores.claims.state_filter(|claim| {
+        claim.metadata.namespace.as_deref() == Some(namespace)
+            && claim.metadata.deletion_timestamp.is_none()
+            && is_of(claim, cluster_id)
+    });
+    let mut owners: Vec<_> = claims.iter().filter_map(|it| it.owner_ref(&())).collect();
+    owners.sort_by(|a, b| a.name.cmp(&b.name));
+    owners
 }
 
 /// Makes the cluster the owner of its claims if the deletion policy is `Delete`, so that Kubernetes

@@ -120,6 +120,19 @@ pub(super) fn cluster_state(
     }
 }
 
+/// Asks the brokers which partitions would be lost with the volumes that a person has marked.
+pub(super) async fn add_only_copies(state: &mut ClusterState, memory: &ClusterMemory) {
+    let (Some(metadata), Some(connections)) = (&mut state.metadata, &memory.connections) else {
+        return;
+    };
+    for (id, _) in state.nodes.iter().filter(|(_, node)| node.is_marked()) {
+        let answer = connections.can_stop(*id).await;
+        metadata
+            .only_copies
+            .insert(*id, admin::only_copies(answer.as_ref()));
+    }
+}
+
 /// Whether pods get another image.
 fn image_changes(observed: &ObservedObjects, identity: &ClusterIdentity) -> bool {
     let image = observed

@@ -9,7 +9,7 @@ use super::listener_status::ListenerReport;
 use super::status::ReconcileResults;
 use crate::crd::{ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, READY, RECONCILING, STALLED};
 use crate::lifecycle::ClusterState;
-use crate::text::count;
+use crate::text::{count, first_names};
 
 /// The longest message of `Ready`, in characters. `kubectl get` shows it in one line.
 const MAX_READY_MESSAGE: usize = 160;
@@ -234,7 +234,15 @@ fn data_safe_condition(state: Option<&ClusterState>) -> NewCondition {
         return NewCondition::unknown(DATA_SAFE, "NoLeader", message);
     };
     if metadata.offline > 0 {
-        let message = format!("{} without a leader.", count(metadata.offline, "partition"));
+        let partitions = count(metadata.offline, "partition");
+        let message = match &metadata.leaderless[..] {
+            [] => format!("{partitions} without a leader."),
+            listed => {
+                let names =
+                    first_names(listed.iter().map(|it| &it.name), metadata.offline as usize);
+                format!("{partitions} without a leader: {names}.")
+            }
+        };
         return NewCondition::new(DATA_SAFE, false, "PartitionsOffline", message);
     }
     if metadata.under_replicated > 0 {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use kube::api::{Api, DynamicObject, ListParams};
 
@@ -45,22 +46,32 @@ pub(super) fn is_owned(object: &impl ResourceExt, uid: &str) -> bool {
 }
 
 /// Whether a cluster owns an object, or may adopt it. An object with the cluster's labels and without
-/// any owner was restored from a backup, or its resource was deleted with `--cascade=orphan`.
+/// any owner was restored from a backup, or its resource was deleted with `--cascade=orphan`. One that
+/// volume claims own was kept with them, and may still name the resource that was deleted.
 pub(super) fn belongs_to(object: &impl ResourceExt, cluster: &str, uid: &str) -> bool {
     let is_labelled = || {
         let mut labels = names::labels(cluster).into_iter();
         labels.all(|(label, value)| object.labels().get(&label) == Some(&value))
     };
-    is_owned(object, uid) || (object.owner_references().is_empty() && is_labelled())
+    let owners = object.owner_references();
+    let is_claim = |owner: &OwnerReference| owner.kind == "PersistentVolumeClaim";
+    let is_retained = owners.iter().any(is_claim)
+        && owners
+            .iter()
+            .all(|it| is_claim(it) || is_cluster(it, cluster));
+    is_owned(object, uid) || ((owners.is_empty() || is_retained) && is_labelled())
+}
+
+fn is_cluster(owner: &OwnerReference, cluster: &str) -> bool {
+    owner.kind == "ChronikCluster" && owner.name == cluster
 }
 
 /// Whether an object was owned by a resource with this name. The present resource does not own it.
 fn was_owned(object: &impl ResourceExt, cluster: &str) -> bool {
-    let is_cluster = |kind: &str, name: &str| kind == "ChronikCluster" && name == cluster;
     object
         .owner_references()
         .iter()
-        .any(|owner| is_cluster(&owner.kind, &owner.name))
+        .any(|owner| is_cluster(owner, cluster))
 }
 
 pub(super) async fn dereference(

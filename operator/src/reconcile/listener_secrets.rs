@@ -7,18 +7,22 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
 
-use super::addresses::Addresses;
+use super::addresses::{Addresses, ListenerAddresses};
 use super::context::Context;
 use super::dereference::ObservedObjects;
 use super::error::Attempt;
 use super::secrets::{authority, cached, data, read};
-use super::{ReconcileError, advertised};
+use super::{ReconcileError, advertised, claims};
 use crate::build::{self, DesiredCluster, Kind, Object};
-use crate::certificates::listeners::{CLIENTS_CA, ListenerFiles, Source};
-use crate::certificates::{CA, CaPurpose, ClusterCa, SecretData, clients};
-use crate::crd::{AuthenticationType, Listener};
+use crate::certificates::listeners::{CLIENTS_CA, CopyError, ListenerFiles, Source, Usage};
+use crate::certificates::{CA, CaPurpose, ProvidedSecret, SecretData, clients};
+use crate::crd::{AuthenticationType, DeletionPolicy, Listener};
 use crate::lifecycle::Problem;
 use crate::names;
+use crate::text::first_names;
+
+/// The reason of the problem that a Secret in the spec can't be used.
+pub(super) const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";
 
 /// The domain of most Kubernetes clusters. The operator's own addresses don't need it.
 const CLUSTER_DOMAIN: &str = "cluster.local";
@@ -37,16 +41,27 @@ pub(super) async fn missing_certificates(
     context: &Context,
     observed: &ObservedObjects,
     desired: &DesiredCluster,
+    addresses: &Addresses,
+    now: Timestamp,
 ) -> Result<Vec<Problem>, ReconcileError> {
     let mut files = stored_files(observed)?;
     let own = names::clients_authority_secret(&observed.name);
     let mut problems = Vec::new();
-    for (listener, source) in wanted_sources(observed, desired, &Addresses::new()) {
+    for (listener, source) in wanted_sources(observed, desired, addresses) {
         if let Source::Copied(name) = source
             && name != own
             && !files.has(&listener)
         {
-            problems.extend(copy(context, observed, &mut files, &listener, &name).await?);
+            let secret = read_provided(context, observed, &name).await?;
+            let usage = usage(desired, &listener, addresses);
+            problems.extend(copy(
+                &mut files,
+                &listener,
+                &name,
+                secret.as_ref(),
+                &usage,
+                now,
+            ));
         }
     }
     Ok(problems)
@@ -55,7 +70,7 @@ pub(super) async fn missing_certificates(
 /// The Secrets that should exist, and the problems with those that the spec names.
 ///
 /// Files stay and are renewed while a pod has their listener, whatever the spec says. An authority
-/// stays as long as the cluster, because applications have its certificates.
+/// stays as long as the cluster or its volumes, because applications have its certificates.
 pub(super) async fn listener_secrets(
     context: &Context,
     observed: &ObservedObjects,
@@ -75,8 +90,6 @@ pub(super) async fn listener_secrets(
     let mut sources: BTreeMap<String, Source> = files.sources().collect();
     sources.extend(wanted);
 
-    let secret =
-        |name: &str, data: &SecretData| build::secret(desired, name, BTreeMap::new(), data);
     let load = async |purpose, name: &str, is_needed: bool| {
         let exists = observed
             .objects
@@ -103,15 +116,35 @@ pub(super) async fn listener_secrets(
                     .expect("it was loaded for this source");
                 files.issue(listener, ca, hosts, now)?;
             }
-            Source::Copied(name) if *name == clients_name => {
-                let copied = files.copy(listener, name, clients_ca.as_ref().map(ClusterCa::data));
-                problems.extend(copied.err().map(|why| unusable(listener, name, &why)));
-            }
             Source::Copied(name) => {
-                problems.extend(copy(context, observed, &mut files, listener, name).await?);
+                let secret = if *name == clients_name {
+                    clients_ca.as_ref().map(|ca| ProvidedSecret {
+                        data: ca.data().clone(),
+                        ..ProvidedSecret::default()
+                    })
+                } else {
+                    read_provided(context, observed, name).await?
+                };
+                let usage = usage(desired, listener, addresses);
+                problems.extend(copy(
+                    &mut files,
+                    listener,
+                    name,
+                    secret.as_ref(),
+                    &usage,
+                    now,
+                ));
             }
         }
     }
+    let owners = match desired.spec.deletion_policy {
+        DeletionPolicy::Retain => {
+            claims::as_owners(context, &observed.namespace, &desired.cluster_id)
+        }
+        DeletionPolicy::Delete => Vec::new(),
+    };
+    let secret =
+        |name: &str, data: &SecretData| build::lasting_secret(desired, name, &owners, data);
     let mut secrets = Vec::new();
     if let Some(ca) = &listeners_ca {
         let public = SecretData::from([(CA.to_owned(), ca.trust_bundle())]);
@@ -120,7 +153,12 @@ pub(super) async fn listener_secrets(
     }
     secrets.extend(clients_ca.map(|ca| secret(&clients_name, ca.data())));
     if !sources.is_empty() {
-        secrets.push(secret(&files_name, files.data()));
+        secrets.push(build::secret(
+            desired,
+            &files_name,
+            BTreeMap::new(),
+            files.data(),
+        ));
     }
     Ok((secrets, problems))
 }
@@ -169,8 +207,7 @@ fn hosts(
     }
     hosts.insert(service);
     if let Some(found) = addresses.get(&listener.name) {
-        let found = found.bootstrap.iter().chain(found.nodes.values());
-        hosts.extend(found.map(|it| it.host.clone()));
+        hosts.extend(found.hosts());
     }
     // A node advertises its former address until the certificate has the new one.
     let advertised = observed
@@ -181,33 +218,96 @@ fn hosts(
     hosts
 }
 
-/// Copies from a person's Secret, which is in no cache.
-async fn copy(
+fn usage(desired: &DesiredCluster, listener: &str, addresses: &Addresses) -> Usage {
+    Usage {
+        hosts: required_hosts(desired, listener, addresses),
+        is_served: desired.existing.needs_certificate(listener),
+    }
+}
+
+/// The names that clients of a listener are sent to, as far as they are known. A person's certificate must
+/// have them. `None` if the spec has no such listener with TLS.
+fn required_hosts(
+    desired: &DesiredCluster,
+    listener: &str,
+    addresses: &Addresses,
+) -> Option<BTreeSet<String>> {
+    let DesiredCluster {
+        name, namespace, ..
+    } = desired;
+    let mut listeners = desired.listeners().all.into_iter();
+    let listener = listeners.find(|it| it.name == listener && it.tls)?;
+    let nodes = desired.nodes().into_iter();
+    if !listener.is_external() {
+        let bootstrap = format!("{}.{namespace}.svc", names::bootstrap_service(name));
+        let pods = nodes.map(|(_, pod)| names::pod_host(name, namespace, &pod));
+        return Some(pods.chain([bootstrap]).collect());
+    }
+    let ids = nodes.map(|(id, _)| Some(id)).chain([None]);
+    let in_spec = ids.filter_map(|id| listener.host(id));
+    let assigned = addresses.get(&listener.name).into_iter();
+    let assigned = assigned.flat_map(ListenerAddresses::hosts);
+    Some(in_spec.chain(assigned).collect())
+}
+
+/// Reads a person's Secret, which is in no cache.
+async fn read_provided(
     context: &Context,
     observed: &ObservedObjects,
-    files: &mut ListenerFiles,
-    listener: &str,
     name: &str,
-) -> Result<Option<Problem>, ReconcileError> {
+) -> Result<Option<ProvidedSecret>, ReconcileError> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &observed.namespace);
     let found = api.get_opt(name).await;
     let found = found.attempt(|| format!("look for the Secret {name}"))?;
-    let found = found.map(|secret| data(Some(&secret)).unwrap_or_default());
-    let copied = files.copy(listener, name, found.as_ref());
-    Ok(copied.err().map(|why| unusable(listener, name, &why)))
+    Ok(found.map(|secret| ProvidedSecret {
+        data: data(Some(&secret)).unwrap_or_default(),
+        annotations: secret.metadata.annotations.unwrap_or_default(),
+    }))
 }
 
-fn unusable(listener: &str, secret: &str, why: &impl std::fmt::Display) -> Problem {
-    let purpose = if listener == CLIENTS_CA {
-        "spec.clientsCa".to_owned()
-    } else {
-        format!("listener {listener}")
-    };
+/// Copies a listener's certificate, or the clients' authority, from the Secret `name`.
+fn copy(
+    files: &mut ListenerFiles,
+    listener: &str,
+    name: &str,
+    secret: Option<&ProvidedSecret>,
+    usage: &Usage,
+    now: Timestamp,
+) -> Option<Problem> {
+    let secret = secret.ok_or(CopyError::NoSecret);
+    if listener != CLIENTS_CA {
+        let copied = secret.and_then(|it| files.copy(listener, name, it, usage, now));
+        return Some(unusable(
+            &format!("listener {listener}"),
+            name,
+            &copied.err()?,
+        ));
+    }
+    match secret.and_then(|it| files.copy_clients_ca(name, it)) {
+        Ok(undecided) => (!undecided.is_empty()).then(|| undecided_trust(name, &undecided)),
+        Err(why) => Some(unusable("spec.clientsCa", name, &why)),
+    }
+}
+
+fn unusable(purpose: &str, secret: &str, why: &CopyError) -> Problem {
     Problem {
-        reason: "CertificateUnusable",
+        reason: CERTIFICATE_UNUSABLE,
         message: format!(
             "Secret {secret} can't be used for {purpose}: {why}. Correct the Secret or the spec. Until then the nodes keep \
-             the certificates that they have."
+             the best certificates that they had."
+        ),
+    }
+}
+
+fn undecided_trust(secret: &str, subjects: &[String]) -> Problem {
+    let quoted = subjects.iter().map(|it| format!("{it:?}"));
+    Problem {
+        reason: "ClientsCaAmbiguous",
+        message: format!(
+            "Besides the authority in tls.crt of Secret {secret}, listeners still trust {}. Whoever gets a certificate from \
+             there can be any user. Annotate the Secret with {trust}=issuer to end that, or with {trust}=all to keep it.",
+            first_names(quoted, subjects.len()),
+            trust = clients::TRUST_ANNOTATION
         ),
     }
 }

@@ -5,6 +5,7 @@ use kube::ResourceExt;
 use super::addresses::Addresses;
 use super::advertised;
 use super::dereference::ObservedObjects;
+use super::listener_secrets::CERTIFICATE_UNUSABLE;
 use crate::build::{DesiredCluster, SECURITY_VERSION};
 use crate::crd::{Listener, ListenerStatus};
 use crate::lifecycle::{ClusterState, Decision, Problem};
@@ -21,10 +22,12 @@ pub(super) struct ListenerReport {
     pub(super) pending: Option<Problem>,
 }
 
+/// `problems` are all those of the cluster.
 pub(super) fn report(
     observed: &ObservedObjects,
     desired: &DesiredCluster,
     addresses: &Addresses,
+    problems: &[Problem],
 ) -> ListenerReport {
     let present = desired.listeners();
     let listeners = if present.awaits_version {
@@ -56,6 +59,8 @@ pub(super) fn report(
                  keeps its listener, without TLS and without authentication."
             ),
         })
+    } else if let Some(unusable) = problems.iter().find(|it| it.reason == CERTIFICATE_UNUSABLE) {
+        Some(unusable.clone())
     } else if desired.has_listeners_in_all_pods() {
         let mut external = present.external();
         external.find_map(|it| missing_address(observed, it, addresses))

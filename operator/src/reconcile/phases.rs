@@ -108,7 +108,10 @@ async fn run_phases(
     }
     let undecided = desired(context, &observed, &identity, &Decision::default());
     if problems.is_empty() {
-        problems = listener_secrets::missing_certificates(context, &observed, &undecided).await?;
+        let addresses = addresses::find(context, &observed, &undecided, memory).await;
+        problems =
+            listener_secrets::missing_certificates(context, &observed, &undecided, &addresses, now)
+                .await?;
     }
     if !problems.is_empty() {
         problems.extend(rack_problem);
@@ -132,6 +135,7 @@ async fn run_phases(
         &growth_obstacles,
         memory,
     );
+    cluster_state::add_only_copies(&mut state, memory).await;
     let restart_problem = restart::accept_rollouts(context, &observed, now).await;
     restart::mark_outdated(&observed, &mut state);
     memory.filled.retain(|id| state.needs_fill(*id));
@@ -176,7 +180,7 @@ async fn run_phases(
     .await;
     // These problems come first, because they keep the operator from solving the others.
     decision.problems.splice(0..0, problems);
-    let listeners = listener_status::report(&observed, &desired, &addresses);
+    let listeners = listener_status::report(&observed, &desired, &addresses, &decision.problems);
     let other_problems = [
         settings_problem,
         policy_problem,
@@ -276,7 +280,9 @@ async fn report_problems(
         identity: Some(identity),
         state: Some(state),
         responses,
-        listeners: Some(listener_status::report(observed, &desired, &addresses)),
+        listeners: Some(listener_status::report(
+            observed, &desired, &addresses, &problems,
+        )),
         decision: Decision {
             problems,
             ..Decision::default()

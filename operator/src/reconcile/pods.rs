@@ -7,6 +7,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
+use super::advertised::awaits_addresses;
 use super::dereference::{claim_size, claim_template};
 use super::racks::annotated_rack;
 use crate::lifecycle::{BrokerReport, ClaimPhase, ClaimState, PodState};
@@ -14,9 +15,11 @@ use crate::names;
 
 /// Whether a person has marked the volume as lost.
 pub(super) fn has_lost_volume(annotations: &BTreeMap<String, String>) -> bool {
-    annotations
-        .get(names::REPLACE_VOLUME)
-        .is_some_and(|value| value == "true")
+    is_true(annotations, names::REPLACE_VOLUME)
+}
+
+fn is_true(annotations: &BTreeMap<String, String>, name: &str) -> bool {
+    annotations.get(name).is_some_and(|value| value == "true")
 }
 
 /// `machine_lost` says whether the pod's machine is gone for good. The pod's status is then outdated.
@@ -39,6 +42,8 @@ pub(super) fn pod_state(pod: &Pod, report: Option<BrokerReport>, machine_lost: b
         machine_lost,
         zone: annotated_rack(pod),
         replace_volume: has_lost_volume(pod.annotations()),
+        accepts_data_loss: is_true(pod.annotations(), names::ACCEPT_DATA_LOSS),
+        awaits_addresses: awaits_addresses(pod),
         start_error: start_error(pod),
         report,
     }
@@ -144,6 +149,8 @@ pub(super) fn claim_state(
         capacity: capacity.map(|size| size.0.clone()),
         terminating: claim.metadata.deletion_timestamp.is_some(),
         replace_volume: has_lost_volume(claim.annotations()),
+        accepts_data_loss: is_true(claim.annotations(), names::ACCEPT_DATA_LOSS),
+        held: is_true(claim.annotations(), names::HELD),
     }
 }
 

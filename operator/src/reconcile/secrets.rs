@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use kube::api::Api;
 
@@ -226,8 +227,17 @@ pub(super) async fn renew(
     let (of_listeners, mut problems) =
         listener_secrets(context, observed, desired, addresses, now).await?;
     secrets.extend(of_listeners);
+    // A cluster with a problem is the one that people delete and create again, so new owners can't wait.
+    // Without pools the resource was not read, and its deletion policy is unknown.
+    let lacks_owners = |live: &[OwnerReference], secret: &Object| {
+        let owners = secret.value["metadata"]["ownerReferences"].as_array();
+        !desired.spec.pools.is_empty() && owners.is_some_and(|it| it.len() > live.len().max(1))
+    };
     secrets.retain(|secret| {
-        current(&secret.name).is_none_or(|live| live.data["data"] != secret.value["data"])
+        current(&secret.name).is_none_or(|live| {
+            live.data["data"] != secret.value["data"]
+                || lacks_owners(live.owner_references(), secret)
+        })
     });
     problems.extend(apply_all(context, observed, &secrets).await?);
     Ok(problems)

@@ -59,7 +59,12 @@ pub(super) async fn take(
         }
         Step::Evict(pod) => evict(context, observed, pod).await,
         Step::DeletePod(pod) => delete_pod(context, observed, pod).await,
-        Step::MarkClaim(claim) => mark_claim(context, observed, claim).await,
+        Step::MarkClaim(claim) => {
+            annotate_claim(context, observed, claim, names::REPLACE_VOLUME, true).await
+        }
+        Step::HoldClaim { claim, held } => {
+            annotate_claim(context, observed, claim, names::HELD, *held).await
+        }
         Step::DeleteClaim(claim) => delete_claim(context, observed, claim).await,
         Step::Fill(nodes) => {
             let outcome = ask_cluster(context, memory, step).await;
@@ -85,6 +90,7 @@ fn metric_name(step: &Step) -> &'static str {
         Step::Evict(_) => "evict",
         Step::DeletePod(_) => "delete_pod",
         Step::MarkClaim(_) => "mark_claim",
+        Step::HoldClaim { .. } => "hold_claim",
         Step::DeleteClaim(_) => "delete_claim",
         Step::Drain(_) => "drain",
         Step::CancelDrain(_) => "cancel_drain",
@@ -219,14 +225,17 @@ fn changed_meanwhile(pod: &PodRef) -> StepOutcome {
     StepOutcome::Retry(format!("pod {} has changed meanwhile", pod.name))
 }
 
-async fn mark_claim(
+/// Sets an annotation to `true`, or removes it.
+async fn annotate_claim(
     context: &Context,
     observed: &ObservedObjects,
     claim: &ClaimRef,
+    annotation: &str,
+    is_set: bool,
 ) -> Result<StepOutcome, ReconcileError> {
     let api: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &observed.namespace);
-    let mark = json!({ "metadata": { "annotations": { names::REPLACE_VOLUME: "true" } } });
+    let mark = json!({ "metadata": { "annotations": { annotation: is_set.then_some("true") } } });
     let marked = patch::merge(&api, &claim.name, Some(&claim.uid), mark)
         .await
         .attempt(|| format!("mark the claim {}", claim.name))?;
@@ -373,6 +382,7 @@ async fn send(
         | Step::Evict(_)
         | Step::DeletePod(_)
         | Step::MarkClaim(_)
+        | Step::HoldClaim { .. }
         | Step::DeleteClaim(_) => unreachable!("the API server executes these steps"),
     }
 }

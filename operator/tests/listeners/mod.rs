@@ -1,9 +1,10 @@
 //! Listeners of all types: what the API server refuses in the spec, and accepts of the operator's objects.
 
 use chronik_operator::crd::ChronikCluster;
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
 use k8s_openapi::api::networking::v1::Ingress;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
 use crate::fixture::{cluster, test_namespace};
@@ -99,7 +100,7 @@ async fn a_listener_can_change_between_all_external_types() {
     let spec = |kind: &str, class: Option<&str>| {
         with_second(&json!({
             "type": kind, "class": class, "tls": true, "authentication": { "type": "Tls" },
-            "hostTemplate": "k-{nodeId}.example.com", "allowedPeers": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }],
+            "hostTemplate": "k-{nodeId}.example.com", "allowedPeers": [{ "ipBlock": { "cidr": "192.0.2.0/24", "except": ["192.0.2.0/25"] } }],
         }))
     };
     let created = cluster("open", spec("LoadBalancer", Some("example.com/balancer")));
@@ -125,11 +126,75 @@ async fn a_listener_can_change_between_all_external_types() {
             .wait("open-second-2", service_type, has_type)
             .await;
         namespace.await_no_writes().await;
+        let service = namespace.get::<Service>("open-second-2").await;
+        assert_eq!(
+            service.spec.expect("a spec").load_balancer_source_ranges,
+            (kind == "LoadBalancer").then(|| vec!["192.0.2.128/25".to_owned()])
+        );
         let ingress = namespace.api::<Ingress>().get_opt("open-second").await;
         assert_eq!(
             ingress.expect("it can be read").is_some(),
             kind == "Ingress"
         );
+    }
+    operator.crash().await;
+    namespace.delete().await;
+}
+
+#[tokio::test]
+async fn the_authorities_of_applications_last_as_long_as_the_volume_claims() {
+    const LASTING: [&str; 3] = [
+        "kept-listeners-authority",
+        "kept-clients-authority",
+        "kept-cluster-ca-cert",
+    ];
+    let Some(namespace) = test_namespace().await else {
+        return;
+    };
+    let operator = namespace.start_operator();
+    let clusters = namespace.api::<ChronikCluster>();
+    let spec = with_second(&json!({ "tls": true, "authentication": { "type": "Tls" } }));
+    let mut generations = Vec::new();
+    for deletion in [DeleteParams::background(), DeleteParams::foreground()] {
+        let resource = cluster("kept", spec.clone());
+        let created = clusters.create(&PostParams::default(), &resource).await;
+        let uid = created.expect("the spec is accepted").uid().expect("a UID");
+        let has_all_owners = |it: Option<&Secret>| {
+            let owners = it.map_or(&[][..], ResourceExt::owner_references);
+            owners.len() == 4 && owners.iter().any(|owner| owner.uid == uid)
+        };
+        let mut contents = Vec::new();
+        for name in LASTING {
+            let secret = namespace
+                .wait(name, "owned by the cluster and its claims", has_all_owners)
+                .await;
+            contents.push(secret.expect("it exists").data);
+        }
+        generations.push(contents);
+        namespace.await_no_writes().await;
+        clusters.delete("kept", &deletion).await.expect("deleted");
+        namespace
+            .wait::<ChronikCluster>("kept", "gone", |it| it.is_none())
+            .await;
+        for name in LASTING {
+            let has_only_claims =
+                |it: Option<&Secret>| it.is_some_and(|it| it.owner_references().len() == 3);
+            namespace
+                .wait(name, "owned by the claims", has_only_claims)
+                .await;
+        }
+    }
+    assert_eq!(generations[0], generations[1]);
+
+    let claims = namespace.api::<PersistentVolumeClaim>();
+    let deleted = claims
+        .delete_collection(&DeleteParams::default(), &ListParams::default())
+        .await;
+    deleted.expect("claims can be deleted");
+    for name in LASTING {
+        namespace
+            .wait::<Secret>(name, "gone", |it| it.is_none())
+            .await;
     }
     operator.crash().await;
     namespace.delete().await;

@@ -1,10 +1,5 @@
 //! A machine is lost. The cluster serves on, and the node comes back on another machine.
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::ResourceExt;
-use kube::api::{Patch, PatchParams};
-use serde_json::json;
-
 use super::{MachineTest, VolumeAccess, ids};
 use crate::fixture::load::{Load, TOPIC};
 
@@ -22,11 +17,11 @@ async fn a_node_moves_with_its_volume_when_its_machine_is_out_of_service() {
         return;
     };
     let load = test.start_load().await;
-    let claim = claim_uid(&test).await;
+    let claim = test.claim_uid(NODE).await;
     let lost = lose_machine(&test, &load).await;
     test.machines.take_out_of_service(&lost).await;
     await_return(&test, &load, &lost).await;
-    assert_eq!(claim_uid(&test).await, claim, "the node has its volume");
+    assert_eq!(test.claim_uid(NODE).await, claim, "the node has its volume");
     end(test, load).await;
 }
 
@@ -37,25 +32,17 @@ async fn a_lost_local_volume_is_replaced_and_its_replicas_are_copied() {
         return;
     };
     let load = test.start_load().await;
-    let claim = claim_uid(&test).await;
+    let claim = test.claim_uid(NODE).await;
     let lost = lose_machine(&test, &load).await;
-    // As `kubectl annotate pod` does.
-    let mark = json!({ "metadata": { "annotations": { "chronik.io/replace-volume": "true" } } });
-    let pod = test.environment.pod(NODE);
-    let pods = test.namespace.api::<Pod>();
-    pods.patch(&pod, &PatchParams::default(), &Patch::Merge(&mark))
-        .await
-        .expect("patched");
+    test.annotate_pod(NODE, "chronik.io/replace-volume").await;
     test.machines.delete(&lost).await;
     await_return(&test, &load, &lost).await;
-    assert_ne!(claim_uid(&test).await, claim, "the node has a new volume");
+    assert_ne!(
+        test.claim_uid(NODE).await,
+        claim,
+        "the node has a new volume"
+    );
     end(test, load).await;
-}
-
-async fn claim_uid(test: &MachineTest) -> String {
-    let name = format!("data-{}", test.environment.pod(NODE));
-    let claim = test.namespace.get::<PersistentVolumeClaim>(&name).await;
-    claim.uid().expect("a claim has a UID")
 }
 
 /// Loses the machine of [`NODE`], and waits until its pod is being deleted. Returns the machine.

@@ -7,13 +7,15 @@ mod drain;
 mod kubelet;
 mod loss;
 mod machine;
+mod only_copy;
 mod placement;
 
 use std::time::{Duration, Instant};
 
 use chronik_operator::crd::ChronikCluster;
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, ListParams, PostParams};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
 use crate::fixture::environment::TestEnvironment;
@@ -128,6 +130,20 @@ impl MachineTest {
         self.namespace.get(&self.environment.pod(node)).await
     }
 
+    /// Sets an annotation of a node's pod to `true`, as `kubectl annotate` does.
+    async fn annotate_pod(&self, node: u8, annotation: &str) {
+        let patch = Patch::Merge(json!({ "metadata": { "annotations": { annotation: "true" } } }));
+        let (pods, pod) = (self.namespace.api::<Pod>(), self.environment.pod(node));
+        let patched = pods.patch(&pod, &PatchParams::default(), &patch).await;
+        patched.expect("patched");
+    }
+
+    async fn claim_uid(&self, node: u8) -> String {
+        let name = format!("data-{}", self.environment.pod(node));
+        let claim = self.namespace.get::<PersistentVolumeClaim>(&name).await;
+        claim.uid().expect("a claim has a UID")
+    }
+
     /// The machine of a node's pod.
     async fn machine_of(&self, node: u8) -> String {
         let spec = self.pod(node).await.spec.expect("a pod has a spec");
@@ -147,16 +163,24 @@ impl MachineTest {
         .await;
     }
 
-    /// What `chronik cluster status` says, asked with the certificate of a node.
-    async fn status(&self) -> Value {
+    /// Runs a command for the admin service, with the certificate of a node.
+    async fn administer(&self, command: &[&str]) -> String {
         let tls = self.folder.path().join(self.environment.pod(0)).join("tls");
         let admin: Vec<String> = (0..3)
             .map(|node| format!("{}:9391", self.environment.ip(node)))
             .collect();
         let tls = tls.to_str().expect("the folder's name is text");
         let connection = ["--admin", &admin.join(","), "--tls-dir", tls];
-        let command = [["cluster", "status", "--output", "json"], connection].concat();
-        let status = self.environment.chronik(&command).await;
+        self.environment
+            .chronik(&[command, &connection].concat())
+            .await
+    }
+
+    /// What `chronik cluster status` says.
+    async fn status(&self) -> Value {
+        let status = self
+            .administer(&["cluster", "status", "--output", "json"])
+            .await;
         serde_json::from_str(&status).expect("JSON")
     }
 

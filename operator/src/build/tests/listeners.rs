@@ -288,3 +288,44 @@ proptest! {
         prop_assert!(settled.has_listeners_in_all_pods());
     }
 }
+
+#[test]
+fn the_ip_blocks_of_allowed_peers_close_load_balancers() {
+    let ranges = |kind: &str, fields: Value| {
+        let desired = with_listeners(&[plain(), external(kind, &fields)]);
+        let [bootstrap, node] = ["events-outside-bootstrap", "events-outside-1"].map(|name| {
+            object(&desired, Kind::Service, name)["spec"]["loadBalancerSourceRanges"].clone()
+        });
+        assert_eq!(bootstrap, node);
+        node
+    };
+    let block =
+        |cidr: &str, except: &[&str]| json!({ "ipBlock": { "cidr": cidr, "except": except } });
+    let (office, pods) = (block("192.0.2.0/24", &[]), json!({ "podSelector": {} }));
+    for (peers, expected) in [
+        (json!([office, pods]), json!(["192.0.2.0/24"])),
+        (
+            json!([
+                block("2001:db8::/32", &["2001:db8::/34"]),
+                block("0.0.0.0/0", &["128.0.0.0/1"])
+            ]),
+            json!(["0.0.0.0/1", "2001:db8:4000::/34", "2001:db8:8000::/33"]),
+        ),
+        (
+            json!([block("192.0.2.0/24", &["192.0.2.0/25", "192.0.2.128/25"])]),
+            json!(["0.0.0.0/32"]),
+        ),
+        (json!([block("192.0.2.0/33", &[])]), json!(["192.0.2.0/33"])),
+        (json!([pods]), Value::Null),
+    ] {
+        assert_eq!(
+            ranges("LoadBalancer", json!({ "allowedPeers": peers })),
+            expected
+        );
+    }
+    assert!(ranges("NodePort", json!({ "allowedPeers": [office] })).is_null());
+    let annotations =
+        json!({ "service.beta.kubernetes.io/load-balancer-source-ranges": "192.0.2.0/28" });
+    let annotated = json!({ "allowedPeers": [office], "annotations": annotations });
+    assert!(ranges("LoadBalancer", annotated).is_null());
+}

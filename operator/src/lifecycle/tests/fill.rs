@@ -261,3 +261,15 @@ fn a_stateful_set_with_a_note_is_not_made_anew() {
         })
     );
 }
+
+#[test]
+fn nothing_moves_to_new_nodes_before_they_have_their_addresses() {
+    let mut state = grown();
+    state.pod_mut(4).awaits_addresses = true;
+    let decision = decide(&state);
+    assert_eq!(decision.step, None);
+    assert!(message(&decision).starts_with("Waiting until node 4 has addresses"));
+    assert_eq!(pending(&state), Some(not_begun(3)));
+    state.pod_mut(4).awaits_addresses = false;
+    assert_eq!(step(&state), Some(Step::Fill(vec![3, 4])));
+}

@@ -39,6 +39,8 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         stop_grant: None,
         under_replicated: 0,
         offline: 0,
+        leaderless: Vec::new(),
+        only_copies: [].into(),
     };
     ClusterState {
         cluster_id: "c".to_owned(),
@@ -88,6 +90,8 @@ pub(super) fn node(pool: &str, ordinal: i32, id: i32) -> NodeState {
         machine_lost: false,
         zone: None,
         replace_volume: false,
+        accepts_data_loss: false,
+        awaits_addresses: false,
         start_error: None,
         report: Some(BrokerReport {
             node_id: id,
@@ -107,6 +111,8 @@ pub(super) fn node(pool: &str, ordinal: i32, id: i32) -> NodeState {
         outdated: false,
         terminating: false,
         replace_volume: false,
+        accepts_data_loss: false,
+        held: false,
     };
     NodeState {
         pool: pool.to_owned(),

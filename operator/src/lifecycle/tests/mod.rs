@@ -3,6 +3,7 @@
 
 mod fill;
 mod fixture;
+mod only_copies;
 mod progress;
 mod random;
 mod refusals;

@@ -219,7 +219,7 @@ impl ApiServer {
         self.version.send_replace(version);
     }
 
-    /// Owned objects are deleted, too, or lose their owner if `orphan` is set.
+    /// Owned objects lose this owner. Those without another one are deleted, too, unless `orphan` is set.
     fn remove(&self, storage: &mut Storage, path: &Path, orphan: bool) {
         let Some(object) = storage.objects.remove(path) else {
             return;
@@ -233,8 +233,10 @@ impl ApiServer {
         });
         let owned: Vec<_> = owned.map(|(path, it)| (path.clone(), it.clone())).collect();
         for (path, mut dependent) in owned {
-            if orphan {
-                dependent["metadata"]["ownerReferences"] = json!([]);
+            let owners = dependent["metadata"]["ownerReferences"].as_array_mut();
+            let owners = owners.expect("it has an owner");
+            owners.retain(|owner| owner["uid"] != *uid);
+            if orphan || !owners.is_empty() {
                 self.store(storage, &path, dependent);
             } else {
                 self.remove(storage, &path, false);

@@ -10,16 +10,17 @@ use super::{ApiServer, change_spec, cluster, create_pods};
 use crate::certificates::listeners::{ListenerFiles, Source};
 use crate::certificates::{CaPurpose, ClusterCa, SecretData};
 use crate::names;
+use crate::reconcile::advertised::awaits_addresses;
 
-fn internal() -> Value {
+pub(super) fn internal() -> Value {
     json!({ "name": "kafka", "port": 9092 })
 }
 
-fn outside(kind: &str, tls: bool) -> Value {
+pub(super) fn outside(kind: &str, tls: bool) -> Value {
     json!({ "name": "outside", "port": 9094, "type": kind, "tls": tls })
 }
 
-async fn start(spec: &Value) -> (ApiServer, Reconciler) {
+pub(super) async fn start(spec: &Value) -> (ApiServer, Reconciler) {
     let server = ApiServer::new();
     server.put("chronikclusters", cluster("events", spec));
     let operator = Reconciler::new(&server);
@@ -29,14 +30,19 @@ async fn start(spec: &Value) -> (ApiServer, Reconciler) {
     (server, operator)
 }
 
-fn change(server: &ApiServer, plural: &str, name: &str, change: impl FnOnce(&mut Value)) {
+pub(super) fn change(
+    server: &ApiServer,
+    plural: &str,
+    name: &str,
+    change: impl FnOnce(&mut Value),
+) {
     let mut object = server.get(plural, name).expect("the object exists");
     change(&mut object);
     server.put(plural, object);
 }
 
 /// Gives the Services of the listener `outside` load balancers with the addresses `PREFIXn`.
-fn assign_load_balancers(server: &ApiServer, prefix: &str) {
+pub(super) fn assign_load_balancers(server: &ApiServer, prefix: &str) {
     for (number, suffix) in ["0", "1", "2", "bootstrap"].into_iter().enumerate() {
         change(
             server,
@@ -65,7 +71,7 @@ fn status(server: &ApiServer) -> Value {
         .clone()
 }
 
-fn secret_data(server: &ApiServer, name: &str) -> SecretData {
+pub(super) fn secret_data(server: &ApiServer, name: &str) -> SecretData {
     let secret = server.get("secrets", name).expect("the Secret exists");
     let decode = |(key, value): (&String, &Value)| {
         (
@@ -83,7 +89,7 @@ fn secret_data(server: &ApiServer, name: &str) -> SecretData {
         .collect()
 }
 
-fn encoded(data: &SecretData) -> Value {
+pub(super) fn encoded(data: &SecretData) -> Value {
     data.iter()
         .map(|(key, value)| (key.clone(), STANDARD.encode(value)))
         .collect()
@@ -91,8 +97,9 @@ fn encoded(data: &SecretData) -> Value {
 
 /// Writes a Secret as cert-manager does, and returns its certificate.
 fn put_certificate(server: &ApiServer, name: &str) -> Vec<u8> {
+    let hosts = ["events-bootstrap.default.svc", "*.events-nodes.default.svc"];
     let issued =
-        rcgen::generate_simple_self_signed(["example.com".to_owned()]).expect("a certificate");
+        rcgen::generate_simple_self_signed(hosts.map(str::to_owned)).expect("a certificate");
     let data = SecretData::from([
         ("tls.crt".to_owned(), issued.cert.pem().into_bytes()),
         (
@@ -107,7 +114,7 @@ fn put_certificate(server: &ApiServer, name: &str) -> Vec<u8> {
     data["tls.crt"].clone()
 }
 
-fn names_of(server: &ApiServer, plural: &str) -> Vec<String> {
+pub(super) fn names_of(server: &ApiServer, plural: &str) -> Vec<String> {
     let name = |it: &Value| it["metadata"]["name"].as_str().map(str::to_owned);
     server.list(plural).iter().filter_map(name).collect()
 }
@@ -139,6 +146,11 @@ async fn addresses_of_load_balancers_reach_the_pods_without_a_restart() {
         condition(&server, "ListenersReady")["reason"],
         "AddressPending"
     );
+    let awaits_addresses = || {
+        let pod = server.get("pods", "events-main-1").expect("the pod");
+        awaits_addresses(&serde_json::from_value(pod).expect("a pod"))
+    };
+    assert!(awaits_addresses());
     let set = server.get("statefulsets", "events-main");
     for (prefix, first, bootstrap) in [
         ("192.0.2.", "OUTSIDE://192.0.2.1:9094", "192.0.2.3:9094"),
@@ -151,6 +163,7 @@ async fn addresses_of_load_balancers_reach_the_pods_without_a_restart() {
         assign_load_balancers(&server, prefix);
         operator.settle().await;
         assert_eq!(advertised(&server, "events-main-1"), first);
+        assert!(!awaits_addresses());
         assert_eq!(
             status(&server)["listeners"][1]["bootstrapServers"],
             bootstrap

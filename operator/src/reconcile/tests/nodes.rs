@@ -187,7 +187,7 @@ fn a_mark_on_a_pod_is_about_the_claim_that_the_pod_was_created_with() {
         let created = serde_json::from_value(json!(claim_created)).expect("a time");
         claim.metadata.creation_timestamp = Some(created);
         observed.claims[1] = Arc::new(claim);
-        state(&observed, &responses(&SERVING[..3])).nodes[&1].has_lost_volume()
+        state(&observed, &responses(&SERVING[..3])).nodes[&1].is_marked()
     };
     assert!(is_lost("2026-01-01T00:00:09Z"));
     assert!(

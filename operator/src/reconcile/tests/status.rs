@@ -19,6 +19,8 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         stop_grant: None,
         under_replicated: 0,
         offline: 0,
+        leaderless: Vec::new(),
+        only_copies: [].into(),
     };
     let state = ClusterState {
         cluster_id: String::new(),

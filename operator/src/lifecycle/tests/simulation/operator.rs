@@ -95,6 +95,8 @@ impl Simulation {
             }),
             under_replicated: 0,
             offline: 0,
+            leaderless: Vec::new(),
+            only_copies: [].into(),
         });
         let replicas: i32 = self.spec.values().sum();
         let template = settled(1).pools.remove(0);
@@ -240,7 +242,10 @@ impl Simulation {
                 assert!(state.fenced && state.replicas == 0 && !state.votes);
                 self.members.remove(id);
             }
-            Step::Fill(_) | Step::SetConfigs { .. } | Step::SetClusterVersion(_) => {
+            Step::HoldClaim { .. }
+            | Step::Fill(_)
+            | Step::SetConfigs { .. }
+            | Step::SetClusterVersion(_) => {
                 panic!("{step:?} is not needed")
             }
         }
