@@ -31,6 +31,11 @@ pub struct TopicRecord {
 }
 
 impl TopicRecord {
+    /// The id of the topic that the resource was last applied to.
+    pub fn id(&self) -> Option<&str> {
+        self.id.as_deref()
+    }
+
     /// Notes a spec that is about to be applied.
     pub fn prepare(&mut self, spec: &ChronikTopicSpec) {
         self.delete = spec.deletion_policy == TopicDeletionPolicy::Delete;

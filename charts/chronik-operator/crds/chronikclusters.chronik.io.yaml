@@ -63,8 +63,9 @@ spec:
                 type: object
               clientsCa:
                 description: |-
-                  Secret with the authority of client certificates. Listeners trust the certificates in its
-                  `ca.crt` and `tls.crt`. With the private key, as PKCS#8 in `ca.key` or `tls.key`, the
+                  Secret with the authority of client certificates. Listeners trust the first certificate in its
+                  `tls.crt` if that is an authority, and otherwise those in `ca.crt`. With the annotation
+                  `chronik.io/trust: all` on the Secret they trust all. With the private key, as PKCS#8 in `ca.key` or `tls.key`, the
                   operator also issues the certificates of users. Defaults to an authority that the operator
                   creates and rotates.
                 nullable: true
@@ -155,7 +156,8 @@ spec:
                     allowedPeers:
                       description: |-
                         Peers that may connect to the listener, as in a NetworkPolicy. Defaults to all. Nodes of the
-                        cluster may always connect. It has no effect on a network that ignores NetworkPolicies.
+                        cluster may always connect. The `ipBlock`s are also the `loadBalancerSourceRanges` of a
+                        `LoadBalancer` listener. All else has no effect on a network that ignores NetworkPolicies.
                       items:
                         description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                         properties:
@@ -357,7 +359,7 @@ spec:
                     certificate:
                       description: |-
                         Secret with the listener's certificate in `tls.crt` and its key in `tls.key`, as cert-manager
-                        writes them. Defaults to a certificate that the operator issues and renews.
+                        writes them. The nodes get it only if its key, its dates and its names are right. Defaults to a certificate that the operator issues and renews.
                       nullable: true
                       properties:
                         secretName:

@@ -54,7 +54,9 @@ spec:
                         description: Where the password is.
                         properties:
                           secretKeyRef:
-                            description: An entry of a Secret in the same namespace.
+                            description: |-
+                              An entry of a Secret in the same namespace. The Secret needs the label
+                              `chronik.io/password-source: "true"`, unless it has the name of this resource.
                             properties:
                               key:
                                 description: Key of the entry.

@@ -17,7 +17,7 @@ use crate::names;
 /// new value. On the Secret it has the last value that was followed.
 pub const ROTATE: &str = "chronik.io/rotate-credentials";
 /// Annotation of the Secret: the `ChronikUser` that the operator made it for.
-const USER: &str = "chronik.io/user";
+pub const USER: &str = "chronik.io/user";
 /// Annotation of the Secret: the labels and annotations from the user's template. It shows when one was
 /// removed from the template.
 const TEMPLATE: &str = "chronik.io/template";

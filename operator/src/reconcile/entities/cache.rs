@@ -40,6 +40,12 @@ impl<E: Entity> Stored<E> {
         })
     }
 
+    /// Whether the status says that the present spec was applied.
+    pub(super) fn is_applied(&self) -> bool {
+        self.status["observedGeneration"].as_i64() == self.metadata.generation
+            && self.status["conditions"][0]["status"] == "True"
+    }
+
     /// Whether only a finalizer keeps the resource.
     pub(super) fn is_terminating(&self) -> bool {
         self.metadata.deletion_timestamp.is_some()

@@ -5,9 +5,9 @@
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::runtime::reflector::ObjectRef;
-use kube::{Resource, ResourceExt};
 use serde_json::json;
 
 use super::outcome::Outcome;
@@ -88,13 +88,7 @@ impl<'a, E: Entity> StoredLedger<'a, E> {
             cluster_id.clone_into(&mut self.cluster_id);
             self.saved.entries.clear();
         }
-        let claims = self.context.stores.claims.state_filter(|claim| {
-            claim.metadata.namespace.as_ref() == Some(&self.cluster.namespace)
-                && claim.metadata.deletion_timestamp.is_none()
-                && claims::is_of(claim, cluster_id)
-        });
-        self.owners = claims.iter().filter_map(|it| it.owner_ref(&())).collect();
-        self.owners.sort_by(|a, b| a.name.cmp(&b.name));
+        self.owners = claims::as_owners(self.context, &self.cluster.namespace, cluster_id);
     }
 
     /// Writes the ledger if it differs. Fails if the ConfigMap has changed since it was read.

@@ -8,6 +8,7 @@
 //! - [`cache`]: the resources, as their watch reports them
 //! - [`plan`]: which resource manages which entity, and which entities are removed
 //! - [`outcome`]: whether a cluster can be changed, and the status of a resource
+//! - [`notices`]: the events about a resource
 //! - [`ledger`]: the ConfigMap with the ledger
 //! - [`phases`]: a reconciliation, which uses [`users`] or [`topics`] for each resource
 //! - [`controller`]: when each cluster is reconciled
@@ -16,7 +17,9 @@ mod brokers;
 pub(super) mod cache;
 mod controller;
 mod ledger;
+mod notices;
 mod outcome;
+mod passwords;
 pub(super) mod phases;
 mod plan;
 mod schedule;
@@ -34,7 +37,7 @@ use serde::de::DeserializeOwned;
 use super::Context;
 use brokers::Brokers;
 pub use controller::{EntityTrigger, entity_controllers};
-use outcome::Outcome;
+use outcome::{Findings, Outcome};
 
 /// The namespace and the name of a cluster, which need not exist.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +60,9 @@ pub(super) trait Entity:
     /// What messages call the entity.
     const NOUN: &'static str;
 
+    /// What happens to the entity when another resource takes it over.
+    const TAKEOVER: &'static str;
+
     /// The entity's name in the cluster.
     fn entity_name(&self) -> String;
 
@@ -68,10 +74,11 @@ pub(super) trait Entity:
     fn input_versions(&self, context: &Context, cluster: &ClusterName) -> Vec<Option<String>>;
 
     /// Makes the entity what the resource says, and notes that in the record. It changes nothing if
-    /// the entity is so already.
+    /// the entity is so already. What it finds different is added to `findings`, also after an error.
     fn apply(
         &self,
         record: &mut Self::Record,
+        findings: &mut Findings,
         brokers: &Brokers<'_>,
     ) -> impl Future<Output = Result<Outcome, Outcome>> + Send;
 

@@ -16,11 +16,23 @@ use crate::reconcile::pause::is_paused;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::reconcile) enum Readiness {
     Ready,
+    /// Ready, but a person has to act so that it stays so.
+    AtRisk,
     /// The obstacle says nothing about the entity. So a resource that is ready stays so, until its spec
     /// changes.
     Waiting,
     /// A person has to act.
     Failed,
+}
+
+/// What was different in the brokers when a resource was applied.
+#[derive(Debug, Default)]
+pub(in crate::reconcile) struct Findings {
+    /// What was changed, such as "the ACLs". Unless the resource is new or has changed, another tool had
+    /// changed it before.
+    pub(super) changed: Vec<&'static str>,
+    /// The reason and the note of a warning that data is lost.
+    pub(super) loss: Option<(&'static str, String)>,
 }
 
 /// What became of a resource.
@@ -46,6 +58,10 @@ impl Outcome {
 
     pub(super) fn ready(reason: &'static str, message: impl Into<String>) -> Self {
         Self::new(Readiness::Ready, reason, message)
+    }
+
+    pub(super) fn at_risk(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Readiness::AtRisk, reason, message)
     }
 
     pub(super) fn waiting(reason: &'static str, message: impl Into<String>) -> Self {
@@ -75,7 +91,7 @@ impl Outcome {
         if self.readiness == Readiness::Waiting && is_current && was_ready {
             return None;
         }
-        let is_ready = self.readiness == Readiness::Ready;
+        let is_ready = matches!(self.readiness, Readiness::Ready | Readiness::AtRisk);
         let status = if is_ready { "True" } else { "False" };
         let unchanged = former.filter(|it| it.status == status);
         let condition = Condition {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
 use kube::core::ApiResource;
@@ -20,10 +19,10 @@ use tokio::time::Instant;
 use super::brokers::Brokers;
 use super::cache::Stored;
 use super::ledger::{self, StoredLedger};
-use super::outcome::{AvailableCluster, Outcome, Readiness, available};
+use super::outcome::{AvailableCluster, Findings, Outcome, Readiness, available};
 use super::plan::{Ledger, Plan, plan};
 use super::schedule::{CHECK_INTERVAL, RETRY_INTERVAL, Schedule, Versions};
-use super::{ClusterName, Entity};
+use super::{ClusterName, Entity, notices};
 use crate::crd::ClusterObject;
 use crate::reconcile::error::{Attempt, is_conflict};
 use crate::reconcile::{Context, ReconcileError, events};
@@ -112,7 +111,7 @@ impl<E: Entity> Reconciliation<'_, E> {
                 // A changed deletion policy must be noted, because the resource may be deleted next.
                 let mut entries = self.plan(&ledger).ledger;
                 entries.retain(|entity, _| ledger.entries().contains_key(entity));
-                ledger.save(&entries).await?;
+                self.save_plan(&mut ledger, &entries).await?;
                 self.memory.deleted.clear();
                 self.memory.schedule = Schedule::default();
                 let next = (!self.resources.is_empty() || !entries.is_empty())
@@ -128,7 +127,7 @@ impl<E: Entity> Reconciliation<'_, E> {
             self.add_uncached_resources().await?;
             plan = self.plan(&ledger);
         }
-        ledger.save(&plan.ledger).await?;
+        self.save_plan(&mut ledger, &plan.ledger).await?;
         self.memory.deleted.clear();
 
         let mut tasks = self.tasks(&plan);
@@ -148,7 +147,10 @@ impl<E: Entity> Reconciliation<'_, E> {
             Some((task.manager?, outcome.clone()))
         });
         let conflicts = conflicts.into_iter();
-        let conflicts = conflicts.map(|(stored, manager)| (stored, conflict::<E>(&manager)));
+        let conflicts = conflicts.map(|(stored, manager)| {
+            let outcome = notices::conflict::<E>(&stored.name, &manager);
+            (stored, outcome)
+        });
         let next = if is_superseded {
             // Meanwhile this operator checks its Lease, and exits if it has lost it.
             Some(Instant::now() + RETRY_INTERVAL)
@@ -160,6 +162,31 @@ impl<E: Entity> Reconciliation<'_, E> {
 
     fn plan(&self, ledger: &StoredLedger<'_, E>) -> Plan<E> {
         plan(ledger.entries(), &self.resources, &self.memory.deleted)
+    }
+
+    /// Saves the planned ledger, and reports the entities that another resource manages from now on.
+    async fn save_plan(
+        &self,
+        ledger: &mut StoredLedger<'_, E>,
+        planned: &Ledger<E::Record>,
+    ) -> Result<(), Outcome> {
+        let mut takeovers = Vec::new();
+        for (entity, former) in ledger.entries() {
+            let next = planned
+                .get(entity)
+                .filter(|it| it.resource != former.resource);
+            let next = next.and_then(|it| {
+                self.resources
+                    .iter()
+                    .find(|stored| stored.name == it.resource)
+            });
+            takeovers.extend(next.map(|stored| (stored, former.resource.clone())));
+        }
+        ledger.save(planned).await?;
+        for (stored, former) in takeovers {
+            notices::report_takeover(self.context, stored, &former).await;
+        }
+        Ok(())
     }
 
     /// Changes and removals come first, then the checks in the order in which they are due.
@@ -205,9 +232,12 @@ impl<E: Entity> Reconciliation<'_, E> {
             let entry = entries.get_mut(&task.entity);
             let record = &mut entry.expect("the plan has an entry for each task").record;
             let manager = task.manager.as_ref();
-            let outcome = match manager.and_then(|it| it.resource.as_ref().ok()) {
-                Some(resource) => {
-                    let (Ok(outcome) | Err(outcome)) = resource.apply(record, &brokers).await;
+            let outcome = match manager.and_then(|it| Some((it, it.resource.as_ref().ok()?))) {
+                Some((stored, resource)) => {
+                    let mut findings = Findings::default();
+                    let (Ok(outcome) | Err(outcome)) =
+                        resource.apply(record, &mut findings, &brokers).await;
+                    notices::report_findings(self.context, stored, findings).await;
                     Some(outcome)
                 }
                 None => self.remove(&task.entity, record, &brokers).await.err(),
@@ -304,26 +334,8 @@ impl<E: Entity> Reconciliation<'_, E> {
             written => written.attempt(|| format!("write the status of {name}"))?,
         };
         let was_reported = stored.status["conditions"][0]["message"] == outcome.message;
-        if outcome.readiness == Readiness::Failed && !was_reported {
-            let regarding = ObjectReference {
-                api_version: Some(E::api_version(&()).into_owned()),
-                kind: Some(E::kind(&()).into_owned()),
-                name: Some(name.clone()),
-                namespace: metadata.namespace.clone(),
-                uid: metadata.uid.clone(),
-                ..ObjectReference::default()
-            };
-            let Outcome {
-                reason, message, ..
-            } = outcome;
-            events::publish(
-                self.context,
-                &regarding,
-                EventType::Warning,
-                reason,
-                message,
-            )
-            .await;
+        if matches!(outcome.readiness, Readiness::Failed | Readiness::AtRisk) && !was_reported {
+            notices::warn(self.context, stored, outcome.reason, &outcome.message).await;
         }
         Ok(())
     }
@@ -334,12 +346,4 @@ impl<E: Entity> Reconciliation<'_, E> {
         tracing::warn!(cluster = name, namespace, %kind, why, "reconciliation failed, will retry");
         self.context.metrics.record_failure();
     }
-}
-
-fn conflict<E: Entity>(manager: &str) -> Outcome {
-    let (kind, noun) = (E::kind(&()), E::NOUN);
-    Outcome::failed(
-        "Conflict",
-        format!("The {kind} {manager} manages this {noun} already. Delete one of the two."),
-    )
 }

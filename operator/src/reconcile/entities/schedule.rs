@@ -54,7 +54,7 @@ impl Schedule {
         begun: Instant,
     ) {
         let interval = match outcome.readiness {
-            Readiness::Ready => CHECK_INTERVAL,
+            Readiness::Ready | Readiness::AtRisk => CHECK_INTERVAL,
             Readiness::Waiting | Readiness::Failed => RETRY_INTERVAL,
         };
         let attempt = LastAttempt {

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::brokers::Brokers;
-use super::outcome::Outcome;
+use super::outcome::{Findings, Outcome};
 use super::{ClusterName, Entity};
 use crate::crd::ChronikTopic;
 use crate::reconcile::Context;
@@ -14,6 +14,7 @@ impl Entity for ChronikTopic {
     type Record = TopicRecord;
 
     const NOUN: &'static str = "topic";
+    const TAKEOVER: &'static str = "its config replaces the topic's settings, which can delete records, and its deletionPolicy applies";
 
     fn entity_name(&self) -> String {
         topic::name(self)
@@ -30,6 +31,7 @@ impl Entity for ChronikTopic {
     async fn apply(
         &self,
         record: &mut TopicRecord,
+        findings: &mut Findings,
         brokers: &Brokers<'_>,
     ) -> Result<Outcome, Outcome> {
         let request = record.apply_request(self);
@@ -39,8 +41,25 @@ impl Entity for ChronikTopic {
         let applied = brokers
             .write("the topic", client.apply_topic(request))
             .await?;
-        record.complete(&self.spec, &applied.topic_id);
         let topic = topic::name(self);
+        if let Some(former) = record.id().filter(|it| *it != applied.topic_id) {
+            let how = if applied.created {
+                "The operator has created it again, empty"
+            } else {
+                "Another tool has created it again"
+            };
+            let note = format!(
+                "The topic {topic} with the id {former} was deleted with another tool, and its records are lost. {how}, with the id {}.",
+                applied.topic_id
+            );
+            findings.loss = Some(("TopicRecreated", note));
+        }
+        if applied.changed && !applied.created {
+            findings
+                .changed
+                .push("its settings, partitions or replicas");
+        }
+        record.complete(&self.spec, &applied.topic_id);
         if applied.created || applied.changed {
             let ClusterName { namespace, name } = brokers.name;
             let created = applied.created;

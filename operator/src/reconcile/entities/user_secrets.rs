@@ -7,19 +7,22 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
 use kube::runtime::reflector::ObjectRef;
+use serde_json::Value;
 
 use super::outcome::Outcome;
 use crate::build::Kind;
 use crate::certificates::SecretData;
 use crate::certificates::clients::{self, ClientsCa, ClientsCaError};
 use crate::crd::{ChronikCluster, ChronikUser, SecretKeyRef};
+use crate::names;
 use crate::reconcile::apply::FOREIGN_OBJECT;
 use crate::reconcile::error::{Attempt, is_conflict};
 use crate::reconcile::{Context, ReconcileError, stores};
-use crate::user::credentials::read_password;
+use crate::user::credentials::{PASSWORD, read_password};
 use crate::user::secret::{self, Ownership};
 
 const NO_AUTHORITY: &str = "NoClientsAuthority";
+const SOURCE_UNLABELLED: &str = "PasswordSourceUnlabelled";
 
 fn cached(context: &Context, namespace: &str, name: &str) -> Option<Arc<DynamicObject>> {
     let reference = ObjectRef::new_with(name, stores::resource(Kind::Secret));
@@ -36,26 +39,23 @@ pub(super) fn cached_version(context: &Context, namespace: &str, name: &str) -> 
 
 pub(super) struct UserSecrets<'a> {
     context: &'a Context,
-    user: &'a ChronikUser,
-    namespace: String,
+    namespace: &'a str,
     api: Api<Secret>,
 }
 
 impl<'a> UserSecrets<'a> {
-    pub(super) fn new(context: &'a Context, user: &'a ChronikUser) -> Self {
-        let namespace = user.namespace().unwrap_or_default();
+    pub(super) fn new(context: &'a Context, namespace: &'a str) -> Self {
         Self {
             context,
-            user,
-            api: Api::namespaced(context.client.clone(), &namespace),
+            api: Api::namespaced(context.client.clone(), namespace),
             namespace,
         }
     }
 
-    fn read_cached(&self, name: &str) -> Result<Option<Secret>, ReconcileError> {
+    pub(super) fn read_cached(&self, name: &str) -> Result<Option<Secret>, ReconcileError> {
         let decode =
             |object: Arc<DynamicObject>| serde_json::from_value(serde_json::to_value(&*object)?);
-        let decoded = cached(self.context, &self.namespace, name).map(decode);
+        let decoded = cached(self.context, self.namespace, name).map(decode);
         decoded
             .transpose()
             .map_err(|source| ReconcileError::Unreadable {
@@ -65,7 +65,7 @@ impl<'a> UserSecrets<'a> {
     }
 
     /// Asks the API server if the cache lacks the Secret. It has only those of the operator.
-    async fn read(&self, name: &str) -> Result<Option<Secret>, ReconcileError> {
+    pub(super) async fn read(&self, name: &str) -> Result<Option<Secret>, ReconcileError> {
         if let Some(secret) = self.read_cached(name)? {
             return Ok(Some(secret));
         }
@@ -73,10 +73,18 @@ impl<'a> UserSecrets<'a> {
         found.attempt(|| format!("read the Secret {name}"))
     }
 
-    pub(super) async fn password(&self, source: &SecretKeyRef) -> Result<String, Outcome> {
+    /// The password in a person's Secret, and a warning if that Secret needs its label.
+    ///
+    /// The password is copied to the user's Secret, so without the label the right to create users would be
+    /// the right to read all Secrets. Users from before that rule keep the password that was copied already.
+    /// Nothing is copied from a Secret with the user's own name.
+    pub(super) async fn password(
+        &self,
+        user: &ChronikUser,
+        source: &SecretKeyRef,
+    ) -> Result<(String, Option<Outcome>), Outcome> {
         let SecretKeyRef { name, key } = source;
         let missing = |message| Outcome::failed("PasswordNotFound", message);
-        // The password is copied to the user's Secret.
         if key
             .rsplit_once('.')
             .is_some_and(|(_, extension)| extension == "key")
@@ -93,11 +101,26 @@ impl<'a> UserSecrets<'a> {
         })?;
         let entries = secret::entries(&found);
         let password = read_password(&entries, key).map(str::to_owned);
-        password.ok_or_else(|| {
-            missing(format!(
-                "The entry {key} of the Secret {name} is missing, empty, or not UTF-8."
-            ))
-        })
+        let label = names::PASSWORD_SOURCE;
+        if *name == user.name_any() || found.labels().get(label).is_some_and(|it| it == "true") {
+            let message =
+                format!("The entry {key} of the Secret {name} is missing, empty, or not UTF-8.");
+            return Ok((password.ok_or_else(|| missing(message))?, None));
+        }
+        let own = self.read_own(user).await?;
+        let own = own.as_ref().map(secret::entries).unwrap_or_default();
+        let advice = format!("Allow it with `kubectl label secret {name} {label}=true`.");
+        let Some(copied) = password.filter(|it| read_password(&own, PASSWORD) == Some(it.as_str()))
+        else {
+            let message = format!(
+                "The operator may not copy a password from the Secret {name}, and keeps the one that the user has, if any. {advice}"
+            );
+            return Err(Outcome::failed(SOURCE_UNLABELLED, message));
+        };
+        let message = format!(
+            "The password works, but the operator may not copy the next one from the Secret {name}. {advice}"
+        );
+        Ok((copied, Some(Outcome::at_risk(SOURCE_UNLABELLED, message))))
     }
 
     pub(super) async fn clients_authority(
@@ -119,12 +142,12 @@ impl<'a> UserSecrets<'a> {
     }
 
     /// The user's own Secret. Fails if another Secret has its name.
-    pub(super) async fn read_own(&self) -> Result<Option<Secret>, Outcome> {
-        let name = self.user.name_any();
+    pub(super) async fn read_own(&self, user: &ChronikUser) -> Result<Option<Secret>, Outcome> {
+        let name = user.name_any();
         let Some(found) = self.read(&name).await? else {
             return Ok(None);
         };
-        match secret::ownership(&found, self.user) {
+        match secret::ownership(&found, user) {
             Ownership::Own => Ok(Some(found)),
             Ownership::Leaving => Err(Outcome::waiting(
                 "SecretDeleting",
@@ -141,19 +164,31 @@ impl<'a> UserSecrets<'a> {
     }
 
     /// Writes the credentials unless `own` has them. Fails if the Secret has changed, or was created, since
-    /// it was read.
+    /// it was read. Returns whether it was written.
     pub(super) async fn write(
         &self,
+        user: &ChronikUser,
         own: Option<Secret>,
         credentials: &SecretData,
-    ) -> Result<(), ReconcileError> {
-        let (name, exists) = (self.user.name_any(), own.is_some());
-        let Some(patch) = secret::patch(&own.unwrap_or_default(), self.user, credentials) else {
-            return Ok(());
+    ) -> Result<bool, ReconcileError> {
+        let (name, exists) = (user.name_any(), own.is_some());
+        let Some(patch) = secret::patch(&own.unwrap_or_default(), user, credentials) else {
+            return Ok(false);
         };
+        self.merge(&name, exists, patch).await?;
+        Ok(true)
+    }
+
+    /// Applies a merge patch to a Secret, or creates the Secret from it.
+    pub(super) async fn merge(
+        &self,
+        name: &str,
+        exists: bool,
+        patch: Value,
+    ) -> Result<(), ReconcileError> {
         let written = if exists {
             let patch = Patch::Merge(patch);
-            self.api.patch(&name, &PatchParams::default(), &patch).await
+            self.api.patch(name, &PatchParams::default(), &patch).await
         } else {
             let secret =
                 serde_json::from_value(patch).expect("the patch of an empty Secret is a Secret");
@@ -163,16 +198,16 @@ impl<'a> UserSecrets<'a> {
         tracing::info!(
             namespace = self.namespace,
             secret = name,
-            "wrote the Secret of a user"
+            "wrote a Secret with credentials"
         );
         self.context.metrics.record_apply(Kind::Secret.as_str());
         Ok(())
     }
 
     /// Deletes the Secret of a user that no longer has credentials from the operator.
-    pub(super) async fn delete_own(&self) -> Result<(), ReconcileError> {
-        let name = self.user.name_any();
-        let is_own = |it: &Secret| secret::ownership(it, self.user) == Ownership::Own;
+    pub(super) async fn delete_own(&self, user: &ChronikUser) -> Result<(), ReconcileError> {
+        let name = user.name_any();
+        let is_own = |it: &Secret| secret::ownership(it, user) == Ownership::Own;
         let Some(own) = self.read_cached(&name)?.filter(is_own) else {
             return Ok(());
         };

@@ -1,16 +1,19 @@
 //! Applies a `ChronikUser`, and removes its user. [`crate::user`] makes the decisions.
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::brokers::Brokers;
-use super::outcome::Outcome;
+use super::outcome::{Findings, Outcome};
+use super::passwords::SavedPasswords;
 use super::user_secrets::{UserSecrets, cached_version};
 use super::{ClusterName, Entity};
 use crate::admin::proto::SetUserPasswordRequest;
-use crate::crd::{AclRule, ChronikUser, UserAuthenticationType, UserQuotas};
+use crate::certificates::SecretData;
+use crate::crd::{AclRule, ChronikUser, SecretKeyRef, UserAuthenticationType, UserQuotas};
 use crate::names;
 use crate::reconcile::Context;
 use crate::user::{self, credentials, rights, secret};
@@ -29,6 +32,7 @@ impl Entity for ChronikUser {
     type Record = UserRecord;
 
     const NOUN: &'static str = "user";
+    const TAKEOVER: &'static str = "its credentials, ACLs and quotas replace those of the user";
 
     fn entity_name(&self) -> String {
         user::name(self)
@@ -50,6 +54,7 @@ impl Entity for ChronikUser {
     async fn apply(
         &self,
         record: &mut UserRecord,
+        findings: &mut Findings,
         brokers: &Brokers<'_>,
     ) -> Result<Outcome, Outcome> {
         let name = user::name(self);
@@ -57,26 +62,32 @@ impl Entity for ChronikUser {
         let rules = authorization.map_or(&[][..], |it| &it.acls);
         let quotas = self.spec.quotas.clone().unwrap_or_default();
         // A problem with the credentials must not keep a right from being revoked, nor the reverse.
-        let is_enforced = set_rights(&name, rules, &quotas, brokers).await;
-        let has_secret = apply_credentials(self, record, brokers).await;
-        let (is_enforced, has_secret) = (is_enforced?, has_secret?);
-        let outcome = if is_enforced || rules.is_empty() {
+        let is_enforced = set_rights(&name, rules, &quotas, findings, brokers).await;
+        let warning = apply_credentials(self, record, findings, brokers).await;
+        let (is_enforced, warning) = (is_enforced?, warning?);
+        let outcome = if let Some(warning) = warning {
+            warning
+        } else if is_enforced || rules.is_empty() {
             Outcome::ready("Applied", "")
         } else {
             let message = "The ACLs have no effect until the cluster has spec.authorization.";
             Outcome::ready("AclsNotEnforced", message)
         };
+        let has_secret = has_password(self)
+            || user::authentication_type(self) == Some(UserAuthenticationType::Tls);
         let secret = has_secret.then(|| self.name_any());
         Ok(outcome.with_fields(json!({ "username": name, "secret": secret })))
     }
 
     async fn remove(user: &str, record: &UserRecord, brokers: &Brokers<'_>) -> Result<(), Outcome> {
         // The rights go first, because that stops the user's open connections, too.
-        let revoked = set_rights(user, &[], &UserQuotas::default(), brokers).await;
+        let (quotas, mut findings) = (UserQuotas::default(), Findings::default());
+        let revoked = set_rights(user, &[], &quotas, &mut findings, brokers).await;
         if record.password {
             set_password(user, None, brokers).await?;
         }
         revoked?;
+        SavedPasswords::new(brokers).forget(user).await?;
         log(brokers, user, "removed a user");
         Ok(())
     }
@@ -86,66 +97,130 @@ fn has_password(user: &ChronikUser) -> bool {
     user::authentication_type(user) == Some(UserAuthenticationType::ScramSha512)
 }
 
-/// Returns whether the user has a Secret.
+/// Returns a warning about credentials that work now.
 async fn apply_credentials(
     user: &ChronikUser,
     record: &mut UserRecord,
+    findings: &mut Findings,
     brokers: &Brokers<'_>,
-) -> Result<bool, Outcome> {
+) -> Result<Option<Outcome>, Outcome> {
     let name = user::name(user);
-    let secrets = UserSecrets::new(brokers.context, user);
+    let secrets = UserSecrets::new(brokers.context, &brokers.name.namespace);
+    let saved = SavedPasswords::new(brokers);
     if record.password && !has_password(user) {
         set_password(&name, None, brokers).await?;
         record.password = false;
     }
-    match user::authentication_type(user) {
+    let (generated, warning) = match user::authentication_type(user) {
         Some(UserAuthenticationType::ScramSha512) => {
             // The Secret comes first, so that the brokers never have a password that is stored nowhere.
-            let password = store_password(user, &secrets).await?;
-            set_password(&name, Some(password), brokers).await?;
+            let stored = store_password(user, &secrets, &saved).await?;
+            let has_changed = set_password(&name, Some(stored.password.clone()), brokers).await?;
+            if has_changed && !stored.may_be_new {
+                findings.changed.push("the password");
+            }
+            let is_generated = password_source(user).is_none();
+            (is_generated.then_some(stored.password), stored.warning)
         }
         Some(UserAuthenticationType::Tls) => {
             let authority = secrets.clients_authority(brokers.cluster).await?;
-            let own = secrets.read_own().await?;
-            let current = secret::current_entries(own.as_ref(), user);
+            let own = secrets.read_own(user).await?;
+            let key = credentials::KEYSTORE_PASSWORD;
+            let current = current_entries(user, own.as_ref(), key, &saved).await?;
             let entries =
                 credentials::certificate_entries(user, &authority, &current, Timestamp::now())?;
-            secrets.write(own, &entries).await?;
+            secrets.write(user, own, &entries).await?;
+            (
+                credentials::read_password(&entries, key).map(str::to_owned),
+                None,
+            )
         }
         Some(UserAuthenticationType::TlsExternal) | None => {
-            secrets.delete_own().await?;
-            return Ok(false);
+            secrets.delete_own(user).await?;
+            (None, None)
         }
+    };
+    match generated {
+        Some(password) => saved.save(user, password).await?,
+        None => saved.forget(&name).await?,
     }
-    Ok(true)
+    Ok(warning)
+}
+
+/// The credentials that may be kept. Without a Secret, that is a password from before the cluster was created
+/// again, as the entry `key`.
+async fn current_entries(
+    user: &ChronikUser,
+    own: Option<&Secret>,
+    key: &str,
+    saved: &SavedPasswords<'_>,
+) -> Result<SecretData, Outcome> {
+    if own.is_some() {
+        return Ok(secret::current_entries(own, user));
+    }
+    let former = saved.former(user).await?;
+    Ok(former
+        .map(|it| (key.to_owned(), it.into_bytes()))
+        .into_iter()
+        .collect())
+}
+
+fn password_source(user: &ChronikUser) -> Option<&SecretKeyRef> {
+    let password = user.spec.authentication.as_ref()?.password.as_ref()?;
+    Some(&password.value_from.secret_key_ref)
+}
+
+/// A password that applications can read.
+struct StoredPassword {
+    password: String,
+    /// Whether the brokers may have another one without the fault of another tool.
+    may_be_new: bool,
+    warning: Option<Outcome>,
 }
 
 /// Returns the user's password, after it was written to the user's Secret.
-async fn store_password(user: &ChronikUser, secrets: &UserSecrets<'_>) -> Result<String, Outcome> {
-    let authentication = user.spec.authentication.as_ref();
-    let source = authentication.and_then(|it| it.password.as_ref());
-    let given = match source.map(|it| &it.value_from.secret_key_ref) {
-        // Applications read this Secret already, so there is nothing to write.
-        Some(source) if source.name == user.name_any() => return secrets.password(source).await,
-        Some(source) => Some(secrets.password(source).await?),
-        None => None,
+async fn store_password(
+    user: &ChronikUser,
+    secrets: &UserSecrets<'_>,
+    saved: &SavedPasswords<'_>,
+) -> Result<StoredPassword, Outcome> {
+    let (given, warning) = match password_source(user) {
+        Some(source) => {
+            let (password, warning) = secrets.password(user, source).await?;
+            // Applications read this Secret already, so there is nothing to write.
+            if source.name == user.name_any() {
+                return Ok(StoredPassword {
+                    password,
+                    may_be_new: true,
+                    warning,
+                });
+            }
+            (Some(password), warning)
+        }
+        None => (None, None),
     };
-    let own = secrets.read_own().await?;
-    let password = given.unwrap_or_else(|| {
-        let current = secret::current_entries(own.as_ref(), user);
+    let own = secrets.read_own(user).await?;
+    let password = if let Some(given) = given {
+        given
+    } else {
+        let current = current_entries(user, own.as_ref(), credentials::PASSWORD, saved).await?;
         credentials::kept_or_new_password(&current, credentials::PASSWORD)
-    });
+    };
     let entries = credentials::password_entries(user, &password);
-    secrets.write(own, &entries).await?;
-    Ok(password)
+    let may_be_new = secrets.write(user, own, &entries).await?;
+    Ok(StoredPassword {
+        password,
+        may_be_new,
+        warning,
+    })
 }
 
-/// `None` deletes the password.
+/// `None` deletes the password. Returns whether the brokers had another one.
 async fn set_password(
     user: &str,
     password: Option<String>,
     brokers: &Brokers<'_>,
-) -> Result<(), Outcome> {
+) -> Result<bool, Outcome> {
     let request = SetUserPasswordRequest {
         operator_epoch: Some(brokers.epoch()),
         user: user.to_owned(),
@@ -155,10 +230,11 @@ async fn set_password(
     };
     let mut client = brokers.client();
     let response = brokers.write("the password", client.set_user_password(request));
-    if response.await?.changed {
+    let changed = response.await?.changed;
+    if changed {
         log(brokers, user, "changed the password of a user");
     }
-    Ok(())
+    Ok(changed)
 }
 
 /// Returns whether the brokers enforce ACLs.
@@ -166,6 +242,7 @@ async fn set_rights(
     user: &str,
     rules: &[AclRule],
     quotas: &UserQuotas,
+    findings: &mut Findings,
     brokers: &Brokers<'_>,
 ) -> Result<bool, Outcome> {
     let mut client = brokers.client();
@@ -175,11 +252,13 @@ async fn set_rights(
         .await?;
     if !(acls.created.is_empty() && acls.deleted.is_empty()) {
         log(brokers, user, "changed the ACLs of a user");
+        findings.changed.push("the ACLs");
     }
     let request = rights::quotas_request(user, quotas, brokers.epoch());
     let response = brokers.write("the quotas", client.set_user_quotas(request));
     if response.await?.changed {
         log(brokers, user, "changed the quotas of a user");
+        findings.changed.push("the quotas");
     }
     Ok(acls.authorizer_enabled)
 }

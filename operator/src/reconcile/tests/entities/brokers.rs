@@ -164,19 +164,30 @@ impl Metadata {
         request: SetUserPasswordRequest,
     ) -> Result<SetUserPasswordResponse, Status> {
         self.check(request.operator_epoch)?;
-        self.passwords.remove(&request.user);
+        let changed = self.passwords.remove(&request.user) != request.password;
         self.passwords
             .extend(request.password.map(|it| (request.user, it)));
-        Ok(SetUserPasswordResponse::default())
+        Ok(SetUserPasswordResponse { changed })
     }
 
     fn alter_acls(&mut self, request: AlterAclsRequest) -> Result<AlterAclsResponse, Status> {
         self.check(request.operator_epoch)?;
+        let before = self.acls.clone();
         for filter in request.delete {
             self.acls.retain(|acl| acl.principal != filter.principal());
         }
         self.acls.extend(request.create);
-        Ok(AlterAclsResponse::default())
+        let without = |all: &[Acl], others: &[Acl]| {
+            all.iter()
+                .filter(|it| !others.contains(it))
+                .cloned()
+                .collect()
+        };
+        Ok(AlterAclsResponse {
+            created: without(&self.acls, &before),
+            deleted: without(&before, &self.acls),
+            authorizer_enabled: false,
+        })
     }
 
     fn set_quotas(
@@ -184,14 +195,18 @@ impl Metadata {
         request: SetUserQuotasRequest,
     ) -> Result<SetUserQuotasResponse, Status> {
         self.check(request.operator_epoch)?;
+        let before = self.quotas.clone();
         self.quotas
             .insert(request.user, request.quotas.into_iter().collect());
         self.quotas.retain(|_, quotas| !quotas.is_empty());
-        Ok(SetUserQuotasResponse::default())
+        Ok(SetUserQuotasResponse {
+            changed: self.quotas != before,
+        })
     }
 
     fn apply_topic(&mut self, request: ApplyTopicRequest) -> Result<ApplyTopicResponse, Status> {
         self.check(request.operator_epoch)?;
+        let before = self.topics.get(&request.topic).cloned();
         let topic = self.topics.entry(request.topic).or_insert_with(|| Topic {
             id: format!("id-{}", self.requests),
             partitions: 1,
@@ -210,6 +225,8 @@ impl Metadata {
             topic_id: topic.id.clone(),
             partitions,
             replication_factor: 1,
+            created: before.is_none(),
+            changed: before.as_ref() != Some(&*topic),
             ..ApplyTopicResponse::default()
         })
     }

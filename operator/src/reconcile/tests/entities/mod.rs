@@ -132,6 +132,28 @@ impl<E: Entity> Fixture<E> {
         object.expect("the resource exists")["status"].take()
     }
 
+    /// The warnings about a resource, as `REASON: NOTE`, in the order of their reasons.
+    fn warnings(&self, name: &str) -> Vec<String> {
+        let mut events = self.server.list("events");
+        events.retain(|it| it["type"] == "Warning" && it["regarding"]["name"] == name);
+        let text = |event: &Value| {
+            Some(format!(
+                "{}: {}",
+                event["reason"].as_str()?,
+                event["note"].as_str()?
+            ))
+        };
+        let mut warnings: Vec<String> = events.iter().filter_map(text).collect();
+        warnings.sort();
+        warnings
+    }
+
+    /// Reconciles as if the next check was due.
+    async fn check(&mut self) {
+        self.restart().await;
+        self.settle().await;
+    }
+
     /// The status and the reason of the condition `Ready`.
     fn ready(&self, name: &str) -> String {
         let condition = &self.status(name)["conditions"][0];

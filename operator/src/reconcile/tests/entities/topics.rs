@@ -48,7 +48,7 @@ async fn only_settings_from_the_spec_are_reset() {
 }
 
 #[tokio::test]
-async fn a_check_repairs_the_topic_and_writes_nothing_to_the_api_server() {
+async fn a_check_repairs_the_topic_and_writes_only_an_event_about_that() {
     let mut fixture = Fixture::start().await;
     fixture
         .apply("orders", json!({ "config": { "retention.ms": 5 } }))
@@ -70,7 +70,52 @@ async fn a_check_repairs_the_topic_and_writes_nothing_to_the_api_server() {
     tokio::time::resume();
     fixture.settle().await;
     assert_eq!(fixture.brokers.metadata().topics, before);
-    assert_eq!(fixture.server.writes(), writes);
+    fixture.check().await;
+    assert_eq!(fixture.server.writes()[writes.len()..], ["POST events/"]);
+    assert!(fixture.warnings("orders")[0].starts_with("DriftCorrected: The topic differed"));
+}
+
+#[tokio::test]
+async fn a_change_of_the_resource_is_no_drift() {
+    let mut fixture = Fixture::start().await;
+    for partitions in 1..3 {
+        fixture
+            .apply("orders", json!({ "partitions": partitions }))
+            .await;
+    }
+    assert_eq!(fixture.warnings("orders"), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_topic_that_another_tool_has_deleted_is_reported() {
+    let other = Topic {
+        id: "other".to_owned(),
+        partitions: 1,
+        ..Topic::default()
+    };
+    for (replacement, how) in [
+        (None, "created it again, empty"),
+        (Some(other), "Another tool has created it"),
+    ] {
+        let mut fixture = Fixture::start().await;
+        fixture.apply("orders", json!({})).await;
+        let id = fixture.brokers.metadata().topics["orders"].id.clone();
+        fixture.brokers.metadata().topics = replacement
+            .map(|it| ("orders".to_owned(), it))
+            .into_iter()
+            .collect();
+        fixture.check().await;
+        fixture.check().await;
+        let [warning] = &fixture.warnings("orders")[..] else {
+            panic!("{:?}", fixture.warnings("orders"));
+        };
+        assert!(
+            warning.starts_with("TopicRecreated: ")
+                && warning.contains(&id)
+                && warning.contains(how),
+            "{warning}"
+        );
+    }
 }
 
 #[tokio::test]
@@ -145,6 +190,25 @@ async fn a_second_resource_for_a_topic_waits_until_the_first_is_gone() {
     fixture.settle().await;
     assert_eq!(fixture.ready("copy"), "True Applied");
     assert_eq!(fixture.status("copy")["topicId"], id);
+    let [conflict, takeover] = &fixture.warnings("copy")[..] else {
+        panic!("{:?}", fixture.warnings("copy"));
+    };
+    assert!(
+        conflict.contains(
+            "Delete copy to keep the topic as it is. If you delete orders, copy takes over"
+        ),
+        "{conflict}"
+    );
+    assert!(
+        takeover.starts_with("TakenOver: ") && takeover.contains("ChronikTopic orders"),
+        "{takeover}"
+    );
+    for warning in [conflict, takeover] {
+        assert!(
+            warning.contains("can delete records, and its deletionPolicy applies"),
+            "{warning}"
+        );
+    }
 }
 
 #[tokio::test]

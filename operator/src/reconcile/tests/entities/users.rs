@@ -5,8 +5,10 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 
+use super::brokers::CLUSTER_ID;
 use crate::certificates::{CaPurpose, ClusterCa, SecretData};
 use crate::crd::ChronikUser;
+use crate::names;
 use crate::user::secret;
 
 type Fixture = super::Fixture<ChronikUser>;
@@ -53,6 +55,12 @@ fn put_secret(fixture: &Fixture, name: &str, entries: &SecretData) {
 }
 
 fn put_password(fixture: &Fixture, name: &str, password: &str) {
+    put_unlabelled_password(fixture, name, password);
+    let labels = json!({ names::PASSWORD_SOURCE: "true" });
+    fixture.change("secrets", name, json!({ "metadata": { "labels": labels } }));
+}
+
+fn put_unlabelled_password(fixture: &Fixture, name: &str, password: &str) {
     put_secret(
         fixture,
         name,
@@ -77,7 +85,7 @@ fn rotate(fixture: &Fixture, value: &str) {
 }
 
 #[tokio::test]
-async fn a_restarted_operator_repairs_the_user_and_writes_nothing_to_the_api_server() {
+async fn a_restarted_operator_repairs_the_user_and_writes_only_an_event_about_that() {
     let mut fixture = Fixture::start().await;
     fixture.apply("app", spec()).await;
     assert_eq!(fixture.ready("app"), "True AclsNotEnforced");
@@ -90,7 +98,13 @@ async fn a_restarted_operator_repairs_the_user_and_writes_nothing_to_the_api_ser
     fixture.restart().await;
     fixture.settle().await;
     assert_eq!(password(&fixture), before);
-    assert_eq!(fixture.server.writes(), writes);
+    fixture.check().await;
+    assert_eq!(fixture.server.writes()[writes.len()..], ["POST events/"]);
+    let warning = &fixture.warnings("app")[0];
+    assert!(
+        warning.starts_with("DriftCorrected: ") && warning.contains("the ACLs and the password."),
+        "{warning}"
+    );
     let metadata = fixture.brokers.metadata();
     assert_eq!(metadata.acls.len(), 1);
     assert_eq!(
@@ -140,6 +154,7 @@ async fn a_password_is_replaced_once_for_each_request_and_if_its_secret_is_delet
     fixture.server.delete("secrets", "app");
     fixture.settle().await;
     assert_ne!(password(&fixture), second);
+    assert_eq!(fixture.warnings("app"), [""; 0], "a rotation is no drift");
 }
 
 #[tokio::test]
@@ -190,7 +205,7 @@ async fn the_key_of_an_authority_is_no_password() {
 #[tokio::test]
 async fn a_secret_that_the_operator_has_not_made_is_never_changed() {
     let mut fixture = Fixture::start().await;
-    put_password(&fixture, "app", "theirs");
+    put_unlabelled_password(&fixture, "app", "theirs");
     let before = fixture.server.get("secrets", "app");
     fixture.apply("app", spec()).await;
     assert_eq!(fixture.ready("app"), "False ForeignObject");
@@ -303,4 +318,118 @@ async fn labels_from_the_template_come_and_go_and_those_of_others_stay() {
     assert_eq!(labels(&fixture), [true, true]);
     fixture.apply("app", template(Value::Null)).await;
     assert_eq!(labels(&fixture), [false, true]);
+}
+
+#[tokio::test]
+async fn nothing_is_copied_from_a_secret_without_the_label() {
+    let mut fixture = Fixture::start().await;
+    put_unlabelled_password(&fixture, "database", "theirs");
+    fixture.apply("app", password_from("database")).await;
+    assert_eq!(fixture.ready("app"), "False PasswordSourceUnlabelled");
+    assert_eq!(fixture.server.get("secrets", "app"), None);
+    assert_eq!(fixture.brokers.metadata().passwords.len(), 0);
+    let advice = "`kubectl label secret database chronik.io/password-source=true`";
+    assert!(fixture.warnings("app")[0].contains(advice));
+}
+
+#[tokio::test]
+async fn a_password_that_was_copied_before_the_label_was_needed_keeps_working() {
+    let mut fixture = Fixture::start().await;
+    put_password(&fixture, "vault", "first");
+    fixture.apply("app", password_from("vault")).await;
+    for (given, ready) in [("first", "True"), ("second", "False")] {
+        put_unlabelled_password(&fixture, "vault", given);
+        fixture.check().await;
+        assert_eq!(
+            fixture.ready("app"),
+            format!("{ready} PasswordSourceUnlabelled")
+        );
+        assert_eq!(fixture.warnings("app").len(), 1);
+        assert_eq!(password(&fixture), "first");
+    }
+    put_password(&fixture, "vault", "second");
+    fixture.check().await;
+    assert_eq!(
+        (fixture.ready("app"), password(&fixture)),
+        ("True Applied".into(), "second".into())
+    );
+}
+
+const SAVED: &str = "events-chronikusers";
+
+/// Deletes the user and its cluster, and creates the cluster again, as `kubectl delete -f` and `apply -f` do.
+async fn create_cluster_again(fixture: &mut Fixture) {
+    let mut cluster = fixture
+        .server
+        .get("chronikclusters", "events")
+        .expect("it exists");
+    fixture.server.delete("chronikclusters", "events");
+    fixture.delete("app");
+    fixture.settle().await;
+    assert_eq!(fixture.server.get("secrets", "app"), None);
+    cluster["metadata"]["uid"].take();
+    fixture.server.put("chronikclusters", cluster);
+    fixture.restart().await;
+}
+
+#[tokio::test]
+async fn generated_passwords_last_as_long_as_the_volumes() {
+    let with_keystore = json!({ "authentication": { "type": "tls", "pkcs12": true } });
+    for (spec, entry) in [(spec(), "password"), (with_keystore, "user.password")] {
+        let mut fixture = Fixture::start().await;
+        let claim = json!({
+            "name": "data", "labels": names::labels("events"), "annotations": { names::CLUSTER_ID: CLUSTER_ID },
+        });
+        fixture
+            .server
+            .put("persistentvolumeclaims", json!({ "metadata": claim }));
+        put_authority(&fixture);
+        fixture.apply("app", spec.clone()).await;
+        // Release 0.2 has saved none.
+        fixture.server.delete("secrets", SAVED);
+        fixture.check().await;
+        let before = entries(&fixture)[entry].clone();
+
+        create_cluster_again(&mut fixture).await;
+        fixture.apply("app", spec.clone()).await;
+        assert_eq!(entries(&fixture)[entry], before);
+
+        fixture.delete("app");
+        fixture.apply("app", spec).await;
+        assert_ne!(
+            entries(&fixture)[entry],
+            before,
+            "only the user was deleted"
+        );
+        fixture.delete("app");
+        fixture.settle().await;
+        assert_eq!(
+            fixture.server.get("secrets", SAVED).expect("it stays")["data"],
+            json!({})
+        );
+        fixture.server.delete("persistentvolumeclaims", "data");
+        assert_eq!(fixture.server.get("secrets", SAVED), None);
+    }
+}
+
+#[tokio::test]
+async fn a_rotation_is_followed_although_the_cluster_was_created_again() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("app", spec()).await;
+    let before = password(&fixture);
+    create_cluster_again(&mut fixture).await;
+    rotate(&fixture, "1");
+    fixture.apply("app", spec()).await;
+    assert_ne!(password(&fixture), before);
+}
+
+#[tokio::test]
+async fn passwords_are_not_saved_in_a_secret_of_somebody_else() {
+    let mut fixture = Fixture::start().await;
+    put_unlabelled_password(&fixture, SAVED, "theirs");
+    let before = fixture.server.get("secrets", SAVED);
+    fixture.apply("app", spec()).await;
+    assert_eq!(fixture.ready("app"), "False ForeignObject");
+    assert_eq!(password(&fixture).len(), 32, "the user can log in");
+    assert_eq!(fixture.server.get("secrets", SAVED), before);
 }

@@ -1,0 +1,85 @@
+//! What people are told about users and topics besides their status: events, and the words for conflicts.
+
+use k8s_openapi::api::core::v1::ObjectReference;
+use kube::runtime::events::EventType;
+
+use super::Entity;
+use super::cache::Stored;
+use super::outcome::{Findings, Outcome};
+use crate::reconcile::{Context, events};
+
+/// Publishes a warning about a resource.
+pub(super) async fn warn<E: Entity>(
+    context: &Context,
+    stored: &Stored<E>,
+    reason: &str,
+    note: &str,
+) {
+    let regarding = ObjectReference {
+        api_version: Some(E::api_version(&()).into_owned()),
+        kind: Some(E::kind(&()).into_owned()),
+        name: Some(stored.name.clone()),
+        namespace: stored.metadata.namespace.clone(),
+        uid: stored.metadata.uid.clone(),
+        ..ObjectReference::default()
+    };
+    events::publish(context, &regarding, EventType::Warning, reason, note).await;
+}
+
+/// Reports what other tools had done to an entity.
+pub(super) async fn report_findings<E: Entity>(
+    context: &Context,
+    stored: &Stored<E>,
+    findings: Findings,
+) {
+    let (reason, note) = match findings.loss {
+        Some(loss) => loss,
+        None if stored.is_applied() && !findings.changed.is_empty() => {
+            let note = format!(
+                "The {} differed from this resource, and the operator has set back {}. Make changes in the resource, not with \
+                 other tools.",
+                E::NOUN,
+                findings.changed.join(" and ")
+            );
+            ("DriftCorrected", note)
+        }
+        None => return,
+    };
+    let cluster = &stored.cluster;
+    tracing::warn!(
+        cluster = cluster.name,
+        namespace = cluster.namespace,
+        resource = stored.name,
+        reason,
+        note,
+        "a resource was applied again"
+    );
+    warn(context, stored, reason, &note).await;
+}
+
+/// Reports that a resource manages the entity of the resource `former` from now on.
+pub(super) async fn report_takeover<E: Entity>(
+    context: &Context,
+    stored: &Stored<E>,
+    former: &str,
+) {
+    let (kind, noun) = (E::kind(&()), E::NOUN);
+    let note = format!(
+        "This resource takes the {noun} over from the {kind} {former}: {}.",
+        E::TAKEOVER
+    );
+    warn(context, stored, "TakenOver", &note).await;
+}
+
+/// The outcome of the resource `name`, whose entity the resource `manager` manages.
+pub(super) fn conflict<E: Entity>(name: &str, manager: &str) -> Outcome {
+    let (kind, noun) = (E::kind(&()), E::NOUN);
+    Outcome::failed(
+        "Conflict",
+        format!(
+            "The {kind} {manager} manages this {noun} already. Delete {name} to keep the {noun} as it is. If you delete \
+             {manager}, {name} takes over at once: {}.",
+            E::TAKEOVER
+        ),
+    )
+}
