@@ -99,6 +99,8 @@ pub struct NodeConfig {
     pub durability: Durability,
     /// Size limit of a produced batch's records after decompression.
     pub max_decompressed_batch_bytes: u32,
+    /// The memory for the records in unsent responses.
+    pub response_memory_bytes: usize,
     /// The values of Kafka's broker settings that were given, by name. They are valid.
     pub broker: BTreeMap<&'static str, String>,
     /// The given settings and variables that have no effect on this node.
@@ -304,6 +306,14 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "67108864",
         documentation: "Maximum size of a produced batch after decompression, in bytes. For a topic with a large \
                         `max.message.bytes` the limit is 8 times that value, if this is more.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.response.memory.bytes",
+        default: "134217728",
+        documentation: "Memory for the records in Fetch and ShareFetch responses that are not sent yet, in bytes, at \
+                        least 8 MiB. When it runs low, responses get shorter. Records that are sent from their files \
+                        take none of it.",
         synonyms: &[],
     },
 ];

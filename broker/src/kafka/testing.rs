@@ -39,47 +39,29 @@ pub(crate) struct TestBroker {
 
 impl TestBroker {
     pub(crate) fn start() -> Self {
-        Self::start_with(&[], ResponseMemory::default())
-    }
-
-    pub(crate) fn with_response_memory(response_memory: ResponseMemory) -> Self {
-        Self::start_with(&[], response_memory)
+        Self::with(&[])
     }
 
     pub(crate) fn with(settings: &[(&str, &str)]) -> Self {
-        Self::start_with(settings, ResponseMemory::default())
+        let node = TestNode::stepped();
+        let metadata = Arc::clone(&node.plane);
+        Self::on(node, metadata, settings)
     }
 
     /// A broker that cannot change any metadata.
     pub(crate) fn without_metadata_leader() -> Self {
         let node = TestNode::stepped();
         let metadata = Arc::new(LeaderlessMetadata(Arc::clone(&node.plane)));
-        Self::on(node, metadata, &[], ResponseMemory::default())
+        Self::on(node, metadata, &[])
     }
 
     /// A broker whose cluster was not upgraded yet.
     pub(crate) fn at_first_version() -> Self {
         let metadata = InMemoryMetadata::at(ClusterVersion::FIRST);
-        Self::on(
-            TestNode::stepped(),
-            metadata,
-            &[],
-            ResponseMemory::default(),
-        )
+        Self::on(TestNode::stepped(), metadata, &[])
     }
 
-    fn start_with(settings: &[(&str, &str)], response_memory: ResponseMemory) -> Self {
-        let node = TestNode::stepped();
-        let metadata = Arc::clone(&node.plane);
-        Self::on(node, metadata, settings, response_memory)
-    }
-
-    fn on(
-        node: TestNode,
-        metadata: Arc<dyn MetadataPlane>,
-        settings: &[(&str, &str)],
-        response_memory: ResponseMemory,
-    ) -> Self {
+    fn on(node: TestNode, metadata: Arc<dyn MetadataPlane>, settings: &[(&str, &str)]) -> Self {
         let given = settings
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -106,6 +88,7 @@ impl TestBroker {
             &settings.static_broker_config(),
             Arc::clone(&clock),
         );
+        let response_memory = ResponseMemory::new(settings.config().response_memory_bytes);
         let broker = Broker {
             node: NODE,
             groups: Arc::clone(&coordinators.groups),

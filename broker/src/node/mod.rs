@@ -316,7 +316,7 @@ impl Planes {
             audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
             offload: OffloadPools::default(),
-            response_memory: ResponseMemory::default(),
+            response_memory: ResponseMemory::new(self.settings.config().response_memory_bytes),
             throttler: Throttler::new(&*self.raft, &config, self.clock.clone()),
             settings: self.settings.clone(),
             clock: self.clock.clone(),

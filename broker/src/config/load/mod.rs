@@ -200,6 +200,11 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
             "chronik.max.decompressed.batch.bytes",
             parse::byte_size,
         )?,
+        response_memory_bytes: setting(
+            &settings,
+            "chronik.response.memory.bytes",
+            parse::response_memory,
+        )?,
         broker: broker_settings(&settings)?,
     };
     ConfigLayers::from_static(&config)

@@ -109,6 +109,17 @@ pub(super) fn byte_size(text: &str) -> Result<u32, String> {
     }
 }
 
+pub(super) fn response_memory(text: &str) -> Result<usize, String> {
+    const MIN_BYTES: u32 = 8 << 20;
+    match text.parse() {
+        Ok(bytes @ MIN_BYTES..) => Ok(bytes as usize),
+        _ => Err(format!(
+            "must be a number of bytes from {MIN_BYTES} to {}",
+            u32::MAX
+        )),
+    }
+}
+
 pub(super) fn durability(text: &str) -> Result<Durability, String> {
     match text {
         "fsync" => Ok(Durability::Fsync),

@@ -305,6 +305,12 @@ fn errors_name_the_setting() {
             &["chronik.max.decompressed.batch.bytes", "from 1 to"],
         ),
         (
+            "chronik.response.memory.bytes: 1000",
+            &[],
+            &[],
+            &["chronik.response.memory.bytes", "from 8388608 to"],
+        ),
+        (
             "chronik.durability: maybe",
             &[],
             &[],

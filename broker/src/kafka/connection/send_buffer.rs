@@ -78,8 +78,8 @@ impl SendBuffer {
     /// Whether other responses wait for the memory of these.
     pub(super) fn is_contended(&self) -> bool {
         self.reservations
-            .front()
-            .is_some_and(|(_, reservation)| reservation.is_contended())
+            .iter()
+            .any(|(_, reservation)| reservation.is_contended())
     }
 
     /// Whether the responses have reserved memory.

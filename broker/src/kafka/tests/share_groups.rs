@@ -279,6 +279,14 @@ async fn a_fetch_gets_one_batch_beyond_max_bytes_and_waits_for_min_bytes() {
 }
 
 #[tokio::test]
+async fn a_small_fetch_does_not_wait_for_the_memory_of_slow_consumers() {
+    let queue = Queue::starting_at(Some(0)).await;
+    let mut unsent = queue.test.broker.response_memory.reservation();
+    unsent.wait_for(usize::MAX).await;
+    assert_eq!(queue.fetch("a").await, [(0, 5, 1)]);
+}
+
+#[tokio::test]
 async fn deleted_records_are_skipped() {
     let queue = Queue::starting_at(Some(0)).await;
     queue.produce(batch(3000));

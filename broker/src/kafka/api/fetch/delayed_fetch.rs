@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use smallvec::SmallVec;
+use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::preferred_replica::RackAwareReplicaSelector;
@@ -215,22 +215,25 @@ impl DelayedFetch<'_> {
                 Err(_) if !data.records.is_empty() => break,
                 outcome => outcome?,
             };
-            let in_memory = batches.data.into_iter().map(Chunk::Memory);
-            let chunks: SmallVec<[Chunk; 1]> =
-                in_memory.chain(batches.region.map(Chunk::File)).collect();
-            // A region counts like memory. That limits how much of the page cache responses rely on.
-            let bytes: usize = chunks.iter().map(Chunk::len).sum();
-            if !result.reservation.add_read(bytes) {
+            let copied_bytes: usize = batches.data.iter().map(Bytes::len).sum();
+            if !result.reservation.add_read(copied_bytes) {
                 // Only the first batch can be larger than its reservation.
-                drop(chunks);
-                result.reservation.wait_for(bytes).await;
+                drop(batches);
+                result.reservation.wait_for(copied_bytes).await;
                 continue;
+            }
+            let mut bytes = copied_bytes;
+            data.records
+                .extend(batches.data.into_iter().map(Chunk::Memory));
+            if let Some(region) = batches.region {
+                result.reservation.add_region(region.len());
+                bytes += region.len();
+                data.records.push(Chunk::File(region));
             }
             result.bytes += bytes;
             result.counted[index].bytes += bytes;
             result.bytes_since_yield += bytes;
             remaining = remaining.saturating_sub(bytes);
-            data.records.extend(chunks);
             if let Some(aborted) = &mut data.aborted {
                 aborted.extend(batches.aborted);
             }

@@ -8,8 +8,8 @@ use super::*;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::kafka::testing::{TestBroker, wire_id};
 use crate::protocol::fields::TopicRef;
-use crate::protocol::response_memory::{MAX_READ_BYTES, ResponseMemory};
-use crate::protocol::{StrBytes, Uuid};
+use crate::protocol::response_memory::{MAX_READ_BYTES, SHORT_RESPONSE_BYTES};
+use crate::protocol::{Chunk, StrBytes, Uuid};
 use crate::record::{BatchBuilder, Compression};
 use crate::stream::Acks;
 use crate::stream::testing::{batch, lead, registration};
@@ -530,7 +530,7 @@ fn of_any_size(from: i64) -> FetchRequest {
 
 /// Returns the base offsets of the batches.
 fn base_offsets(data: &PartitionData) -> Vec<i64> {
-    let mut bytes: &[u8] = &crate::protocol::Chunk::concat(&data.records);
+    let mut bytes: &[u8] = &Chunk::concat(&data.records);
     let mut offsets = Vec::new();
     while let Some((head, _)) = bytes.split_first_chunk::<12>() {
         offsets.push(i64::from_be_bytes(
@@ -546,7 +546,8 @@ fn base_offsets(data: &PartitionData) -> Vec<i64> {
 async fn long_reads_are_split_without_a_gap() {
     let broker = TestBroker::start();
     let size = with_large_batches(&broker, 7);
-    let before = broker.broker.response_memory.available();
+    let memory = &broker.broker.response_memory;
+    let before = memory.available();
     let response = handle(
         &broker.context::<kafka_wire::FetchRequest>(12),
         of_any_size(1),
@@ -554,22 +555,38 @@ async fn long_reads_are_split_without_a_gap() {
     .await;
     let data = &response.partitions[0].1;
     assert_eq!(base_offsets(data), (1..7).collect::<Vec<i64>>());
+    let regions = data
+        .records
+        .iter()
+        .filter(|it| matches!(it, Chunk::File(_)));
+    let region_bytes: usize = regions.map(Chunk::len).sum();
+    assert!(region_bytes > 0);
     assert_eq!(
-        broker.broker.response_memory.available(),
-        before - 6 * size,
-        "only the records are reserved"
+        (before - memory.available(), memory.region_bytes()),
+        (6 * size - region_bytes, region_bytes),
+        "only the records that were copied are reserved"
     );
     drop(response);
-    assert_eq!(broker.broker.response_memory.available(), before);
+    assert_eq!((memory.available(), memory.region_bytes()), (before, 0));
 }
 
-/// With little memory, responses get shorter. The next fetch continues after the last record.
+const LITTLE_MEMORY: usize = 8 << 20;
+
+fn with_little_memory() -> TestBroker {
+    TestBroker::with(&[("chronik.response.memory.bytes", &LITTLE_MEMORY.to_string())])
+}
+
+/// With many unsent records, responses get shorter. The next fetch continues after the last record.
 #[tokio::test]
 async fn with_little_memory_responses_are_shorter_and_the_next_fetch_continues() {
-    let broker = TestBroker::with_response_memory(ResponseMemory::new(2 * MAX_READ_BYTES));
+    let broker = with_little_memory();
     with_large_batches(&broker, 7);
+    let context = broker.context::<kafka_wire::FetchRequest>(12);
+    let mut unsent = Vec::new();
+    for _ in 0..10 {
+        unsent.push(handle(&context, of_any_size(0)).await);
+    }
     let mut offsets = Vec::new();
-    let mut answers = 0;
     while offsets.len() < 7 {
         let data = fetched(&broker, 12, of_any_size(offsets.len() as i64)).await;
         let read = base_offsets(&data[0]);
@@ -578,10 +595,45 @@ async fn with_little_memory_responses_are_shorter_and_the_next_fetch_continues()
             "a response has some records, but not all: {read:?}"
         );
         offsets.extend(read);
-        answers += 1;
     }
     assert_eq!(offsets, (0..7).collect::<Vec<i64>>());
-    assert!(answers > 1);
+}
+
+/// Their batches are too small to be sent from the file, and too large for a short response.
+#[tokio::test]
+async fn a_small_fetch_passes_consumers_that_hold_all_memory_or_wait_for_it() {
+    let broker = with_little_memory();
+    broker.node.create("t", 2);
+    append(&broker, "t", 0, 3);
+    let record = vec![7; SHORT_RESPONSE_BYTES * 3 / 2];
+    let large = BatchBuilder::new(Compression::None)
+        .record(1000, None, Some(&record))
+        .build();
+    let replica = broker.node.partitions.by_name("t", 1);
+    let replica = replica.expect("it was created");
+    crate::stream::testing::append(&replica, large.clone(), Acks::Leader).expect("it is taken");
+    broker.node.flush();
+
+    let context = broker.context::<kafka_wire::FetchRequest>(12);
+    let (mut unsent, mut waiting) = (Vec::new(), Vec::new());
+    for _ in 0..200 {
+        let fetch = handle(&context, request(0, vec![partition("t", 1, 0)]));
+        // The runtime would make a task yield after so many steps.
+        let mut fetch = Box::pin(tokio::task::unconstrained(fetch));
+        match fetch.as_mut().now_or_never() {
+            Some(response) => unsent.push(response),
+            None => waiting.push(fetch),
+        }
+    }
+    assert!(unsent.len() * large.len() <= LITTLE_MEMORY && !waiting.is_empty());
+    let small = fetched(&broker, 12, request(0, vec![partition("t", 0, 0)])).now_or_never();
+    assert_eq!(sizes(&small.expect("it does not wait")), [1]);
+
+    drop(unsent);
+    for fetch in waiting {
+        assert_eq!(fetch.await.partitions[0].1.size(), large.len());
+    }
+    assert_eq!(broker.broker.response_memory.available(), LITTLE_MEMORY);
 }
 
 /// Adds a follower in rack `b` that has flushed the records up to `end`. The leader is node 0 in
