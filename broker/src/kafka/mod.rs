@@ -16,6 +16,7 @@ pub mod connection_quotas;
 mod controller_client;
 mod errors;
 mod features;
+pub mod fenced_brokers;
 pub mod fetch_session;
 mod group_requests;
 pub mod handshake;
@@ -101,6 +102,8 @@ pub struct Broker {
     pub offload: offload::OffloadPools,
     /// The memory for Fetch responses.
     pub response_memory: ResponseMemory,
+    /// The fenced brokers that Metadata still lists for some clients.
+    pub fenced_brokers: fenced_brokers::FencedBrokers,
     /// Applies client quotas.
     pub throttler: Arc<Throttler>,
     /// The node's clock.
@@ -139,6 +142,7 @@ pub async fn serve(
     tokio::select! {
         biased;
         never = quotas.follow_settings(&broker, max_connections) => match never {},
+        never = broker.fenced_brokers.follow(&*broker.metadata, &*broker.clock) => match never {},
         (never, ..) = futures::future::select_all(reloads) => match never {},
         served = serving => served,
     }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use super::authentication::Reauthentication;
 use super::authorization::DecisionCache;
@@ -18,6 +19,8 @@ pub struct Session {
     /// The address of the client.
     pub peer: SocketAddr,
     pub principal: Principal,
+    /// Set by ApiVersions. See [`super::fenced_brokers`].
+    pub(super) is_librdkafka: AtomicBool,
     /// `None` unless the session expires.
     pub(super) reauthentication: Option<Reauthentication>,
     pub(super) decisions: DecisionCache,
@@ -30,6 +33,7 @@ impl Session {
             listener,
             peer,
             principal,
+            is_librdkafka: AtomicBool::new(false),
             reauthentication: None,
             decisions: DecisionCache::default(),
             throttle: ConnectionThrottle::default(),

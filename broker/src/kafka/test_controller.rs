@@ -168,7 +168,7 @@ impl TestController {
         }
     }
 
-    async fn apply(&self, command: Command) {
+    pub(crate) async fn apply(&self, command: Command) {
         let outcome = self
             .metadata
             .propose(command.clone())

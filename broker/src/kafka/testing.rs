@@ -10,6 +10,7 @@ use kafka_wire_core::{ApiVersion, DecodeLimits, KafkaEncode};
 use tokio::sync::watch;
 
 use super::authorization::AuditLog;
+use super::fenced_brokers::FencedBrokers;
 use super::fetch_session::FetchSessionCache;
 use super::offload::OffloadPools;
 use super::session::Session;
@@ -106,6 +107,7 @@ impl TestBroker {
             fetch_sessions: Arc::new(FetchSessionCache::new(10)),
             offload: OffloadPools::default(),
             response_memory,
+            fenced_brokers: FencedBrokers::default(),
             throttler,
             clock,
         };

@@ -46,6 +46,7 @@ use crate::io::net::{Listener, Network};
 use crate::io::rng::Rng;
 use crate::kafka::Broker;
 use crate::kafka::authorization::AuditLog;
+use crate::kafka::fenced_brokers::FencedBrokers;
 use crate::kafka::fetch_session::FetchSessionCache;
 use crate::kafka::offload::OffloadPools;
 use crate::kafka::throttling::Throttler;
@@ -317,6 +318,7 @@ impl Planes {
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
             offload: OffloadPools::default(),
             response_memory: ResponseMemory::new(self.settings.config().response_memory_bytes),
+            fenced_brokers: FencedBrokers::default(),
             throttler: Throttler::new(&*self.raft, &config, self.clock.clone()),
             settings: self.settings.clone(),
             clock: self.clock.clone(),

@@ -1,9 +1,12 @@
 //! ApiVersions (KIP-35, KIP-511, KIP-584, KIP-1242): lists the supported APIs and features.
 
+use std::sync::atomic::Ordering;
+
 use kafka_wire::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_wire::{ApiVersionsRequest, ApiVersionsResponse, KafkaRequest};
 
 use crate::kafka::features::{self, FeatureLevels};
+use crate::kafka::fenced_brokers::is_librdkafka;
 use crate::kafka::{Broker, RequestContext};
 use crate::message;
 use crate::metadata::Image;
@@ -15,6 +18,10 @@ use super::{APIS, Api};
 pub const KEY: i16 = <ApiVersionsRequest as KafkaRequest>::API_KEY.value();
 
 pub async fn handle(context: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    let session = &context.session;
+    session
+        .is_librdkafka
+        .store(is_librdkafka(&request), Ordering::Relaxed);
     respond(&context.broker, &request, context.version)
 }
 

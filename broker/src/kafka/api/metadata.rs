@@ -2,6 +2,7 @@
 //! leaders.
 
 use std::collections::HashSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kafka_wire::metadata_response::{
@@ -19,7 +20,7 @@ use crate::kafka::group_requests::topic;
 use crate::kafka::listener_view::ListenerView;
 use crate::kafka::topics::{check_name, create_if_missing, is_internal};
 use crate::message;
-use crate::metadata::{Image, PartitionRegistration, Topic};
+use crate::metadata::{Image, Node, PartitionRegistration, Topic};
 use crate::protocol::{ErrorCode, StrBytes, Uuid};
 use crate::security::acl::AclOperation;
 use crate::security::authorizer::Resource;
@@ -38,7 +39,17 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
     let controller = ControllerClient::with_quota(context);
     let image = controller.metadata.image();
     let (access, view) = (context.access(), ListenerView::new(context, &image));
-    let response = respond(controller, access, view, &request, context.version);
+    let mut response = respond(controller, access, view, &request, context.version);
+    // Producers name their topics. librdkafka's admin client names none before it asks all brokers.
+    let names_topics = request.topics.as_ref().is_some_and(|it| !it.is_empty());
+    if names_topics && context.session.is_librdkafka.load(Ordering::Relaxed) {
+        let now = context.broker.clock.monotonic();
+        let recent = context.broker.fenced_brokers.recently_alive(now);
+        let is_listed = |node: &Node| node.fenced && recent.contains(&node.id);
+        response
+            .brokers
+            .extend(brokers(view, context.version, is_listed));
+    }
     let deadline = RequestDeadline::after(CREATE_TIMEOUT);
     let missing = topics_to_create(controller, access, &image, &request, context.version);
     for name in &missing {
@@ -153,7 +164,7 @@ fn respond(
         }
     };
     let mut response = message!(MetadataResponse {
-        brokers: brokers(view, version),
+        brokers: brokers(view, version, |node| !node.fenced),
         topics
     });
     if version >= 1 {
@@ -202,10 +213,14 @@ fn rejected(request: &MetadataRequest, code: ErrorCode, version: i16) -> Metadat
     response
 }
 
-/// Returns the brokers that are alive and have the listener.
-fn brokers(view: ListenerView<'_>, version: i16) -> Vec<MetadataResponseBroker> {
-    let alive = view.nodes().filter(|(node, _)| !node.fenced);
-    alive
+/// Returns the brokers that have the listener and meet the condition.
+fn brokers(
+    view: ListenerView<'_>,
+    version: i16,
+    is_listed: impl Fn(&Node) -> bool,
+) -> Vec<MetadataResponseBroker> {
+    let listed = view.nodes().filter(|(node, _)| is_listed(node));
+    listed
         .map(|(node, (host, port))| {
             let mut broker = message!(MetadataResponseBroker {
                 node_id: node.id.get(),
@@ -340,10 +355,13 @@ impl ResponseBuilder<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::TopicId;
+    use crate::kafka::api::api_versions;
     use crate::kafka::test_controller::TestController;
     use crate::kafka::testing::TestBroker;
-    use crate::metadata::{Command, MetadataPlane};
+    use crate::metadata::{Command, MetadataPlane, NewTopic};
     use crate::protocol::EncodeResponse;
+    use kafka_wire::ApiVersionsRequest;
     use kafka_wire::metadata_request::MetadataRequestTopic;
 
     fn named(name: &str) -> MetadataRequestTopic {
@@ -521,9 +539,45 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn only_librdkafka_is_told_of_a_fenced_broker_and_only_with_named_topics() {
+        let test = TestBroker::start();
+        test.node.create("t", 1);
+        let (broker, node) = (&test.broker, NodeId::FIRST);
+        let image = broker.metadata.image();
+        broker.fenced_brokers.update(&image, Duration::ZERO);
+        let epoch = image.node(node).expect("registered").epoch;
+        test.node.command(Command::FenceNode { node, epoch });
+        for (software, topics, is_listed) in [
+            ("librdkafka", Some(vec![named("t")]), true),
+            ("librdkafka", Some(vec![]), false),
+            ("librdkafka", None, false),
+            ("apache-kafka-java", Some(vec![named("t")]), false),
+        ] {
+            let context = test.context::<MetadataRequest>(12);
+            let versions = message!(ApiVersionsRequest {
+                client_software_name: software.into(),
+                client_software_version: "1".into(),
+            });
+            api_versions::handle(&context, versions).await;
+            let response = handle(&context, message!(MetadataRequest { topics })).await;
+            assert_eq!(response.brokers.len(), usize::from(is_listed), "{software}");
+            assert_eq!(response.controller_id, -1);
+            for topic in response.topics {
+                assert_eq!(topic.partitions[0].leader_id, -1);
+            }
+        }
+    }
+
+    #[tokio::test]
     async fn every_version_can_be_encoded() {
         let controller = TestController::new(&[]);
-        controller.create("__consumer_offsets", 1).await;
+        let topic = NewTopic {
+            name: OFFSETS_TOPIC.to_owned(),
+            id: TopicId::random(),
+            assignment: vec![vec![NodeId::FIRST]],
+            configs: vec![],
+        };
+        controller.apply(Command::CreateTopic(topic)).await;
         for version in 0..=13 {
             let topics = Some(vec![
                 named("__consumer_offsets"),

@@ -17,6 +17,7 @@ use super::authenticator::{Authenticator, Reply};
 use super::{AuthenticationError, Reauthentication, SaslAcceptor};
 use crate::kafka::api::{self, Api, api_versions, sasl_authenticate, sasl_handshake};
 use crate::kafka::connection::{CloseReason, frame_len};
+use crate::kafka::fenced_brokers::is_librdkafka;
 use crate::kafka::session::Session;
 use crate::metadata::ListenerId;
 use crate::protocol::{DecodeRequest, EncodeResponse, RequestHeader};
@@ -47,6 +48,7 @@ impl SaslAcceptor {
             stream,
             authenticator: Authenticator::new(Arc::clone(self), peer),
             has_versions: false,
+            is_librdkafka: false,
             has_bare_tokens: false,
         };
         let timeout = LOGIN_TIMEOUT + self.config.failure_delay;
@@ -54,6 +56,7 @@ impl SaslAcceptor {
             .await
             .map_err(|_| AuthenticationError::TimedOut)??;
         let mut session = Session::new(listener, peer, principal);
+        session.is_librdkafka = driver.is_librdkafka.into();
         session.reauthentication = Reauthentication::if_expiring(driver.authenticator);
         Ok(session)
     }
@@ -65,6 +68,7 @@ struct LoginDriver<'a, T> {
     authenticator: Authenticator,
     /// Whether an ApiVersions request has succeeded. Only a handshake may follow then.
     has_versions: bool,
+    is_librdkafka: bool,
     /// After a handshake of version 0, frames are tokens without a request header.
     has_bare_tokens: bool,
 }
@@ -160,6 +164,7 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin> LoginDriver<'a, T> {
         let body: ApiVersionsRequest = request.decode(frame)?;
         let response = api_versions::respond(&self.acceptor.broker, &body, request.version);
         self.has_versions = response.error_code == 0;
+        self.is_librdkafka = is_librdkafka(&body);
         Ok(self.respond(request, response).await?)
     }
 
