@@ -44,7 +44,8 @@ def retry(call):
 
 def produce(config, index, ended_at, has_committed, pauses):
     """Commits transactions until one has begun after the node's end. Stores the time from that end to its commit."""
-    producer = Producer({**config, "transactional.id": f"{NAME}-{index}"})
+    # With the default timeout, the transaction would end before a request to a silent node does.
+    producer = Producer({**config, "transactional.id": f"{NAME}-{index}", "transaction.timeout.ms": 600_000})
     group = Consumer({**config, "group.id": NAME}).consumer_group_metadata()
     producer.init_transactions(60)
     while True:

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::sync::mpsc;
 
 use chronik_broker::ids::{ProducerEpoch, ProducerId};
 use chronik_broker::record::{BatchBuilder, Compression};
@@ -169,6 +170,74 @@ fn a_group_can_be_described_while_a_transaction_has_its_offsets() {
     send_offset(222_222);
     let described = run(&node, "group describe g").expect_success();
     assert!(described.contains("111111"), "{described}");
+}
+
+/// librdkafka would wait without a timeout for a coordinator that Metadata no longer lists.
+#[test]
+fn librdkafka_sends_offsets_after_the_node_of_the_groups_coordinator_was_killed() {
+    let mut cluster = Cluster::start(
+        3,
+        &[
+            ("transaction.state.log.num.partitions", "1"),
+            ("offsets.topic.num.partitions", "1"),
+        ],
+    );
+    cluster[0].create_topic("t", 1, 3);
+    let producer = create_producer(&cluster, &[("transactional.id", "app")]);
+    producer.init_transactions(WAIT_TIMEOUT).expect("answered");
+    let consumer: BaseConsumer = client_config(&cluster)
+        .set("group.id", "g")
+        .create()
+        .expect("valid");
+    let send_offset = move |producer: &FutureProducer| {
+        let group = consumer.group_metadata().expect("it has a group");
+        let mut offsets = TopicPartitionList::new();
+        offsets
+            .add_partition_offset("t", 0, Offset::Offset(1))
+            .expect("valid");
+        producer.send_offsets_to_transaction(&offsets, &group, WAIT_TIMEOUT)?;
+        producer.commit_transaction(WAIT_TIMEOUT)
+    };
+    begin_with(&producer, "before");
+    send_offset(&producer).expect("committed");
+    for topic in ["t", "__consumer_offsets", "__transaction_state"] {
+        cluster.wait_until_in_sync(0, topic);
+    }
+
+    let killed = cluster.partition_leader(0, "__consumer_offsets", 0);
+    cluster[killed].kill();
+    for other in (0..3).filter(|node| *node != killed) {
+        wait_until("another coordinator", || {
+            let partitions = cluster.describe_topic(other, "__consumer_offsets");
+            partitions.is_some_and(|it| it[0].is_led_by_other_than(killed))
+        });
+    }
+    begin_with(&producer, "after");
+    let metadata = producer.client().fetch_metadata(Some("t"), WAIT_TIMEOUT);
+    let brokers = metadata.expect("answered").brokers().len();
+    let (sender, outcome) = mpsc::channel();
+    std::thread::spawn(move || sender.send(send_offset(&producer)));
+    let outcome = outcome.recv_timeout(WAIT_TIMEOUT);
+    outcome.expect("it does not hang").expect("committed");
+    assert_eq!(brokers, 3, "the killed node is still listed");
+}
+
+#[test]
+fn clients_neither_create_nor_write_to_internal_topics() {
+    let node = start_node(&[]);
+    for topic in [
+        "__transaction_state",
+        "__consumer_offsets",
+        "__share_group_state",
+    ] {
+        let created = node.run(&["topic", "create", topic]);
+        assert!(created.stderr.contains("internal topic"), "{created:?}");
+    }
+    drop(create_transactional_producer(&node, "app"));
+    let described = run(&node, "topic describe __transaction_state --output json").json();
+    assert_eq!(described["partitions"].as_array().map(Vec::len), Some(2));
+    let produced = node.run_with_input(&["produce", "__transaction_state"], "record\n");
+    assert!(produced.stderr.contains("internal topic"), "{produced:?}");
 }
 
 #[test]

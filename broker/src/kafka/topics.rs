@@ -88,6 +88,15 @@ impl RequestedTopic {
                 format!("Topic '{}' already exists.", self.name),
             ));
         }
+        // Its partitions and settings decide whether a coordinator works, and some can never change.
+        if is_internal(&self.name) {
+            let message = format!(
+                "Creation of internal topic {} is prohibited: the brokers create it from their \
+                 settings when it is first needed.",
+                self.name
+            );
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        }
         check_collision(image, &self.name)?;
         let configs = self.check_configs(controller, image)?;
         let assignment = if self.assignments.is_empty() {

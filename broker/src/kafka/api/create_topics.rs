@@ -251,6 +251,15 @@ mod tests {
             (topic("__meta", 1, 1), ErrorCode::InvalidTopicException),
             (topic("__commit", 1, 1), ErrorCode::InvalidTopicException),
             (topic("__cluster_metadata", 1, 1), ErrorCode::InvalidRequest),
+            (topic("__consumer_offsets", 1, 1), ErrorCode::InvalidRequest),
+            (
+                topic("__transaction_state", 1, 1),
+                ErrorCode::InvalidRequest,
+            ),
+            (
+                topic("__share_group_state", -1, -1),
+                ErrorCode::InvalidRequest,
+            ),
             (topic("n", 0, 1), ErrorCode::InvalidPartitions),
             (topic("n", -2, 1), ErrorCode::InvalidPartitions),
             (topic("n", 1, 0), ErrorCode::InvalidReplicationFactor),

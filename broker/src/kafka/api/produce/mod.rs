@@ -19,7 +19,7 @@ use smallvec::SmallVec;
 
 pub use self::delayed_produce::DelayedProduce;
 use self::delayed_produce::{AckCountdown, AppendedRequest};
-use self::response::{PartitionOutcome, rejected_response};
+use self::response::{PartitionOutcome, failed_check_response, rejected_response};
 use crate::kafka::RequestContext;
 use crate::kafka::replica_lookup::find_replica;
 use crate::kafka::request_handler::StartedRequest;
@@ -174,7 +174,7 @@ impl RequestAppender {
         let records = self.partitions.next()?;
         let topic = self.advance_topic();
         let checked = self.check(&self.topics[topic].0, &records);
-        Some(checked.map_err(|error| PartitionResponse::without_offsets(records.index, error)))
+        Some(checked.map_err(|error| failed_check_response(records.index, error)))
     }
 
     /// Counts a partition of the current topic, and returns the index of that topic.

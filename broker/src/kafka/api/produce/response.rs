@@ -115,6 +115,17 @@ fn appended_response(
     }
 }
 
+/// Builds the response for records that have not passed the checks before the log's.
+pub(super) fn failed_check_response(index: i32, error: ErrorCode) -> PartitionResponse {
+    let mut response = PartitionResponse::without_offsets(index, error);
+    // The error code alone says that the name is invalid.
+    if error == ErrorCode::InvalidTopicException {
+        response.error_message =
+            Some("It is an internal topic, to which only the brokers write.".to_owned());
+    }
+    response
+}
+
 /// Builds the response for records that were not appended. As in Kafka, it has the log start offset
 /// if the log has validated the records, and a message if single records are invalid.
 pub(super) fn rejected_response(
