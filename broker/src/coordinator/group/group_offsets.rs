@@ -2,6 +2,8 @@
 //! transactions (txn rule 13).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeBounds;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::records::{CommittedOffset, OffsetKey};
@@ -29,7 +31,7 @@ pub(crate) struct GroupOffsets {
 impl GroupOffsets {
     /// Whether there are neither committed offsets nor pending commits.
     pub(crate) fn is_empty(&self) -> bool {
-        self.committed.is_empty() && self.pending.is_empty() && self.transactional.is_empty()
+        self.committed.is_empty() && !self.has_changes()
     }
 
     pub(crate) fn get(&self, key: &OffsetKey) -> Option<&CommittedOffset> {
@@ -44,16 +46,44 @@ impl GroupOffsets {
     /// All partitions that have a committed offset or a pending commit. The log may have a value
     /// for each of them once the pending commits are written.
     pub(crate) fn keys(&self) -> Vec<OffsetKey> {
-        let mut keys: Vec<_> = self
-            .committed
-            .keys()
-            .chain(self.pending.keys())
-            .chain(self.transactional.keys())
+        self.keys_in(&(..))
+    }
+
+    /// Like [`Self::keys`], for one topic.
+    pub(crate) fn keys_of_topic(&self, topic: &Arc<str>) -> Vec<OffsetKey> {
+        let key = |partition| OffsetKey {
+            topic: Arc::clone(topic),
+            partition,
+        };
+        self.keys_in(&(key(i32::MIN)..=key(i32::MAX)))
+    }
+
+    fn keys_in(&self, range: &impl RangeBounds<OffsetKey>) -> Vec<OffsetKey> {
+        let range = (range.start_bound(), range.end_bound());
+        let committed = self.committed.range::<OffsetKey, _>(range).map(|it| it.0);
+        let pending = self.pending.range::<OffsetKey, _>(range).map(|it| it.0);
+        let transactional = self
+            .transactional
+            .range::<OffsetKey, _>(range)
+            .map(|it| it.0);
+        let mut keys: Vec<_> = committed
+            .chain(pending)
+            .chain(transactional)
             .cloned()
             .collect();
         keys.sort();
         keys.dedup();
         keys
+    }
+
+    /// The number of committed offsets.
+    pub(crate) fn committed_count(&self) -> usize {
+        self.committed.len()
+    }
+
+    /// Whether a commit is being written, or is in an open transaction.
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.pending.is_empty() || !self.transactional.is_empty()
     }
 
     /// Whether a partition has a committed offset or a pending commit.
@@ -63,13 +93,17 @@ impl GroupOffsets {
 
     /// The partitions that have such an offset, committed or in an open transaction.
     pub(crate) fn keys_with(&self, matches: impl Fn(&CommittedOffset) -> bool) -> Vec<OffsetKey> {
-        let mut keys = self.keys();
-        keys.retain(|key| {
-            let open = self.transactional.get(key).into_iter().flatten();
-            open.filter_map(|offset| offset.value.as_ref())
-                .chain(self.get(key))
+        let committed = self.iter().filter(|(_, value)| matches(value));
+        let open = self.transactional.iter().filter(|(_, offsets)| {
+            offsets
+                .iter()
+                .filter_map(|it| it.value.as_ref())
                 .any(&matches)
         });
+        let keys = committed.map(|it| it.0).chain(open.map(|it| it.0));
+        let mut keys: Vec<_> = keys.cloned().collect();
+        keys.sort();
+        keys.dedup();
         keys
     }
 
@@ -233,6 +267,10 @@ mod tests {
                 prop_assert_eq!(offsets.is_unstable(&key), is_open);
                 prop_assert_eq!(offsets.is_empty(), log.is_empty());
                 prop_assert_eq!(offsets.keys_with(|_| true).is_empty(), log.is_empty());
+                prop_assert_eq!(offsets.keys_of_topic(&key.topic).is_empty(), log.is_empty());
+                for other in ["s", "t0", ""] {
+                    prop_assert!(offsets.keys_of_topic(&other.into()).is_empty());
+                }
                 let expired = offsets.expired(1, Duration::ZERO, |_, _| Some(0));
                 prop_assert_eq!(expired.is_empty(), is_open || log.is_empty());
             }

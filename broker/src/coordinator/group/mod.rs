@@ -39,7 +39,7 @@ pub(crate) use self::consumer::{
     ConsumerGroupDescription, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse,
     ConsumerMemberDescription, TopicFilter,
 };
-use self::metrics::GroupMetrics;
+use self::metrics::{GroupMetrics, OffsetMetrics, OffsetMetricsQuery};
 pub use self::modern::GroupType;
 pub(crate) use self::modern::{GroupError, JOIN_EPOCH, LEAVE_EPOCH};
 pub use self::options::{GroupOptions, OFFSETS_TOPIC};
@@ -161,5 +161,13 @@ impl GroupCoordinator {
     pub async fn metrics(&self) -> GroupMetrics {
         let shards = self.runtime.request_all(GroupRequest::Metrics).await;
         GroupMetrics::of(shards.into_iter().flatten().collect())
+    }
+
+    /// The offsets and lags of all loaded shards.
+    pub async fn offset_metrics(&self, query: OffsetMetricsQuery) -> OffsetMetrics {
+        let query = Arc::new(query);
+        let request = |reply| GroupRequest::OffsetMetrics(Arc::clone(&query), reply);
+        let shards = self.runtime.request_all(request).await;
+        OffsetMetrics::of(shards.into_iter().flatten().collect())
     }
 }

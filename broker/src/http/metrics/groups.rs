@@ -1,7 +1,7 @@
 //! Metrics of consumer groups. Members, offsets and lags have the names of kafka_exporter, so that
 //! existing dashboards work.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,18 +10,19 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
 
 use super::encode::{encode_counter, encode_gauge, encode_gauge_family};
-use super::latest_offsets::{LatestOffsets, TopicPartition};
-use super::series_encoder::SeriesEncoder;
+use super::latest_offsets::LatestOffsets;
+use super::series_encoder::{MAX_SERIES, SeriesEncoder};
 use crate::coordinator::group::GroupType;
-use crate::coordinator::group::metrics::{GroupMetrics, GroupOffset};
+use crate::coordinator::group::metrics::{
+    GroupMetrics, OffsetMetrics, PartitionOffset, TopicOffsets,
+};
 use crate::kafka::Broker;
 
-/// The groups that this node coordinates, and the latest offsets of the partitions that they
-/// consume.
+/// The groups that this node coordinates, and their offsets.
 #[derive(Debug, Default)]
 pub(super) struct CoordinatedGroups {
     metrics: GroupMetrics,
-    latest_offsets: HashMap<TopicPartition, i64>,
+    offsets: OffsetMetrics,
 }
 
 /// The groups as they were at the current request.
@@ -30,21 +31,10 @@ pub(super) type LatestGroups = Arc<ArcSwap<CoordinatedGroups>>;
 impl CoordinatedGroups {
     pub(super) async fn describe(broker: &Broker, latest_offsets: &LatestOffsets) -> Self {
         let metrics = broker.groups.metrics().await;
-        let consumed = metrics.offsets.iter();
-        let consumed = consumed.map(|it| (Arc::clone(&it.topic), it.partition));
-        let latest_offsets = latest_offsets.list(broker, consumed.collect()).await;
-        Self {
-            metrics,
-            latest_offsets,
-        }
-    }
-
-    /// Records between the committed offset and the high watermark. `None` if the leader has not
-    /// returned the high watermark. A client may commit any number, so this must not overflow.
-    fn lag(&self, offset: &GroupOffset) -> Option<f64> {
-        let partition = (Arc::clone(&offset.topic), offset.partition);
-        let latest = self.latest_offsets.get(&partition)?;
-        Some(latest.saturating_sub(offset.committed).max(0) as f64)
+        let latest_offsets = latest_offsets.list(broker, metrics.consumed()).await;
+        let query = metrics.offsets_query(MAX_SERIES, latest_offsets);
+        let offsets = broker.groups.offset_metrics(query).await;
+        Self { metrics, offsets }
     }
 }
 
@@ -172,13 +162,14 @@ pub(super) fn encode_groups(
         ),
         members,
     )?;
+    encoder.add_omitted(groups.offsets.omitted_series);
     encode_partitions(groups, encoder)?;
     encode_sums(groups, encoder)
 }
 
 fn encode_partitions(groups: &CoordinatedGroups, encoder: &mut SeriesEncoder<'_>) -> fmt::Result {
-    let offsets = || groups.metrics.offsets.iter();
-    let labels = |offset: &GroupOffset| GroupPartitionLabels {
+    let offsets = || groups.offsets.partitions.iter();
+    let labels = |offset: &PartitionOffset| GroupPartitionLabels {
         consumergroup: Arc::clone(&offset.group),
         topic: Arc::clone(&offset.topic),
         partition: offset.partition,
@@ -195,54 +186,45 @@ fn encode_partitions(groups: &CoordinatedGroups, encoder: &mut SeriesEncoder<'_>
             "kafka_consumergroup_lag",
             "Records between the committed offset of a consumer group and the high watermark",
         ),
-        offsets().filter_map(|offset| Some((labels(offset), groups.lag(offset)?))),
+        offsets().filter_map(|offset| Some((labels(offset), offset.lag?))),
     )
 }
 
 /// Encodes the sums over the partitions of each topic.
 fn encode_sums(groups: &CoordinatedGroups, encoder: &mut SeriesEncoder<'_>) -> fmt::Result {
-    let offsets = &groups.metrics.offsets;
-    let topics = || offsets.chunk_by(|a, b| (&a.group, &a.topic) == (&b.group, &b.topic));
-    let labels = |offsets: &[GroupOffset]| GroupTopicLabels {
-        consumergroup: Arc::clone(&offsets[0].group),
-        topic: Arc::clone(&offsets[0].topic),
+    let topics = || groups.offsets.topics.iter();
+    let labels = |sums: &TopicOffsets| GroupTopicLabels {
+        consumergroup: Arc::clone(&sums.group),
+        topic: Arc::clone(&sums.topic),
     };
     encoder.encode_gauges(
         (
             "kafka_consumergroup_current_offset_sum",
             "Sum of the committed offsets of a consumer group for all partitions of a topic",
         ),
-        topics().map(|offsets| {
-            let sum: f64 = offsets.iter().map(|offset| offset.committed as f64).sum();
-            (labels(offsets), sum)
-        }),
+        topics().map(|sums| (labels(sums), sums.committed)),
     )?;
     encoder.encode_gauges(
         (
             "kafka_consumergroup_lag_sum",
             "Sum of the lag of a consumer group for all partitions of a topic",
         ),
-        // If the lag of one partition is unknown, the sum would be too small.
-        topics().filter_map(|offsets| {
-            let sum: Option<f64> = offsets.iter().map(|offset| groups.lag(offset)).sum();
-            Some((labels(offsets), sum?))
-        }),
+        topics().filter_map(|sums| Some((labels(sums), sums.lag?))),
     )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::metrics::series_encoder::MAX_SERIES;
+    use crate::coordinator::group::metrics::testing::offsets_of_group;
     use crate::http::metrics::topics::tests::page;
     use crate::kafka::testing::TestBroker;
 
-    fn offset(topic: &str, partition: i32, committed: i64) -> GroupOffset {
-        GroupOffset {
-            group: "g".into(),
-            topic: topic.into(),
-            partition,
-            committed,
+    /// The group `g`. Each offset has its topic and partition.
+    fn group(committed: &[(&str, i32, i64)], latest: &[(&str, i32, i64)]) -> CoordinatedGroups {
+        CoordinatedGroups {
+            metrics: GroupMetrics::default(),
+            offsets: offsets_of_group("g", committed, latest),
         }
     }
 
@@ -264,44 +246,25 @@ mod tests {
 
     #[tokio::test]
     async fn offsets_of_any_size_are_reported() {
-        let groups = CoordinatedGroups {
-            metrics: GroupMetrics {
-                offsets: vec![offset("t", 0, i64::MAX), offset("t", 1, i64::MAX)],
-                ..GroupMetrics::default()
-            },
-            latest_offsets: HashMap::new(),
-        };
+        let groups = group(&[("t", 0, i64::MAX), ("t", 1, i64::MAX)], &[]);
         let sum = value_of("current_offset_sum", groups);
         assert_eq!(sum, Some(2.0 * i64::MAX as f64));
-        let groups = CoordinatedGroups {
-            metrics: GroupMetrics {
-                offsets: vec![offset("t", 0, i64::MIN)],
-                ..GroupMetrics::default()
-            },
-            latest_offsets: HashMap::from([(("t".into(), 0), 5)]),
-        };
+        let groups = group(&[("t", 0, i64::MIN)], &[("t", 0, 5)]);
         assert_eq!(value_of("lag_sum", groups), Some(i64::MAX as f64));
     }
 
     #[tokio::test]
     async fn the_lag_of_a_topic_is_the_sum_of_all_partitions_or_missing() {
-        let groups = CoordinatedGroups {
-            metrics: GroupMetrics {
-                offsets: vec![
-                    offset("known", 0, 10),
-                    offset("known", 1, 20),
-                    offset("partly", 0, 1),
-                    offset("partly", 1, 1),
-                ],
-                ..GroupMetrics::default()
-            },
-            latest_offsets: HashMap::from([
-                (("known".into(), 0), 15),
-                // The group has committed an offset after this one was listed.
-                (("known".into(), 1), 19),
-                (("partly".into(), 0), 4),
-            ]),
-        };
+        let groups = group(
+            &[
+                ("known", 0, 10),
+                ("known", 1, 20),
+                ("partly", 0, 1),
+                ("partly", 1, 1),
+            ],
+            // The group has committed an offset after the second one was listed.
+            &[("known", 0, 15), ("known", 1, 19), ("partly", 0, 4)],
+        );
         let samples = samples(groups);
         let lags: Vec<&str> = samples
             .iter()

@@ -67,6 +67,11 @@ impl<'a> SeriesEncoder<'a> {
         Ok(())
     }
 
+    /// Counts series that were left out before they got here.
+    pub(super) fn add_omitted(&mut self, series: usize) {
+        self.omitted += series;
+    }
+
     /// Encodes how many series were left out.
     pub(super) fn finish(mut self) -> fmt::Result {
         let omitted = (

@@ -38,9 +38,9 @@ pub(crate) use self::writes::{LogWrite, WriteCompletion};
 use super::classic::{ClassicGroup, GroupContext};
 use super::consumer::ConsumerGroup;
 use super::group_offsets::GroupOffsets;
-use super::metrics::ShardMetrics;
+use super::metrics::{GroupMetrics, OffsetMetrics, OffsetMetricsQuery};
 use super::options::GroupOptions;
-use super::records::{CommittedOffset, CoordinatorRecord, OffsetKey};
+use super::records::{CoordinatorRecord, OffsetKey};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 use super::timers::{GroupTimer, GroupTimers};
@@ -213,23 +213,23 @@ impl GroupCoordinatorShard {
         );
     }
 
-    fn metrics(&self) -> ShardMetrics {
-        let mut metrics = ShardMetrics {
+    fn metrics(&self) -> GroupMetrics {
+        let mut metrics = GroupMetrics {
             completed_rebalances: self.completed_rebalances,
             commits: self.commits,
-            ..ShardMetrics::default()
+            ..GroupMetrics::default()
         };
+        for (id, GroupEntry { group, offsets, .. }) in &self.groups {
+            let state = (group.group_type(), group.state_name());
+            metrics.add_group(id, state, group.member_count(), offsets);
+        }
+        metrics
+    }
+
+    fn offset_metrics(&self, query: &OffsetMetricsQuery) -> OffsetMetrics {
+        let mut metrics = OffsetMetrics::default();
         for (id, entry) in &self.groups {
-            let group = &entry.group;
-            metrics.add_group(
-                id,
-                (group.group_type(), group.state_name()),
-                group.member_count(),
-            );
-            let offset = |(key, value): (&OffsetKey, &CommittedOffset)| {
-                (id.clone(), key.clone(), value.offset)
-            };
-            metrics.offsets.extend(entry.offsets.iter().map(offset));
+            metrics.add_group(id, &entry.offsets, query);
         }
         metrics
     }
@@ -329,6 +329,9 @@ impl CoordinatorShard for GroupCoordinatorShard {
                 }
             }
             GroupRequest::Metrics(reply) => respond(reply, self.metrics()),
+            GroupRequest::OffsetMetrics(query, reply) => {
+                respond(reply, self.offset_metrics(&query))
+            }
         }
     }
 

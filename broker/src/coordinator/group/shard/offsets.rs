@@ -147,9 +147,8 @@ impl GroupCoordinatorShard {
 
     pub(crate) fn on_topics_deleted(&mut self, topics: &[Arc<str>]) {
         for (id, entry) in &self.groups {
-            let mut keys = entry.offsets.keys();
-            keys.retain(|key| topics.contains(&key.topic));
-            delete_offsets(&mut self.writes, id, keys);
+            let keys = topics.iter().flat_map(|it| entry.offsets.keys_of_topic(it));
+            delete_offsets(&mut self.writes, id, keys.collect());
         }
     }
 
@@ -165,7 +164,9 @@ impl GroupCoordinatorShard {
             let expired = entry
                 .offsets
                 .expired(now.wall_ms, retention, retained_since);
-            if entry.group.is_unused() && expired.len() == entry.offsets.keys().len() {
+            let all_expired =
+                expired.len() == entry.offsets.committed_count() && !entry.offsets.has_changes();
+            if entry.group.is_unused() && all_expired {
                 unused_groups.push(id.clone());
             } else {
                 delete_offsets(&mut self.writes, id, expired);

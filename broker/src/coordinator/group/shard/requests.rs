@@ -11,7 +11,7 @@ use crate::coordinator::group::classic::{
 use crate::coordinator::group::consumer::{
     ConsumerGroupDescription, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse,
 };
-use crate::coordinator::group::metrics::ShardMetrics;
+use crate::coordinator::group::metrics::{GroupMetrics, OffsetMetrics, OffsetMetricsQuery};
 use crate::coordinator::group::modern::{GroupError, GroupType};
 use crate::coordinator::group::records::{CommittedOffset, OffsetKey};
 use crate::coordinator::group::streams::{
@@ -114,7 +114,8 @@ pub(crate) enum GroupRequest {
     DeleteGroup(Arc<str>, Reply<ErrorCode>),
     /// Responds once all writes so far are committed.
     AwaitWrites(Reply<()>),
-    Metrics(Reply<ShardMetrics>),
+    Metrics(Reply<GroupMetrics>),
+    OffsetMetrics(Arc<OffsetMetricsQuery>, Reply<OffsetMetrics>),
 }
 
 impl GroupRequest {

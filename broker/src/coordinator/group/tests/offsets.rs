@@ -331,7 +331,10 @@ fn every_offset_is_listed_and_counted() {
         .collect();
     members.sort_unstable();
     assert_eq!(members, [("g", 1), ("simple", 0)]);
-    assert_eq!(metrics.offsets.len(), 2);
+    let query = Arc::new(metrics.offsets_query(1, std::collections::HashMap::new()));
+    let offsets = response(h.send_and_flush(|reply| GroupRequest::OffsetMetrics(query, reply)));
+    assert_eq!((offsets.partitions.len(), offsets.topics.len()), (1, 1));
+    assert_eq!(offsets.omitted_series, 2);
 }
 
 /// The deletion needs more tombstones than fit into a batch.
