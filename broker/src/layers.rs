@@ -39,7 +39,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("client", "security protocol record io ids"),
     ("config", "stream log wal metadata security record io ids"),
     ("datadir", "wal io ids"),
-    ("logging", "wal"),
+    ("logging", "wal io"),
     ("stream", "log wal metadata record io ids"),
     ("raft", "metadata io ids"),
     ("log", "wal record io ids"),

@@ -127,9 +127,10 @@ async fn put_log_level(
         )
             .into_response();
     }
+    let before = state.log_level.filter();
     match state.log_level.set(filter.trim()) {
         Ok(()) => {
-            tracing::info!(filter = filter.trim(), "log level changed");
+            tracing::info!(target: "audit", peer = %client, before, filter = filter.trim(), "log level changed");
             get_log_level(State(state)).await.into_response()
         }
         Err(error) => (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),

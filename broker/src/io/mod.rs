@@ -9,6 +9,7 @@ pub mod grpc;
 pub mod memory;
 pub mod net;
 pub mod pem;
+pub mod printable;
 pub mod rng;
 pub mod signals;
 mod tasks;
