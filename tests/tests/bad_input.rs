@@ -325,6 +325,35 @@ fn consumers_that_do_not_read_responses_neither_fill_the_memory_nor_stop_other_c
     target.assert_unaffected();
 }
 
+/// Together they ask for far more than the memory for responses, and the buffers of their sockets.
+#[test]
+fn a_small_fetch_is_answered_while_many_consumers_read_nothing_and_keep_their_connections() {
+    let target = Target::start();
+    target.node.create_topic("large", 1, 1);
+    let batch = encode_batch(NO_COMPRESSION, 1, &encode_record(900_000));
+    assert_eq!(produce(&mut target.connect(), "large", &batch), 0);
+    let fetches = encode_request(api_key::FETCH, 4, &fetch_body("large")).repeat(10);
+    let mut stalled: Vec<_> = (0..200).map(|_| target.connect()).collect();
+    for consumer in &mut stalled {
+        consumer.send(&fetches);
+        let peeked = consumer.stream.peek(&mut [0]);
+        assert_eq!(peeked.expect("its first response begins"), 1);
+    }
+    let response = target
+        .connect()
+        .request(api_key::FETCH, 4, &fetch_body("t"));
+    assert!(response.windows(6).any(|bytes| bytes == b"before"));
+    let metrics = target.node.metrics();
+    let closed = r#"chronik_kafka_connections_closed_total{reason="slow"} "#;
+    let closed = metrics.lines().find_map(|line| line.strip_prefix(closed));
+    assert_eq!(
+        closed.unwrap_or("0"),
+        "0",
+        "it did not wait for their memory"
+    );
+    target.assert_unaffected();
+}
+
 /// Compresses this many zeros.
 fn gzip_zeros(bytes: usize) -> Vec<u8> {
     let mut gzip = Command::new("gzip")
@@ -460,4 +489,36 @@ fn a_request_that_names_the_same_thing_very_often_gets_it_once() {
         );
     }
     target.assert_unaffected();
+}
+
+#[test]
+fn control_characters_of_clients_reach_no_terminal_and_records_stay_exact_in_a_pipe() {
+    let node = Target::start().node;
+    let (name, shown) = ("g\nforged\u{1b}[2J\u{9b}", r"g\nforged\u{1b}[2J\u{9b}");
+    let reset = node.run(&["group", "reset", name, "--topic", "t", "--to-earliest"]);
+    reset.expect_success();
+    for (command, lines) in [
+        (&["list"][..], 2),
+        (&["describe", name], 6),
+        (&["delete", name], 1),
+    ] {
+        let text = node.run(&[&["group"], command].concat()).expect_success();
+        assert!(
+            text.contains(shown) && text.lines().count() == lines,
+            "{text:?}"
+        );
+        if command == ["list"] {
+            let json = node.run(&["group", "list", "--output", "json"]);
+            assert!(json.stdout.is_ascii(), "{json:?}");
+            assert_eq!(json.json()[0]["group"], name);
+        }
+    }
+    let error = node.run(&["group", "describe", name]).stderr;
+    assert!(
+        error.contains(r"forged\u{1b}[2J\u{9b}") && error.lines().count() == 1,
+        "{error:?}"
+    );
+
+    node.produce("raw", "\u{1b}[2J\u{9b}\n");
+    assert_eq!(node.consume_all("raw"), "\u{1b}[2J\u{9b}\n");
 }

@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 use super::address_flags::AddressFlags;
 use crate::client::ClientError;
 use crate::io::grpc::innermost;
+use crate::io::printable::escape;
 use crate::protocol::ErrorCode;
 
 /// Exit code of a command that failed.
@@ -110,7 +111,7 @@ pub(super) fn note(text: &str) {
     let _ = writeln!(
         io::stderr(),
         "chronik: {}",
-        text.lines().collect::<Vec<_>>().join("; ")
+        escape(&text.lines().collect::<Vec<_>>().join("; "))
     );
 }
 

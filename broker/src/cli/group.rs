@@ -14,6 +14,7 @@ use crate::client::admin::MemberDescription;
 use crate::client::assignor::Assignment;
 use crate::client::offsets::{OffsetSpec, TopicPartition, list_offsets, list_offsets_of_led};
 use crate::client::{ClientError, NetworkClient, admin};
+use crate::io::printable::escape;
 use crate::protocol::ErrorCode;
 
 #[derive(Debug, Subcommand)]
@@ -257,9 +258,9 @@ fn to_text(group: &GroupDescription) -> String {
     });
     format!(
         "group {}: {}{}\n\n{}\n{}",
-        group.group,
-        described.state,
-        details.unwrap_or_default(),
+        escape(&group.group),
+        escape(&described.state),
+        escape(&details.unwrap_or_default()),
         table(
             &["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER"],
             offsets

@@ -1,4 +1,7 @@
 //! Command output: aligned tables and text for people, JSON for programs.
+//!
+//! Names come from clients, so nothing is printed with control characters. Cells and results stay
+//! within their line. Other text must `escape` the names in it for that.
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, Stdout, Write};
@@ -7,6 +10,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::Failure;
+use crate::io::printable::{EscapingWriter, escape, escape_json, escape_lines};
 
 /// The values of `--output`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -54,6 +58,7 @@ impl ActionResult {
             detail,
         } = self;
         let colon = if detail.is_empty() { "" } else { ": " };
+        let (name, detail) = (escape(name), escape(detail));
         format!("{outcome} {kind} {name}{colon}{detail}\n")
     }
 }
@@ -102,10 +107,14 @@ impl Output {
     ) -> Result<(), Failure> {
         match self.format {
             OutputFormat::Json => {
-                serde_json::to_writer_pretty(&mut self.out, document)?;
+                let out = EscapingWriter::new(&mut self.out, escape_json);
+                serde_json::to_writer_pretty(out, document)?;
                 self.out.write_all(b"\n")?;
             }
-            OutputFormat::Table => write!(self.out, "{}", to_text(document))?,
+            OutputFormat::Table => {
+                let mut out = EscapingWriter::new(&mut self.out, escape_lines);
+                write!(out, "{}", to_text(document))?;
+            }
         }
         Ok(self.out.flush()?)
     }
@@ -114,7 +123,7 @@ impl Output {
 /// Aligns rows in columns that are as wide as their widest cell.
 pub(super) fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut lines: Vec<Vec<String>> = vec![headings.iter().map(ToString::to_string).collect()];
-    lines.extend(rows);
+    lines.extend(rows.map(|row| row.iter().map(|cell| escape(cell).into_owned()).collect()));
     let widths: Vec<usize> = (0..headings.len())
         .map(|column| {
             lines
@@ -179,5 +188,16 @@ mod tests {
             table(&["NAME", "N"], rows.into_iter()),
             "NAME    N\na       1\nlänger\n"
         );
+    }
+
+    #[test]
+    fn control_characters_are_escaped_and_columns_stay_aligned() {
+        let rows = vec![vec!["a\n\u{1b}".to_owned(), "1".to_owned()]];
+        assert_eq!(
+            table(&["NAME", "N"], rows.into_iter()),
+            "NAME       N\na\\n\\u{1b}  1\n"
+        );
+        let result = ActionResult::new("deleted", "group", "a\nb").with_detail("c\rd");
+        assert_eq!(result.line(), "deleted group a\\nb: c\\rd\n");
     }
 }

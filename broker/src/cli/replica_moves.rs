@@ -8,6 +8,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::output::join_ids;
 use super::{Failure, exit};
+use crate::io::printable::escape;
 use crate::io::signals::StopSignals;
 
 /// Moves that end sooner show no progress.
@@ -48,7 +49,7 @@ impl MoveProgress {
         }
         self.bar.set_length(total);
         self.bar.set_position(done);
-        self.bar.set_message(detail);
+        self.bar.set_message(escape(&detail).into_owned());
     }
 }
 

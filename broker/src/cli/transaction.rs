@@ -11,6 +11,7 @@ use super::output::{ActionResult, join_ids, table};
 use super::produce::now_ms;
 use crate::client::NetworkClient;
 use crate::client::admin::{self, OPEN_STATES, OpenTransaction};
+use crate::io::printable::escape;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TransactionCommand {
@@ -120,8 +121,8 @@ impl Description {
             .unwrap_or_default();
         let summary = format!(
             "transaction {}: {}{age}\nproducer {}, epoch {}, timeout {} ms\n",
-            self.transactional_id,
-            self.state,
+            escape(&self.transactional_id),
+            escape(&self.state),
             self.producer_id,
             self.producer_epoch,
             self.timeout_ms

@@ -14,7 +14,7 @@ use super::output::{count_of, table};
 use super::{Failure, exit};
 use crate::admin::proto::{Acl, AclFilter, AlterAclsRequest, DescribeAclsRequest};
 use crate::client::admin;
-use crate::security::acl::{AclBinding, AclBindingFilter};
+use crate::security::acl::{AclBinding, AclBindingFilter, AclPermissionType};
 use selection::AclSelection;
 
 #[derive(Debug, Args)]
@@ -54,6 +54,7 @@ pub(super) async fn run(args: AclArgs, global: &GlobalArgs) -> Result<(), Failur
         AclCommand::Add(selection) => {
             let acls = Vec::from_iter(selection.bindings().map_err(Failure::Usage)?);
             add(&args.access.connect(global).await?, &acls).await?;
+            note_closed_resources(&acls);
             (Some("added"), acls)
         }
         AclCommand::Remove { selection, yes } => {
@@ -136,6 +137,17 @@ fn note_missing_authorizer(is_enabled: bool) {
     if !is_enabled {
         exit::note(
             "ACLs have no effect until the nodes have an authorizer (authorizer.class.name)",
+        );
+    }
+}
+
+/// Who adds a DENY expects it to concern one principal.
+fn note_closed_resources(added: &[AclBinding]) {
+    let is_deny = |acl: &AclBinding| acl.entry.permission_type == AclPermissionType::Deny;
+    if added.iter().any(is_deny) {
+        exit::note(
+            "these resources have an ACL now, so allow.everyone.if.no.acl.found=true does not \
+             apply to them: other principals need an ACL that allows them",
         );
     }
 }

@@ -14,6 +14,7 @@ use crate::admin::proto::{
 };
 use crate::cli::Failure;
 use crate::cli::output::{Output, cell_or_dash, count_of, join_ids, table};
+use crate::io::printable::escape;
 
 /// Long lists are cut to this many rows in text output. JSON output has all rows that the service
 /// sends.
@@ -180,7 +181,7 @@ fn to_text(status: &ClusterStatus) -> String {
         status
             .operator
             .as_ref()
-            .map(|holder| format!("managed by the operator {holder}")),
+            .map(|holder| format!("managed by the operator {}", escape(holder))),
     );
     let throttle = status.throttle_bytes_per_second;
     lines.extend(throttle.map(|rate| {

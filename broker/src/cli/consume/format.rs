@@ -2,6 +2,7 @@
 
 use crate::cli::escape::unescape;
 use crate::client::records::ConsumerRecord;
+use crate::io::printable::escape_lines;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Piece {
@@ -79,33 +80,40 @@ impl RecordFormat {
         topic: &str,
         partition: i32,
         record: &ConsumerRecord,
+        is_terminal: bool,
         out: &mut Vec<u8>,
     ) {
+        let push = |bytes: Option<&[u8]>, out: &mut Vec<u8>| {
+            let bytes = bytes.unwrap_or_default();
+            if is_terminal {
+                out.extend_from_slice(escape_lines(&String::from_utf8_lossy(bytes)).as_bytes());
+            } else {
+                out.extend_from_slice(bytes);
+            }
+        };
         for piece in &self.0 {
             match piece {
                 Piece::Text(text) => out.extend_from_slice(text.as_bytes()),
-                Piece::Key => out.extend_from_slice(record.key.as_deref().unwrap_or_default()),
-                Piece::Value => out.extend_from_slice(record.value.as_deref().unwrap_or_default()),
+                Piece::Key => push(record.key.as_deref(), out),
+                Piece::Value => push(record.value.as_deref(), out),
                 Piece::Topic => out.extend_from_slice(topic.as_bytes()),
                 Piece::Partition => out.extend_from_slice(partition.to_string().as_bytes()),
                 Piece::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
                 Piece::Timestamp => {
                     out.extend_from_slice(record.timestamp_ms.to_string().as_bytes());
                 }
-                Piece::Headers => write_headers(record, out),
+                Piece::Headers => {
+                    for (index, (name, value)) in record.headers.iter().enumerate() {
+                        if index > 0 {
+                            out.push(b',');
+                        }
+                        push(Some(name.as_bytes()), out);
+                        out.push(b'=');
+                        push(value.as_deref(), out);
+                    }
+                }
             }
         }
-    }
-}
-
-fn write_headers(record: &ConsumerRecord, out: &mut Vec<u8>) {
-    for (index, (name, value)) in record.headers.iter().enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        out.extend_from_slice(name.as_bytes());
-        out.push(b'=');
-        out.extend_from_slice(value.as_deref().unwrap_or_default());
     }
 }
 
@@ -127,7 +135,9 @@ mod tests {
             ],
         };
         let mut out = Vec::new();
-        parse(format).unwrap().write("topic", 3, &record, &mut out);
+        parse(format)
+            .unwrap()
+            .write("topic", 3, &record, false, &mut out);
         String::from_utf8(out).unwrap()
     }
 
@@ -146,5 +156,28 @@ mod tests {
         for wrong in ["%x", "%", r"\q", r"\"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_terminal_gets_no_control_characters_of_a_record_and_a_pipe_its_exact_bytes() {
+        let bytes = Bytes::from_static(b"\x1b\x9b\n");
+        let record = ConsumerRecord {
+            offset: 0,
+            timestamp_ms: 0,
+            key: Some(bytes.clone()),
+            value: Some(bytes.clone()),
+            headers: vec![("\r".to_owned(), Some(bytes))],
+        };
+        let printed = |is_terminal| {
+            let (format, mut out) = (parse(r"%k\0%v%h").unwrap(), Vec::new());
+            format.write("t", 0, &record, is_terminal, &mut out);
+            out
+        };
+        assert_eq!(printed(false), b"\x1b\x9b\n\0\x1b\x9b\n\r=\x1b\x9b\n");
+        let shown = "\\u{1b}\u{fffd}\n";
+        assert_eq!(
+            printed(true),
+            format!("{shown}\0{shown}\\r={shown}").as_bytes()
+        );
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,6 +20,7 @@ use crate::cli::json_record::JsonRecord;
 use crate::client::consumer::PartitionRecords;
 use crate::client::offsets::TopicPartition;
 use crate::client::records::ConsumerRecord;
+use crate::io::printable::{EscapingWriter, escape_json};
 
 /// Bytes per `write` call. If the reader stops reading, it may have got records of the last chunk
 /// that are not counted.
@@ -37,6 +38,8 @@ pub(super) enum LineFormat {
 /// Prints records on standard output, one poll result after another.
 pub(super) struct Printer {
     out: Arc<File>,
+    /// A terminal gets no control characters of records. All other outputs get their exact bytes.
+    is_terminal: bool,
     format: LineFormat,
     max_records: u64,
     records: u64,
@@ -96,6 +99,7 @@ impl Printer {
         // `Stdout` is not used, because it buffers: it reports bytes as written too early.
         let out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         Ok(Self {
+            is_terminal: out.is_terminal(),
             out: Arc::new(out),
             format,
             max_records: max_records.unwrap_or(u64::MAX),
@@ -169,8 +173,17 @@ impl Printer {
             }
             self.records += 1;
             match &self.format {
-                LineFormat::Json => write_json(&partition, record, text),
-                LineFormat::Text(format) => format.write(&partition.0, partition.1, record, text),
+                LineFormat::Json if self.is_terminal => {
+                    write_json(
+                        &partition,
+                        record,
+                        EscapingWriter::new(&mut *text, escape_json),
+                    );
+                }
+                LineFormat::Json => write_json(&partition, record, &mut *text),
+                LineFormat::Text(format) => {
+                    format.write(&partition.0, partition.1, record, self.is_terminal, text)
+                }
             }
             text.push(b'\n');
             ends.push((text.len(), record.offset.saturating_add(1)));
@@ -225,7 +238,7 @@ fn write(mut out: &File, text: &[u8], progress: &WriteProgress) -> io::Result<()
     Ok(())
 }
 
-fn write_json(partition: &TopicPartition, record: &ConsumerRecord, out: &mut Vec<u8>) {
+fn write_json(partition: &TopicPartition, record: &ConsumerRecord, out: impl Write) {
     #[derive(Serialize)]
     struct PrintedRecord<'a> {
         topic: &'a str,

@@ -15,6 +15,7 @@ use super::output::{ActionResult, cell_or_dash, count_of, join_ids, table};
 use crate::client::admin::{self, TopicSpec};
 use crate::client::offsets::{OffsetSpec, list_offsets_of_led};
 use crate::client::{NetworkClient, TopicMetadata};
+use crate::io::printable::escape;
 use crate::protocol::ErrorCode;
 use reassign::ReassignArgs;
 
@@ -343,8 +344,8 @@ fn to_text(topic: &TopicDescription) -> String {
         let _ = writeln!(
             text,
             "  {}={}",
-            setting.name,
-            setting.value.as_deref().unwrap_or("")
+            escape(&setting.name),
+            escape(setting.value.as_deref().unwrap_or(""))
         );
     }
     text.push('\n');
