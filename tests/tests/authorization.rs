@@ -1,10 +1,11 @@
 //! The authorizer in real processes: its settings, its audit log, and ACLs that outlast a node.
 
 use chronik_tests::raw_connection::{RawConnection, encode_string};
-use chronik_tests::{Cluster, Node, wait_for, wait_until};
+use chronik_tests::{Cluster, Node, run_chronik_with_input, wait_for, wait_until};
 use serde_json::Value;
 
 const CREATE_ACLS: i16 = 30;
+const ALTER_CLIENT_QUOTAS: i16 = 49;
 const SETTINGS: [(&str, &str); 2] = [
     (
         "authorizer.class.name",
@@ -88,4 +89,94 @@ fn an_acl_that_one_node_creates_holds_on_all() {
     wait_until("a closed topic", || !may_produce(nodes[0]));
     allow(nodes[2], WRITE);
     wait_until("the right to write", || may_produce(nodes[0]));
+}
+
+/// Sets or removes the quota `producer_byte_rate` of the user `alice`.
+fn alter_quota(node: &Node, remove: bool) {
+    let (one, validate_only) = (1_i32.to_be_bytes(), 0);
+    let body = [
+        &one[..],
+        &one,
+        &encode_string("user"),
+        &encode_string("alice"),
+        &one,
+        &encode_string("producer_byte_rate"),
+        &1000_f64.to_be_bytes(),
+        &[u8::from(remove), validate_only],
+    ];
+    let response = RawConnection::open(node).request(ALTER_CLIENT_QUOTAS, 0, &body.concat());
+    assert_eq!(response[8..10], [0, 0], "{response:?}");
+}
+
+#[test]
+fn credentials_acls_and_quotas_are_audited_on_both_ports() {
+    let node = Node::start_with(&SETTINGS);
+    let admin = format!("--admin={}", node.grpc_address());
+    for (port, flags) in [("kafka", &[][..]), ("admin", &[&*admin])] {
+        for (command, message) in [
+            ("user create alice", "set a credential"),
+            ("user delete alice", "deleted a credential"),
+            (
+                "acl add --principal User:alice --producer --topic t",
+                "created an ACL",
+            ),
+            ("acl remove --principal User:alice --yes", "deleted an ACL"),
+        ] {
+            let arguments: Vec<&str> = command.split(' ').chain(flags.iter().copied()).collect();
+            let output = if flags.is_empty() {
+                node.run_with_input(&arguments, "top-secret\n")
+            } else {
+                run_chronik_with_input(&arguments, "top-secret\n")
+            };
+            output.expect_success();
+            let line = wait_for(message, || {
+                let mut lines = node.log_lines_containing(message).into_iter();
+                lines.find(|line| line["port"] == port)
+            });
+            assert_eq!(line["target"], "audit");
+            assert_eq!(line["principal"], "User:ANONYMOUS");
+            assert_eq!(line["host"], "127.0.0.1");
+            assert!(line.to_string().contains("alice"), "{line}");
+        }
+    }
+    for (remove, message) in [(false, "set a quota"), (true, "removed a quota")] {
+        alter_quota(&node, remove);
+        assert_eq!(log_line(&node, message)["entity"], "user=alice");
+    }
+    assert!(node.log_lines_containing("top-secret").is_empty());
+}
+
+#[test]
+fn a_change_of_the_log_level_is_audited_and_does_not_turn_the_audit_log_off() {
+    let node = Node::start_with(&SETTINGS);
+    for filter in ["error", "audit=off"] {
+        assert_eq!(node.http("PUT", "/log-level", filter).0, 200);
+        let line = log_line(&node, &format!(r#""filter":"{filter}""#));
+        assert_eq!(line["message"], "log level changed");
+        let peer = line["peer"].as_str();
+        assert!(
+            peer.is_some_and(|it| it.starts_with("127.0.0.1:")),
+            "{line}"
+        );
+    }
+    allow(&node, READ);
+    assert_eq!(log_line(&node, "created an ACL")["acl"], ACL);
+}
+
+#[test]
+fn the_manuals_command_locks_a_client_out_and_warns_that_it_closes_open_resources() {
+    let page = include_str!("../../docs/security.md").replace("\\\n", "");
+    let command = page
+        .lines()
+        .find(|line| line.starts_with("$ chronik acl add") && line.contains("--deny"));
+    let command = command.expect("the manual has it").replace('\'', "");
+    let node = Node::start_with(&SETTINGS);
+    node.produce("orders", "first\n");
+    let added = node.run(&command.split_whitespace().skip(2).collect::<Vec<_>>());
+    assert!(
+        added.stderr.contains("allow.everyone.if.no.acl.found"),
+        "{added:?}"
+    );
+    assert!(added.expect_success().starts_with("added 4 ACLs"));
+    assert!(!may_produce(&node), "another principal is locked out too");
 }

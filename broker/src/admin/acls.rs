@@ -10,6 +10,7 @@ use super::proto::{
 };
 use super::refusal::invalid;
 use super::service::AdminService;
+use crate::metadata::audit::Requester;
 use crate::metadata::{Command, Outcome};
 use crate::security::Principal;
 use crate::security::acl::{
@@ -39,6 +40,7 @@ impl AdminService {
 
     pub(super) async fn change_acls(
         &self,
+        requester: &Requester,
         request: AlterAclsRequest,
     ) -> Result<AlterAclsResponse, Status> {
         let attempt = "change ACLs";
@@ -64,7 +66,7 @@ impl AdminService {
                 create: create.iter().cloned().collect(),
             };
             match self
-                .propose(attempt, request.operator_epoch, command)
+                .propose_audited(attempt, requester, request.operator_epoch, command)
                 .await?
             {
                 Outcome::DeletedAcls(acls) => deleted.extend(acls.into_iter().flatten()),

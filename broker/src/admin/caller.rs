@@ -15,6 +15,8 @@ use crate::ids::NodeId;
 use crate::io::grpc::Link;
 use crate::io::net::PeerIdentity;
 use crate::metadata::MetadataPlane;
+use crate::metadata::audit::Requester;
+use crate::security::Principal;
 
 /// The metadata key of the claimed node id.
 const NODE_KEY: &str = "chronik-node";
@@ -85,6 +87,17 @@ impl Interceptor for ClaimedIdentity {
             insert(DIRECTORY_KEY, directory.to_string());
         }
         Ok(request)
+    }
+}
+
+/// The caller of a request, for the audit log.
+pub(super) fn requester<T>(request: &Request<T>) -> Requester {
+    let link = request.extensions().get::<Link>();
+    let identity = link.and_then(|link| link.identity.as_ref());
+    Requester {
+        principal: identity.map_or_else(|| Principal::anonymous().to_string(), ToString::to_string),
+        host: link.map(|link| link.peer.ip().to_canonical()),
+        port: "admin",
     }
 }
 
@@ -321,5 +334,20 @@ mod tests {
                 "{value}"
             );
         }
+    }
+
+    #[test]
+    fn the_audit_log_names_the_certificate_of_a_caller() {
+        let mut request = Request::new(());
+        request.extensions_mut().insert(Link {
+            peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 9)),
+            identity: Some(PeerIdentity {
+                cluster: "c".to_owned(),
+                node: None,
+            }),
+        });
+        let requester = requester(&request);
+        assert_eq!(requester.principal, "an operator of c");
+        assert_eq!(requester.host, Some(Ipv4Addr::LOCALHOST.into()));
     }
 }

@@ -8,6 +8,7 @@ use tonic::Status;
 use super::refusal::{membership_error, proposal_error, refusal};
 use super::service::AdminService;
 use crate::ids::NodeId;
+use crate::metadata::audit::{Requester, propose_audited};
 use crate::metadata::propose::{self, CommandError};
 use crate::metadata::{Command, Image, Outcome, Refused};
 
@@ -48,6 +49,20 @@ impl AdminService {
         }
     }
 
+    /// Like `propose`, for a change of credentials, ACLs or quotas, which it writes to the audit log.
+    pub(super) async fn propose_audited(
+        &self,
+        attempt: &str,
+        requester: &Requester,
+        operator_epoch: Option<u64>,
+        command: Command,
+    ) -> Result<Outcome, Status> {
+        let command = under_lease(operator_epoch, command);
+        propose_audited(&*self.options.metadata, requester, command)
+            .await
+            .map_err(|error| command_error(attempt, error))
+    }
+
     /// Proposes a command on many partitions. Returns one outcome for each.
     pub(super) async fn propose_each(
         &self,
@@ -58,10 +73,7 @@ impl AdminService {
         let command = under_lease(operator_epoch, command);
         propose::propose_each(&*self.options.metadata, command)
             .await
-            .map_err(|error| match error {
-                CommandError::NotCommitted(why) => proposal_error(attempt, &why),
-                CommandError::Refused(why) => refusal(attempt, why),
-            })
+            .map_err(|error| command_error(attempt, error))
     }
 
     /// Waits until this node's image is as new as the cluster's was at the call.
@@ -122,6 +134,13 @@ impl AdminService {
                 MEMBERSHIP_CHANGE_TIMEOUT.as_secs()
             ))),
         }
+    }
+}
+
+fn command_error(attempt: &str, error: CommandError) -> Status {
+    match error {
+        CommandError::NotCommitted(why) => proposal_error(attempt, &why),
+        CommandError::Refused(why) => refusal(attempt, why),
     }
 }
 

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
+use super::caller::requester;
 use super::drain_watch::DrainWatch;
 use super::nodes::OtherNodes;
 use super::proposals::node_id;
@@ -354,7 +355,10 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::SetUserPasswordRequest>,
     ) -> Answer<proto::SetUserPasswordResponse> {
-        answer(self.set_password(request.into_inner()).await?)
+        answer(
+            self.set_password(&requester(&request), request.into_inner())
+                .await?,
+        )
     }
 
     async fn describe_acls(
@@ -368,14 +372,20 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::AlterAclsRequest>,
     ) -> Answer<proto::AlterAclsResponse> {
-        answer(self.change_acls(request.into_inner()).await?)
+        answer(
+            self.change_acls(&requester(&request), request.into_inner())
+                .await?,
+        )
     }
 
     async fn set_user_quotas(
         &self,
         request: Request<proto::SetUserQuotasRequest>,
     ) -> Answer<proto::SetUserQuotasResponse> {
-        answer(self.set_quotas(request.into_inner()).await?)
+        answer(
+            self.set_quotas(&requester(&request), request.into_inner())
+                .await?,
+        )
     }
 
     async fn apply_topic(

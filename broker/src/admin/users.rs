@@ -13,6 +13,7 @@ use super::refusal::invalid;
 use super::service::AdminService;
 use crate::io::blocking;
 use crate::metadata::Command;
+use crate::metadata::audit::Requester;
 use crate::security::quota::{EntityName, QuotaAlteration, QuotaEntity, QuotaKey};
 use crate::security::scram::{
     ITERATIONS, MockSaltKey, ScramAlteration, ScramCredential, ScramMechanism, ScramUsers,
@@ -42,6 +43,7 @@ impl AdminService {
 
     pub(super) async fn set_password(
         &self,
+        requester: &Requester,
         request: SetUserPasswordRequest,
     ) -> Result<SetUserPasswordResponse, Status> {
         let user = user_name("set a password", &request.user)?;
@@ -63,13 +65,15 @@ impl AdminService {
                 alterations,
                 mock_salt_key: MockSaltKey(rand::random()),
             };
-            self.propose(&attempt, epoch, command).await?;
+            self.propose_audited(&attempt, requester, epoch, command)
+                .await?;
         }
         Ok(SetUserPasswordResponse { changed })
     }
 
     pub(super) async fn set_quotas(
         &self,
+        requester: &Requester,
         request: SetUserQuotasRequest,
     ) -> Result<SetUserQuotasResponse, Status> {
         let user = user_name("set quotas", &request.user)?;
@@ -94,7 +98,7 @@ impl AdminService {
         let changed = !alterations.is_empty();
         if changed {
             let command = Command::AlterClientQuotas(alterations);
-            self.propose(&attempt, request.operator_epoch, command)
+            self.propose_audited(&attempt, requester, request.operator_epoch, command)
                 .await?;
         }
         Ok(SetUserQuotasResponse { changed })

@@ -1,7 +1,7 @@
 //! What CreateAcls, DeleteAcls and DescribeAcls have in common.
 
 use super::RequestContext;
-use super::controller_client::{ControllerClient, RequestDeadline};
+use super::controller_client::ControllerClient;
 use super::errors::ApiError;
 use crate::metadata::{ClusterVersion, Command, Outcome};
 use crate::protocol::{ErrorCode, StrBytes};
@@ -90,21 +90,10 @@ pub(super) async fn alter(
         let message = "ACLs need a newer cluster version: run `chronik cluster upgrade`.";
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
-    let command = Command::AlterAcls {
-        delete,
-        create: create.clone(),
-    };
-    let outcome = controller.propose_for_outcome(command, RequestDeadline::default());
+    let command = Command::AlterAcls { delete, create };
+    let outcome = controller.propose_audited(&context.session, command);
     let Outcome::DeletedAcls(deleted) = outcome.await? else {
         unreachable!("AlterAcls returns the deleted ACLs, unless it is refused")
     };
-    let principal = context.session.principal.as_str();
-    let host = context.session.peer.ip().to_canonical();
-    for acl in deleted.iter().flatten() {
-        tracing::info!(target: "audit", principal, %host, acl = acl.to_string(), "deleted an ACL");
-    }
-    for acl in &create {
-        tracing::info!(target: "audit", principal, %host, acl = acl.to_string(), "created an ACL");
-    }
     Ok(deleted)
 }

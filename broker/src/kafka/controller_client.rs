@@ -5,9 +5,11 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::errors::ApiError;
+use super::session::Session;
 use super::throttling::RequestThrottle;
 use super::{Broker, RequestContext};
 use crate::config::Settings;
+use crate::metadata::audit::{Requester, propose_audited};
 use crate::metadata::propose;
 use crate::metadata::{Command, MetadataPlane, Outcome};
 use crate::protocol::ErrorCode;
@@ -64,6 +66,21 @@ impl<'a> ControllerClient<'a> {
         deadline
             .limit(propose::propose(self.metadata, command))
             .await
+    }
+
+    /// Proposes a change of credentials, ACLs or quotas, and writes it to the audit log.
+    pub(super) async fn propose_audited(
+        &self,
+        session: &Session,
+        command: Command,
+    ) -> Result<Outcome, ApiError> {
+        let requester = Requester {
+            principal: session.principal.to_string(),
+            host: Some(session.peer.ip().to_canonical()),
+            port: "kafka",
+        };
+        let change = propose_audited(self.metadata, &requester, command);
+        RequestDeadline::default().limit(change).await
     }
 
     /// The number of partitions that a command creates or deletes, if it is one of those.

@@ -7,6 +7,7 @@
 //! - [`topic_names`]: the names that topics may have
 //! - [`command`] and [`outcome`]: the changes that can be proposed, and their results
 //! - `propose`: proposes a command and waits for its outcome
+//! - `audit`: does the same for changes of credentials, ACLs and quotas, and logs them
 //! - [`state`]: the state machine that applies commands
 //! - [`image`]: the immutable snapshot of the state that the rest of the broker reads
 //! - [`endpoints`]: the addresses of the nodes for the clients of each listener
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use crate::ids::NodeId;
 
+pub(crate) mod audit;
 pub mod codec;
 pub mod command;
 pub mod controller;

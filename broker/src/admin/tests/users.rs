@@ -5,6 +5,7 @@ use tonic::{Code, Request, Status};
 use super::super::proto::admin_server::Admin;
 use super::super::proto::*;
 use super::fixture::Cluster;
+use crate::logging::testing::CapturedLog;
 use crate::security::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use crate::security::scram::ScramMechanism;
 
@@ -142,6 +143,7 @@ async fn an_invalid_password_is_refused_and_never_shown() {
 
 #[tokio::test]
 async fn quotas_replace_the_earlier_ones() {
+    let log = CapturedLog::json();
     let cluster = Cluster::of(1).await;
     let (stale, current) = (Some(cluster.lease().await), Some(cluster.lease().await));
     let alice = QuotaEntity::User(EntityName::Name("alice".into()));
@@ -175,4 +177,15 @@ async fn quotas_replace_the_earlier_ones() {
 
     assert!(set_quotas(&cluster, &[], None).await.unwrap());
     assert!(cluster.image().client_quotas().is_empty());
+    let lines = log.audit_fields();
+    let messages: Vec<_> = lines.iter().map(|line| &line["message"]).collect();
+    assert_eq!(
+        messages,
+        [
+            "set a quota",
+            "set a quota",
+            "removed a quota",
+            "removed a quota"
+        ]
+    );
 }

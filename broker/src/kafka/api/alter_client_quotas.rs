@@ -8,7 +8,7 @@ use kafka_wire::alter_client_quotas_response as response;
 use kafka_wire::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 use crate::kafka::RequestContext;
-use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
+use crate::kafka::controller_client::ControllerClient;
 use crate::kafka::errors::{ApiError, error_fields};
 use crate::message;
 use crate::metadata::{ClusterVersion, Command};
@@ -29,9 +29,8 @@ pub async fn handle(
         Ok(())
     } else {
         let command = Command::AlterClientQuotas(alterations);
-        controller
-            .propose(command, RequestDeadline::default())
-            .await
+        let outcome = controller.propose_audited(&context.session, command);
+        outcome.await.map(drop)
     };
     let entries = (request.entries.iter().zip(planned))
         .map(|(entry, plan)| result(entry, &plan.and_then(|_| applied.clone())));

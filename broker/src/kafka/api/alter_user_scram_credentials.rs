@@ -10,8 +10,9 @@ use kafka_wire::alter_user_scram_credentials_response::AlterUserScramCredentials
 use kafka_wire::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
 use crate::kafka::RequestContext;
-use crate::kafka::controller_client::{ControllerClient, RequestDeadline};
+use crate::kafka::controller_client::ControllerClient;
 use crate::kafka::errors::{ApiError, error_fields};
+use crate::kafka::session::Session;
 use crate::message;
 use crate::metadata::{ClusterVersion, Command, Outcome};
 use crate::protocol::ErrorCode;
@@ -26,7 +27,12 @@ pub async fn handle(
     context: &RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    respond(ControllerClient::new(&context.broker), &request).await
+    respond(
+        ControllerClient::new(&context.broker),
+        &context.session,
+        &request,
+    )
+    .await
 }
 
 pub(super) fn error_response(
@@ -45,11 +51,12 @@ pub(super) fn error_response(
 
 async fn respond(
     controller: ControllerClient<'_>,
+    session: &Session,
     request: &AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let planned = plan(request, controller.metadata.image().cluster_version());
     let valid = planned.values().flatten().cloned().collect();
-    let mut applied = apply(controller, valid).await.into_iter();
+    let mut applied = apply(controller, session, valid).await.into_iter();
     let results = planned.into_iter().map(|(user, alteration)| {
         let outcome =
             alteration.and_then(|_| applied.next().expect("each alteration has an outcome"));
@@ -148,6 +155,7 @@ fn check_user_and_mechanism(user: &str, mechanism: i8) -> Result<ScramMechanism,
 /// Returns an outcome for each alteration.
 async fn apply(
     controller: ControllerClient<'_>,
+    session: &Session,
     alterations: Vec<ScramAlteration>,
 ) -> Vec<Result<(), ApiError>> {
     let count = alterations.len();
@@ -158,10 +166,7 @@ async fn apply(
         alterations,
         mock_salt_key: MockSaltKey(rand::random()),
     };
-    match controller
-        .propose_for_outcome(command, RequestDeadline::default())
-        .await
-    {
+    match controller.propose_audited(session, command).await {
         Ok(Outcome::Alterations(outcomes)) => {
             let outcomes = outcomes.into_iter();
             outcomes.map(|it| it.map_err(ApiError::from)).collect()
@@ -209,7 +214,10 @@ mod tests {
         controller: &TestController,
         request: AlterUserScramCredentialsRequest,
     ) -> String {
-        let results = respond(controller.client(), &request).await.results;
+        let session = Session::anonymous(([127, 0, 0, 1], 9).into());
+        let results = respond(controller.client(), &session, &request)
+            .await
+            .results;
         let codes = results
             .iter()
             .map(|it| format!("{}={}", it.user.as_str(), it.error_code));
