@@ -128,7 +128,7 @@ impl Authenticator {
             Step::Failed(failure) => failure,
         };
         let message = self.reject(mechanism, &failure);
-        if failure.cause == FailureCause::NoKeySet {
+        if failure.cause.is_undecided() {
             Reply::Close
         } else if let Some(challenge) = failure.challenge() {
             self.state = State::Rejected(message);
@@ -200,6 +200,7 @@ fn error_response(message: &str) -> SaslAuthenticateResponse {
 impl SaslAcceptor {
     /// Takes a step without blocking the network thread. A token that the known keys don't verify is
     /// checked again after the next download, because the provider may just have changed its key.
+    /// Only the current keys can prove it wrong.
     async fn step(self: &Arc<Self>, exchange: Exchange, token: Bytes, peer: SocketAddr) -> Step {
         if exchange.hashes_password() {
             let _turn = self.hashing.lock(peer.ip()).await;
@@ -209,8 +210,16 @@ impl SaslAcceptor {
         }
         match self.step_now(&exchange, &token) {
             Step::Failed(failure) if failure.cause.depends_on_keys() => {
-                self.keys.request_download().await;
-                self.step_now(&exchange, &token)
+                let has_current_keys = self.keys.request_download().await;
+                let mut step = self.step_now(&exchange, &token);
+                if let Step::Failed(LoginFailure { cause, .. }) = &mut step
+                    && !has_current_keys
+                    && cause.depends_on_keys()
+                    && let FailureCause::Token(error) = cause.clone()
+                {
+                    *cause = FailureCause::OutdatedKeySet(error);
+                }
+                step
             }
             step => step,
         }

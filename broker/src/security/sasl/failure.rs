@@ -42,6 +42,11 @@ pub enum FailureCause {
     NoKeySet,
     #[error(transparent)]
     Token(JwtError),
+    /// The known keys don't verify the token, but they may be outdated.
+    #[error(
+        "the token cannot be checked, because the current key set could not be loaded in time; with the known keys: {0}"
+    )]
+    OutdatedKeySet(JwtError),
     #[error("the connection was authenticated with {0}, and cannot change its mechanism")]
     MechanismChanged(SaslMechanism),
     #[error("the connection belongs to {0:?}, and cannot change its user")]
@@ -55,6 +60,11 @@ impl FailureCause {
             self,
             Self::NoKeySet | Self::Token(JwtError::UnknownKey { .. } | JwtError::WrongSignature)
         )
+    }
+
+    /// Whether the credentials may be right, so that the client should try again.
+    pub fn is_undecided(&self) -> bool {
+        matches!(self, Self::NoKeySet | Self::OutdatedKeySet(_))
     }
 }
 

@@ -30,6 +30,8 @@ struct Downloads {
     keys: Option<Arc<KeySet>>,
     started: u64,
     finished: u64,
+    /// The value of `finished` after the last download that succeeded.
+    succeeded: u64,
     /// Whether a login has asked for a download since the last one started.
     is_requested: bool,
 }
@@ -41,7 +43,8 @@ impl SigningKeys {
     }
 
     /// Asks for a download, and waits for one that starts after this call, but at most `MAX_WAIT`.
-    pub(super) async fn request_download(&self) {
+    /// Returns whether one has succeeded, so that the keys are the provider's current ones.
+    pub(super) async fn request_download(&self) -> bool {
         let mut started = 0;
         self.downloads.send_if_modified(|downloads| {
             downloads.is_requested = true;
@@ -51,8 +54,8 @@ impl SigningKeys {
         self.requested.notify_one();
         let mut downloads = self.downloads.subscribe();
         let finished = downloads.wait_for(|downloads| downloads.finished > started);
-        // After the timeout the login uses the keys that there are.
-        let _ = timeout(MAX_WAIT, finished).await;
+        let has_finished = timeout(MAX_WAIT, finished).await.is_ok();
+        has_finished && self.downloads.borrow().succeeded > started
     }
 
     /// Downloads the keys whenever that is due. There is a back-off between any two downloads. It
@@ -99,6 +102,7 @@ impl SigningKeys {
     /// Publishes the result of a download. Returns whether the keys have changed.
     fn finish(&self, config: &JwksConfig, result: Result<KeySet, DownloadError>) -> bool {
         let (url, known) = (&config.endpoint, self.current());
+        let succeeded = result.is_ok();
         let new_keys = match result {
             Ok(keys) if known.as_deref() == Some(&keys) => None,
             Ok(keys) => {
@@ -120,6 +124,9 @@ impl SigningKeys {
         self.downloads.send_modify(|downloads| {
             downloads.keys = new_keys.or(known);
             downloads.finished += 1;
+            if succeeded {
+                downloads.succeeded = downloads.finished;
+            }
         });
         has_changed
     }
@@ -206,7 +213,7 @@ mod tests {
             assert!(provider.downloads.get() <= 13, "{:?}", provider.downloads);
             sleep(Duration::from_mins(1)).await;
             let (rotated, asked_at) = (provider.rotate(), Instant::now());
-            provider.known.request_download().await;
+            assert!(provider.known.request_download().await);
             assert_eq!(provider.known.current().as_deref(), Some(&rotated));
             assert_eq!(asked_at.elapsed(), Duration::ZERO);
         };

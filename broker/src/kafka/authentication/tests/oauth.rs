@@ -1,5 +1,7 @@
 //! Logins with tokens, whose keys are in a file.
 
+use std::ops::Range;
+
 use kafka_wire::SaslAuthenticateResponse;
 use serde_json::json;
 use tempfile::TempDir;
@@ -20,13 +22,18 @@ struct Provider {
 impl Provider {
     /// The file of keys does not exist yet.
     async fn start(max_session_lifetime: Option<Duration>) -> Self {
+        let backoff = Duration::from_millis(100)..Duration::from_secs(1);
+        Self::start_with(max_session_lifetime, backoff).await
+    }
+
+    async fn start_with(max_session_lifetime: Option<Duration>, backoff: Range<Duration>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut config = config(max_session_lifetime);
         config.jwks = Some(JwksConfig {
             endpoint: JwksEndpoint::File(dir.path().join("keys.json")),
             refresh_interval: Duration::from_hours(1),
-            backoff: Duration::from_millis(100),
-            max_backoff: Duration::from_secs(1),
+            backoff: backoff.start,
+            max_backoff: backoff.end,
         });
         let listener = TestListener::start(config).await;
         let acceptor = Arc::clone(&listener.acceptor);
@@ -57,6 +64,16 @@ impl Provider {
         client.handshake("OAUTHBEARER").await;
         let response = client.token(&self.message(issuer, seconds)).await;
         (client, response)
+    }
+
+    /// Asserts that a login ends without an answer, after which clients retry.
+    async fn assert_undecided(&self, issuer: &TestIssuer) {
+        let mut client = self.listener.connect();
+        client.handshake("OAUTHBEARER").await;
+        client
+            .send(&token_request(&self.message(issuer, 3600)), 2)
+            .await;
+        assert_eq!(client.closed().await, "authentication failed");
     }
 }
 
@@ -121,15 +138,34 @@ async fn without_keys_passwords_work_and_token_clients_can_retry() {
     let provider = Provider::start(None).await;
     let mut client = provider.listener.connect();
     assert_eq!(client.login("PLAIN", "bob", "secret").await.error_code, 0);
-    let mut client = provider.listener.connect();
-    client.handshake("OAUTHBEARER").await;
-    client
-        .send(
-            &token_request(&provider.message(&TestIssuer::new("k"), 3600)),
-            2,
-        )
-        .await;
-    assert_eq!(client.closed().await, "authentication failed");
+    provider.assert_undecided(&TestIssuer::new("k")).await;
     let issuer = provider.publish("k");
     provider.login(&issuer, 3600).await.0.assert_served().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_key_is_not_called_invalid_during_a_long_back_off() {
+    let provider = Provider::start_with(None, Duration::from_secs(9)..Duration::from_secs(9)).await;
+    let old = provider.publish("1");
+    sleep(Duration::from_mins(1)).await;
+    // This causes a download, with which the back-off begins.
+    let (_, withdrawn) = provider.login(&TestIssuer::new("0"), 3600).await;
+    assert_eq!(withdrawn.auth_bytes, INVALID_TOKEN);
+    let new = provider.publish("2");
+    provider.assert_undecided(&new).await;
+    provider.login(&new, 3600).await.0.assert_served().await;
+    // A client with a withdrawn key learns that when it retries.
+    provider.assert_undecided(&old).await;
+    assert_eq!(provider.login(&old, 3600).await.1.auth_bytes, INVALID_TOKEN);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_key_is_not_called_invalid_while_the_provider_is_down() {
+    let provider = Provider::start(None).await;
+    let old = provider.publish("1");
+    provider.login(&old, 3600).await.0.assert_served().await;
+    std::fs::remove_file(provider.dir.path().join("keys.json")).unwrap();
+    provider.assert_undecided(&TestIssuer::new("2")).await;
+    provider.login(&old, 3600).await.0.assert_served().await;
+    assert_eq!(provider.login(&old, -60).await.1.auth_bytes, INVALID_TOKEN);
 }
