@@ -8,6 +8,7 @@ pub mod flood;
 pub mod grpc;
 pub mod memory;
 pub mod net;
+pub mod path;
 pub mod pem;
 pub mod printable;
 pub mod rng;

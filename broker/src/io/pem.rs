@@ -27,6 +27,8 @@ pub enum PemError {
     NoKey,
     #[error("it is not valid PEM: {0}")]
     Malformed(String),
+    #[error("certificate {0} in it is not valid X.509")]
+    NotX509(usize),
 }
 
 /// Returns all certificates, in their order. There is at least one.

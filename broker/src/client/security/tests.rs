@@ -174,6 +174,17 @@ fn a_wrong_property_is_named_and_no_secret_is_quoted() {
             format!("{tls}{chain}ssl.key.location=-----BEGIN secret"),
             "path of a file",
         ),
+        (
+            format!("{tls}{chain}ssl.key.location=MII{}", "secret".repeat(20)),
+            "path of a file",
+        ),
+        (
+            format!(
+                "{OAUTH}sasl.oauthbearer.token.endpoint.url=file:eyJ{}",
+                "secret.".repeat(20)
+            ),
+            "path of a file",
+        ),
         (format!("{tls}ssl.enabled.protocols=TLSv1.1"), "TLSv1.2"),
         (
             format!("{tls}enable.ssl.certificate.verification=false"),
@@ -235,6 +246,15 @@ async fn a_broker_needs_a_trusted_certificate_for_its_host() {
     let self_signed = tls_broker(ours.as_ref(), ours.key(), None).await;
     connect(&self_signed, &trusting(&ours)).await.unwrap();
     assert_refused(&self_signed, &trusting(&theirs), "not trusted").await;
+}
+
+#[tokio::test]
+async fn a_server_whose_own_certificate_is_trusted_cannot_issue_one_for_another_host() {
+    let params = CertificateParams::new(["broker.example".to_owned()]).unwrap();
+    let holder = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let (certificate, key) = issue(&holder, "127.0.0.1");
+    let broker = tls_broker(&certificate, &key, None).await;
+    assert_refused(&broker, &trusting(&holder), "not trusted").await;
 }
 
 #[tokio::test]

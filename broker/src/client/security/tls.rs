@@ -4,22 +4,15 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore,
-    SignatureScheme, SupportedProtocolVersion,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{AlertDescription, CertificateError, ClientConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{Properties, PropertyError};
+use crate::io::net::tls::trust::{ServerVerifier, TrustStore};
+use crate::io::path;
 use crate::io::pem::{self, PemError};
 
 // Java's names come first, then those of librdkafka. A name that ends in `.location` is that of a
@@ -58,8 +51,11 @@ impl TlsConfig {
             let why = "certificates are always verified; put the broker's certificate into ssl.ca.location";
             return Err(PropertyError::new(verification, why));
         }
-        let verifier = BrokerVerifier::new(trusted(properties)?, checks_host_name(properties)?);
-        let builder = builder(&versions(properties)?, verifier);
+        let verifier = ServerVerifier {
+            trust: Arc::new(TrustStore::new(trusted(properties)?)),
+            checks_host_name: checks_host_name(properties)?,
+        };
+        let builder = verifier.client_builder(&versions(properties)?);
         let config = match own_certificate(properties)? {
             None => builder.with_no_client_auth(),
             Some((name, chain, key)) => {
@@ -82,7 +78,11 @@ impl TlsConfig {
 
     /// Trusts no broker. A handshake only shows whether the other side speaks TLS.
     pub(in crate::client) fn without_trust() -> Self {
-        let builder = builder(rustls::DEFAULT_VERSIONS, BrokerVerifier::new(vec![], true));
+        let verifier = ServerVerifier {
+            trust: Arc::default(),
+            checks_host_name: true,
+        };
+        let builder = verifier.client_builder(rustls::DEFAULT_VERSIONS);
         Self(Arc::new(builder.with_no_client_auth()))
     }
 
@@ -99,17 +99,6 @@ impl TlsConfig {
             .connect(name, stream)
             .await
     }
-}
-
-fn builder(
-    versions: &[&'static SupportedProtocolVersion],
-    verifier: BrokerVerifier,
-) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_protocol_versions(versions)
-        .expect("ring supports TLS 1.2 and 1.3, and there is at least one version")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
 }
 
 fn versions(
@@ -195,107 +184,10 @@ fn read_pem<T>(
     if !name.ends_with(".location") {
         return parse(value.as_bytes()).map_err(|why| PropertyError::new(name, why));
     }
-    if value.contains("-----BEGIN") {
-        return Err(PropertyError::new(
-            name,
-            "it must be the path of a file, but it is PEM",
-        ));
-    }
+    path::check(value).map_err(|why| PropertyError::new(name, why))?;
     let error = |why: String| PropertyError::new(name, format!("{value}: {why}"));
     let bytes = std::fs::read(value).map_err(|why| error(why.to_string()))?;
     parse(&bytes).map_err(|why| error(why.to_string()))
-}
-
-/// Verifies a broker's certificate. It differs from the verifier of rustls as Java's does: the check
-/// of the host name can be turned off, and a certificate that is in the trust store itself needs no
-/// issuer.
-#[derive(Debug)]
-struct BrokerVerifier {
-    trusted: Certificates,
-    roots: RootCertStore,
-    checks_host_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl BrokerVerifier {
-    fn new(trusted: Certificates, checks_host_name: bool) -> Self {
-        let mut roots = RootCertStore::empty();
-        // Systems have old authorities that can't be parsed. They vouch for no broker.
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        Self {
-            trusted,
-            roots,
-            checks_host_name,
-            algorithms: ring::default_provider().signature_verification_algorithms,
-        }
-    }
-}
-
-impl ServerCertVerifier for BrokerVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        if self
-            .trusted
-            .iter()
-            .any(|trusted| trusted[..] == end_entity[..])
-        {
-            check_validity(end_entity, now)?;
-        } else {
-            verify_server_cert_signed_by_trust_anchor(
-                &certificate,
-                &self.roots,
-                intermediates,
-                now,
-                self.algorithms.all,
-            )?;
-        }
-        if self.checks_host_name {
-            verify_server_name(&certificate, server_name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(certificate)
-        .map_err(|_| CertificateError::BadEncoding)?;
-    let (validity, now) = (certificate.validity(), now.as_secs() as i64);
-    if now < validity.not_before.timestamp() {
-        Err(CertificateError::NotValidYet)
-    } else if now > validity.not_after.timestamp() {
-        Err(CertificateError::Expired)
-    } else {
-        Ok(())
-    }
 }
 
 /// If one side has refused the other, says why and what to do. `None` for errors of the network,

@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout};
 use super::jaas::JAAS_CONFIG;
 use super::tls::TlsConfig;
 use super::{Properties, PropertyError};
+use crate::io::path;
 use crate::io::text::decode_text;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
@@ -67,8 +68,10 @@ impl TokenSource {
             )
         };
         let url = properties.get(ENDPOINT).ok_or_else(invalid)?;
-        if let Some(path) = url.strip_prefix("file:") {
-            return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).into()));
+        if let Some(file) = url.strip_prefix("file:") {
+            let file = file.strip_prefix("//").unwrap_or(file);
+            path::check(file).map_err(|why| PropertyError::new(ENDPOINT, why))?;
+            return Ok(Self::File(file.into()));
         }
         let url: Uri = url.parse().map_err(|_| invalid())?;
         let tls = match url.scheme_str() {
@@ -163,7 +166,11 @@ impl OAuthServer {
         if let Some((token, _)) = cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
             return Ok(token.clone());
         }
-        let failure = |why: &str| format!("no token from {}: {why}", self.url);
+        // The URL may have a password before its host, or in its query.
+        let server = self.url.authority().map_or("", |it| it.as_str());
+        let server = server.rsplit_once('@').map_or(server, |(_, host)| host);
+        let (scheme, path) = (self.url.scheme_str().unwrap_or_default(), self.url.path());
+        let failure = |why: &str| format!("no token from {scheme}://{server}{path}: {why}");
         let (status, body) = match timeout(REQUEST_TIMEOUT, self.request()).await {
             Ok(Ok(response)) => response,
             Ok(Err(why)) => return Err(TokenError::Unavailable(failure(&innermost(&*why)))),

@@ -313,3 +313,25 @@ async fn only_good_files_replace_those_in_use() {
     assert_eq!(acceptor.reload().await, Ok(true));
     assert!(connects(new, new).await && !connects(new, old).await);
 }
+
+#[tokio::test]
+async fn a_damaged_trust_store_is_not_taken_but_a_new_certificate_is() {
+    let (fixture, new) = (Fixture::new(), Authority::new());
+    let config = fixture.config(&[("ssl.client.auth", "required")]);
+    let acceptor = ReloadingAcceptor::open(config.tls.unwrap().acceptor);
+    let acceptor = acceptor.await.unwrap();
+    write(
+        fixture.dir.path(),
+        "store.pem",
+        &issue(&new, "broker", 2100),
+    );
+    write(fixture.dir.path(), "ca.pem", &new.pem()[..100]);
+    let error = acceptor.reload().await.unwrap_err().to_string();
+    assert!(
+        error.contains("ca.pem") && error.contains("stays in use"),
+        "{error}"
+    );
+    let alice = issue(&fixture.authority, "alice", 2100);
+    let accept = async |stream, _| acceptor.accept(stream).await.is_ok();
+    assert!(exchange(&new, Some(&alice), accept).await.0);
+}

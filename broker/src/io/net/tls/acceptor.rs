@@ -9,17 +9,17 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{
-    CertificateError, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
-};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CertificateError, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-use super::HANDSHAKE_TIMEOUT;
 use super::read_ahead::ReadAhead;
+use super::trust::{ClientVerifier, TrustStore};
+use super::{HANDSHAKE_TIMEOUT, ReloadError};
 use crate::io::pem;
 
 /// The first byte that a TLS client sends.
@@ -76,7 +76,7 @@ impl PemSource {
 /// How a server checks the certificates of clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientAuth {
-    /// The authorities that sign them.
+    /// The CAs that sign them, or the certificates themselves.
     pub truststore: PemSource,
     /// Whether a client without a certificate is refused. One with a bad certificate always is.
     pub required: bool,
@@ -159,19 +159,20 @@ fn explain(error: &io::Error) -> String {
     }
 }
 
-/// The content of the sources, to detect changes.
-#[derive(PartialEq, Eq)]
-struct PemContents {
-    certificate_chain: Vec<u8>,
-    key: Vec<u8>,
-    truststore: Vec<u8>,
+/// The server's own certificate and key.
+struct ServerCertificate {
+    /// The content of the sources, to detect changes.
+    pem: [Vec<u8>; 2],
+    key: Arc<SingleCertAndKey>,
+    /// When it expires, in seconds since 1970.
+    not_after: i64,
 }
 
 struct Loaded {
-    contents: PemContents,
+    certificate: Arc<ServerCertificate>,
+    /// Empty if clients are not asked for certificates.
+    trust: Arc<TrustStore>,
     server: Arc<ServerConfig>,
-    /// When the server's certificate expires, in seconds since 1970.
-    not_after: i64,
 }
 
 /// Accepts TLS connections with certificates that can be replaced while it runs.
@@ -184,10 +185,17 @@ impl ReloadingAcceptor {
     /// An expired certificate is only a warning here. The node may have other listeners, and the
     /// certificate can be replaced while it runs.
     pub async fn open(config: AcceptorConfig) -> Result<Self, AcceptorError> {
-        let loaded = load(&config, read(&config).await?)?;
-        if let Err(why) = check_expiry(&config, &loaded) {
+        let certificate = ServerCertificate::new(&config, read_own(&config).await?)?;
+        if let Err(why) = certificate.check_expiry(&config) {
             tracing::warn!("clients will refuse the TLS certificate: {why}");
         }
+        let mut trust = TrustStore::default();
+        if let Some(ClientAuth { truststore, .. }) = &config.client_auth {
+            let pem = truststore.read().await?;
+            trust = TrustStore::from_pem(&pem).map_err(|why| truststore.error(why))?;
+            trust.log(truststore);
+        }
+        let loaded = Loaded::new(&config, Arc::new(certificate), Arc::new(trust))?;
         Ok(Self {
             config,
             loaded: ArcSwap::from_pointee(loaded),
@@ -196,23 +204,51 @@ impl ReloadingAcceptor {
 
     /// When the certificate in use expires, in seconds since 1970.
     pub fn not_after(&self) -> i64 {
-        self.loaded.load().not_after
+        self.loaded.load().certificate.not_after
     }
 
-    /// Takes changed files for new connections. Returns whether any had changed. After an error
-    /// the earlier ones stay in use.
-    pub async fn reload(&self) -> Result<bool, AcceptorError> {
-        let contents = read(&self.config).await?;
-        if contents == self.loaded.load().contents {
-            return Ok(false);
+    /// Takes changed files for new connections. Returns whether any had changed. The certificate and
+    /// the trust store are taken independently, so that no fault of the one keeps a removed CA trusted.
+    pub async fn reload(&self) -> Result<bool, ReloadError> {
+        let old = self.loaded.load_full();
+        let mut error = ReloadError::default();
+        let certificate = error.keep_old_if_invalid(self.new_certificate(&old.certificate).await);
+        let trust = error.keep_old_if_invalid(self.new_trust(&old.trust).await);
+        let has_changed = certificate.is_some() || trust.is_some();
+        let trust = trust.map_or_else(|| Arc::clone(&old.trust), Arc::new);
+        if let Some(ClientAuth { truststore, .. }) = &self.config.client_auth {
+            error.check_not_empty(&trust, truststore);
         }
-        let loaded = load(&self.config, contents)?;
-        // Another trust store must take effect even while the certificate in use has expired.
-        if loaded.not_after < self.not_after() {
-            check_expiry(&self.config, &loaded)?;
+        if has_changed {
+            let certificate = certificate.map_or_else(|| Arc::clone(&old.certificate), Arc::new);
+            let loaded = Loaded::new(&self.config, certificate, trust);
+            let loaded = loaded.expect("the same protocols and cipher suites worked at the start");
+            self.loaded.store(Arc::new(loaded));
         }
-        self.loaded.store(Arc::new(loaded));
-        Ok(true)
+        error.or(has_changed)
+    }
+
+    async fn new_certificate(
+        &self,
+        old: &ServerCertificate,
+    ) -> Result<Option<ServerCertificate>, AcceptorError> {
+        let pem = read_own(&self.config).await?;
+        if pem == old.pem {
+            return Ok(None);
+        }
+        let new = ServerCertificate::new(&self.config, pem)?;
+        if new.not_after < old.not_after {
+            new.check_expiry(&self.config)?;
+        }
+        Ok(Some(new))
+    }
+
+    async fn new_trust(&self, old: &TrustStore) -> Result<Option<TrustStore>, AcceptorError> {
+        let Some(ClientAuth { truststore, .. }) = &self.config.client_auth else {
+            return Ok(None);
+        };
+        let new = old.renew(&truststore.read().await?, truststore);
+        new.map_err(|why| truststore.error(why))
     }
 
     /// Reloads changed files until it is dropped. `port` names the port in the log.
@@ -223,9 +259,9 @@ impl ReloadingAcceptor {
             let result = self.reload().await;
             match &result {
                 Ok(true) => tracing::info!("reloaded the TLS certificates of {port}"),
-                Err(why) if last_error.as_ref() != Some(why) => tracing::warn!(
-                    "the new TLS certificates of {port} are invalid, so the old ones stay in use: {why}"
-                ),
+                Err(why) if last_error.as_ref() != Some(why) => {
+                    tracing::warn!("can't use all TLS files of {port}: {why}");
+                }
                 _ => {}
             }
             last_error = result.err();
@@ -273,48 +309,22 @@ async fn linger(mut stream: ReadAhead<TcpStream>) {
     drop(timeout(LINGER_TIMEOUT, drained).await);
 }
 
-async fn read(config: &AcceptorConfig) -> Result<PemContents, AcceptorError> {
-    Ok(PemContents {
-        certificate_chain: config.certificate_chain.read().await?,
-        key: config.key.read().await?,
-        truststore: match &config.client_auth {
-            Some(client_auth) => client_auth.truststore.read().await?,
-            None => Vec::new(),
-        },
-    })
+async fn read_own(config: &AcceptorConfig) -> Result<[Vec<u8>; 2], AcceptorError> {
+    Ok([
+        config.certificate_chain.read().await?,
+        config.key.read().await?,
+    ])
 }
 
-fn load(config: &AcceptorConfig, contents: PemContents) -> Result<Loaded, AcceptorError> {
-    let (chain_source, key_source) = (&config.certificate_chain, &config.key);
-    let key = pem::private_key(&contents.key).map_err(|why| key_source.error(why))?;
-    let chain =
-        pem::certificates(&contents.certificate_chain).map_err(|why| chain_source.error(why))?;
-    let not_after = not_after(&chain[0]).map_err(|why| chain_source.error(why))?;
-
-    let mut provider = ring::default_provider();
-    provider.cipher_suites.clone_from(&config.cipher_suites);
-    let provider = Arc::new(provider);
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&config.protocols)
-        .map_err(|why| AcceptorError(format!("the protocols and cipher suites: {why}")))?;
-    let builder = match &config.client_auth {
-        None => builder.with_no_client_auth(),
-        Some(client_auth) => {
-            let source = &client_auth.truststore;
-            let mut roots = RootCertStore::empty();
-            for it in pem::certificates(&contents.truststore).map_err(|why| source.error(why))? {
-                roots.add(it).map_err(|why| source.error(why))?;
-            }
-            let mut verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
-            if !client_auth.required {
-                verifier = verifier.allow_unauthenticated();
-            }
-            builder.with_client_cert_verifier(verifier.build().map_err(|why| source.error(why))?)
-        }
-    };
-    let mut server = builder
-        .with_single_cert(chain, key)
-        .map_err(|why| match why {
+impl ServerCertificate {
+    fn new(config: &AcceptorConfig, pem: [Vec<u8>; 2]) -> Result<Self, AcceptorError> {
+        let (chain_source, key_source) = (&config.certificate_chain, &config.key);
+        let [chain, key] = &pem;
+        let key = pem::private_key(key).map_err(|why| key_source.error(why))?;
+        let chain = pem::certificates(chain).map_err(|why| chain_source.error(why))?;
+        let not_after = not_after(&chain[0]).map_err(|why| chain_source.error(why))?;
+        let key = CertifiedKey::from_der(chain, key, &ring::default_provider());
+        let key = key.map_err(|why| match why {
             rustls::Error::InconsistentKeys(_) => key_source.error(format!(
                 "the key does not belong to the first certificate in {chain_source}"
             )),
@@ -323,29 +333,57 @@ fn load(config: &AcceptorConfig, contents: PemContents) -> Result<Loaded, Accept
             )),
             other => key_source.error(other),
         })?;
-    if config.client_auth.is_some() {
-        // A resumed session is not checked again, so it would outlast the client's certificate.
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        server.send_tls13_tickets = 0;
+        Ok(Self {
+            pem,
+            key: Arc::new(key.into()),
+            not_after,
+        })
     }
-    Ok(Loaded {
-        contents,
-        server: Arc::new(server),
-        not_after,
-    })
+
+    fn check_expiry(&self, config: &AcceptorConfig) -> Result<(), AcceptorError> {
+        if self.not_after < UnixTime::now().as_secs() as i64 {
+            return Err(config
+                .certificate_chain
+                .error("the certificate has expired"));
+        }
+        Ok(())
+    }
+}
+
+impl Loaded {
+    fn new(
+        config: &AcceptorConfig,
+        certificate: Arc<ServerCertificate>,
+        trust: Arc<TrustStore>,
+    ) -> Result<Self, AcceptorError> {
+        let mut provider = ring::default_provider();
+        provider.cipher_suites.clone_from(&config.cipher_suites);
+        let builder = ServerConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&config.protocols)
+            .map_err(|why| AcceptorError(format!("the protocols and cipher suites: {why}")))?;
+        let builder = match &config.client_auth {
+            None => builder.with_no_client_auth(),
+            Some(client_auth) => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
+                trust: Arc::clone(&trust),
+                required: client_auth.required,
+            })),
+        };
+        let mut server = builder.with_cert_resolver(certificate.key.clone());
+        if config.client_auth.is_some() {
+            // A resumed session is not checked again, so it would outlast the client's certificate.
+            server.session_storage = Arc::new(NoServerSessionStorage {});
+            server.send_tls13_tickets = 0;
+        }
+        Ok(Self {
+            certificate,
+            trust,
+            server: Arc::new(server),
+        })
+    }
 }
 
 fn not_after(certificate: &CertificateDer<'_>) -> Result<i64, String> {
     let (_, parsed) =
         x509_parser::parse_x509_certificate(certificate).map_err(|why| why.to_string())?;
     Ok(parsed.validity().not_after.timestamp())
-}
-
-fn check_expiry(config: &AcceptorConfig, loaded: &Loaded) -> Result<(), AcceptorError> {
-    if loaded.not_after < UnixTime::now().as_secs() as i64 {
-        return Err(config
-            .certificate_chain
-            .error("the certificate has expired"));
-    }
-    Ok(())
 }

@@ -6,18 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::crypto::ring;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
-use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, PeerMisbehaved, RootCertStore, ServerConfig,
-    SignatureScheme,
-};
+use rustls::{ClientConfig, ServerConfig};
 
+use super::ReloadError;
 use super::identity::{IdentityError, identity};
+use super::trust::{ClientVerifier, ServerVerifier, TrustStore};
 use crate::io::net::PeerIdentity;
 use crate::io::pem::{certificates, private_key};
 
@@ -54,29 +50,53 @@ pub enum CredentialsError {
     },
 }
 
-/// The contents of the files, to detect changes.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct CredentialFiles {
-    dir: PathBuf,
-    ca: Vec<u8>,
-    certificate: Vec<u8>,
-    key: Vec<u8>,
+/// This process's own certificate and key.
+struct OwnCertificate {
+    /// The contents of the files, to detect changes.
+    pem: [Vec<u8>; 2],
+    identity: PeerIdentity,
+    key: Arc<SingleCertAndKey>,
 }
 
-impl CredentialFiles {
-    pub(super) async fn read(dir: &Path) -> Result<Self, CredentialsError> {
-        let (ca, certificate, key) = tokio::try_join!(
-            read(dir.join(CA)),
-            read(dir.join(CERTIFICATE)),
-            read(dir.join(KEY))
-        )?;
+impl OwnCertificate {
+    fn new(dir: &Path, pem: [Vec<u8>; 2]) -> Result<Self, CredentialsError> {
+        let [chain, key] = &pem;
+        let chain = certificates(chain).map_err(|why| invalid(dir, CERTIFICATE, &why))?;
+        let identity = identity(&chain[0]).map_err(|source| CredentialsError::Identity {
+            path: dir.join(CERTIFICATE),
+            source,
+        })?;
+        let key = private_key(key).map_err(|why| invalid(dir, KEY, &why))?;
+        let key = CertifiedKey::from_der(chain, key, &ring::default_provider())
+            .map_err(|why| invalid(dir, KEY, &why))?;
         Ok(Self {
-            dir: dir.to_owned(),
-            ca,
-            certificate,
-            key,
+            pem,
+            identity,
+            key: Arc::new(key.into()),
         })
     }
+
+    /// Returns a newer certificate of the same process, or `None` if the files have not changed.
+    async fn renew(&self, dir: &Path) -> Result<Option<Self>, CredentialsError> {
+        let pem = read_own(dir).await?;
+        if pem == self.pem {
+            return Ok(None);
+        }
+        let renewed = Self::new(dir, pem)?;
+        if renewed.identity == self.identity {
+            return Ok(Some(renewed));
+        }
+        Err(CredentialsError::OtherIdentity {
+            path: dir.join(CERTIFICATE),
+            new: renewed.identity,
+            own: self.identity.clone(),
+        })
+    }
+}
+
+async fn read_own(dir: &Path) -> Result<[Vec<u8>; 2], CredentialsError> {
+    let (chain, key) = tokio::try_join!(read(dir.join(CERTIFICATE)), read(dir.join(KEY)))?;
+    Ok([chain, key])
 }
 
 async fn read(path: PathBuf) -> Result<Vec<u8>, CredentialsError> {
@@ -85,139 +105,81 @@ async fn read(path: PathBuf) -> Result<Vec<u8>, CredentialsError> {
         .map_err(|source| CredentialsError::Read { path, source })
 }
 
+fn invalid(dir: &Path, name: &str, why: &dyn ToString) -> CredentialsError {
+    CredentialsError::Content {
+        path: dir.join(name),
+        why: why.to_string(),
+    }
+}
+
 /// The TLS configuration for clients and servers.
-#[derive(Debug)]
 pub(super) struct Credentials {
-    pub(super) files: CredentialFiles,
-    pub(super) identity: PeerIdentity,
+    own: Arc<OwnCertificate>,
+    trust: Arc<TrustStore>,
     pub(super) client: Arc<ClientConfig>,
     pub(super) server: Arc<ServerConfig>,
 }
 
 impl Credentials {
-    /// Validates the files and builds the configuration. TLS sessions are never resumed, because
-    /// the trusted authorities may have changed since.
-    pub(super) fn from_files(files: CredentialFiles) -> Result<Self, CredentialsError> {
-        let path = |name| files.dir.join(name);
-        let bad = |name| {
-            move |why: &dyn ToString| CredentialsError::Content {
-                path: path(name),
-                why: why.to_string(),
-            }
-        };
-        let chain = certificates(&files.certificate).map_err(|why| bad(CERTIFICATE)(&why))?;
-        let identity = identity(&chain[0]).map_err(|source| CredentialsError::Identity {
-            path: path(CERTIFICATE),
-            source,
-        })?;
-        let key = private_key(&files.key).map_err(|why| bad(KEY)(&why))?;
-        let mut roots = RootCertStore::empty();
-        for authority in certificates(&files.ca).map_err(|why| bad(CA)(&why))? {
-            roots.add(authority).map_err(|why| bad(CA)(&why))?;
-        }
-        let (provider, roots) = (Arc::new(ring::default_provider()), Arc::new(roots));
+    pub(super) async fn read(dir: &Path) -> Result<Self, CredentialsError> {
+        let trust = read(dir.join(CA)).await?;
+        let own = OwnCertificate::new(dir, read_own(dir).await?)?;
+        let trust = TrustStore::from_pem(&trust).map_err(|why| invalid(dir, CA, &why))?;
+        trust.log(&dir.join(CA).display());
+        Ok(Self::new(Arc::new(own), Arc::new(trust)))
+    }
 
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-        let clients = clients.build().map_err(|why| bad(CA)(&why))?;
-        let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+    /// TLS sessions are never resumed, because the trusted authorities may have changed since.
+    fn new(own: Arc<OwnCertificate>, trust: Arc<TrustStore>) -> Self {
+        let mut server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
-            .with_client_cert_verifier(clients)
-            .with_single_cert(chain.clone(), key.clone_key());
-        let mut server = server.map_err(|why| bad(KEY)(&why))?;
+            .with_client_cert_verifier(Arc::new(ClientVerifier {
+                trust: Arc::clone(&trust),
+                required: true,
+            }))
+            .with_cert_resolver(own.key.clone());
         server.alpn_protocols = vec![ALPN.to_vec()];
         server.send_tls13_tickets = 0;
 
-        let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&[&TLS13])
-            .expect("the provider has TLS 1.3")
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(SignedByAuthority { roots, provider }))
-            .with_client_auth_cert(chain, key);
-        let mut client = client.map_err(|why| bad(KEY)(&why))?;
+        // The identity in the certificate counts, and the caller compares it with the expected one.
+        let verifier = ServerVerifier {
+            trust: Arc::clone(&trust),
+            checks_host_name: false,
+        };
+        let mut client = verifier
+            .client_builder(&[&TLS13])
+            .with_client_cert_resolver(own.key.clone());
         client.enable_sni = false;
         client.resumption = Resumption::disabled();
-        Ok(Self {
-            identity,
+        Self {
+            own,
+            trust,
             client: Arc::new(client),
             server: Arc::new(server),
-            files,
-        })
-    }
-}
-
-impl Credentials {
-    /// Returns newer credentials of the same process. Fails if they belong to another one.
-    pub(super) fn renew(&self, files: CredentialFiles) -> Result<Self, CredentialsError> {
-        let path = files.dir.join(CERTIFICATE);
-        let renewed = Self::from_files(files)?;
-        if renewed.identity == self.identity {
-            return Ok(renewed);
         }
-        Err(CredentialsError::OtherIdentity {
-            path,
-            new: renewed.identity,
-            own: self.identity.clone(),
+    }
+
+    pub(super) fn identity(&self) -> &PeerIdentity {
+        &self.own.identity
+    }
+
+    /// Returns new credentials if files have changed. The certificate and the CAs are taken
+    /// independently, so that no fault of the one keeps a removed CA trusted.
+    pub(super) async fn renew(&self, dir: &Path, error: &mut ReloadError) -> Option<Self> {
+        let own = error.keep_old_if_invalid(self.own.renew(dir).await);
+        let ca = dir.join(CA);
+        let trust = read(ca.clone()).await.and_then(|pem| {
+            let renewed = self.trust.renew(&pem, &ca.display());
+            renewed.map_err(|why| invalid(dir, CA, &why))
+        });
+        let trust = error.keep_old_if_invalid(trust);
+        error.check_not_empty(trust.as_ref().unwrap_or(&self.trust), &ca.display());
+        (own.is_some() || trust.is_some()).then(|| {
+            Self::new(
+                own.map_or_else(|| Arc::clone(&self.own), Arc::new),
+                trust.map_or_else(|| Arc::clone(&self.trust), Arc::new),
+            )
         })
-    }
-}
-
-/// Verifies that a server's certificate was signed by a trusted authority. Does not check host
-/// names: the identity in the certificate counts, and the caller compares it with the expected one.
-#[derive(Debug)]
-struct SignedByAuthority {
-    roots: Arc<RootCertStore>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for SignedByAuthority {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let algorithms = self.provider.signature_verification_algorithms.all;
-        let certificate = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &self.roots,
-            intermediates,
-            now,
-            algorithms,
-        )?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
     }
 }

@@ -1,14 +1,17 @@
 //! Mutual TLS over another network. The certificate of each peer contains its cluster and node id.
 //!
 //! Certificates with extended key usages need both server and client authentication.
-//! [`acceptor`] has the TLS of the ports for clients.
+//! [`acceptor`] has the TLS of the ports for clients, and [`trust`] decides for all
+//! connections which certificates are trusted.
 
 pub mod acceptor;
 mod credentials;
 mod identity;
 mod read_ahead;
+mod reload;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod trust;
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,10 +31,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Connection, Listener, Network, NetworkFuture, PeerIdentity};
 use crate::io::flood::RateLimitedLog;
-use credentials::{CredentialFiles, Credentials};
+use credentials::Credentials;
 
 pub use credentials::CredentialsError;
 pub use identity::IdentityError;
+pub use reload::ReloadError;
 
 /// Log lines about failed handshakes.
 static FAILED_HANDSHAKES: RateLimitedLog = RateLimitedLog::new("failed TLS handshakes");
@@ -56,7 +60,7 @@ impl TlsNetwork {
     ///
     /// Fails if the files are missing or don't fit together, or if the certificate has no identity.
     pub async fn open(inner: Arc<dyn Network>, dir: &Path) -> Result<Self, CredentialsError> {
-        let credentials = Credentials::from_files(CredentialFiles::read(dir).await?)?;
+        let credentials = Credentials::read(dir).await?;
         Ok(Self {
             inner,
             dir: dir.to_owned(),
@@ -66,7 +70,7 @@ impl TlsNetwork {
 
     /// The identity in this process's own certificate, to compare with its settings.
     pub fn identity(&self) -> PeerIdentity {
-        self.credentials.load().identity.clone()
+        self.credentials.load().identity().clone()
     }
 
     /// Reloads the credentials when the files change, until `stop`. Existing connections are not
@@ -82,24 +86,20 @@ impl TlsNetwork {
                     tracing::info!(dir = %self.dir.display(), "reloaded the TLS credentials");
                 }
                 Ok(false) => {}
-                // The files may be incomplete while they are replaced. The old credentials stay in
-                // use until the new ones are valid.
-                Err(why) => tracing::warn!(
-                    "the new TLS credentials are invalid, so the old ones stay in use: {why}"
-                ),
+                Err(why) => tracing::warn!("can't use all TLS credentials: {why}"),
             }
         }
     }
 
     /// Reloads the credentials if the files have changed. Returns whether they had.
-    pub async fn reload(&self) -> Result<bool, CredentialsError> {
-        let files = CredentialFiles::read(&self.dir).await?;
+    pub async fn reload(&self) -> Result<bool, ReloadError> {
+        let mut error = ReloadError::default();
         let current = self.credentials.load_full();
-        if files == current.files {
-            return Ok(false);
-        }
-        self.credentials.store(Arc::new(current.renew(files)?));
-        Ok(true)
+        let Some(renewed) = current.renew(&self.dir, &mut error).await else {
+            return error.or(false);
+        };
+        self.credentials.store(Arc::new(renewed));
+        error.or(true)
     }
 }
 

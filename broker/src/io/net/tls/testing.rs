@@ -9,6 +9,11 @@ impl Authority {
     pub(crate) fn new() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self::self_signed(params)
+    }
+
+    /// The holder of any self-signed certificate, who signs others whether it is a CA or not.
+    pub(crate) fn self_signed(params: CertificateParams) -> Self {
         let key = KeyPair::generate().expect("a key can be made");
         Self(CertifiedIssuer::self_signed(params, key).expect("an authority can be made"))
     }
@@ -16,6 +21,10 @@ impl Authority {
     /// The authority's certificate.
     pub(crate) fn pem(&self) -> String {
         self.0.pem()
+    }
+
+    pub(crate) fn key_pem(&self) -> String {
+        self.0.key().serialize_pem()
     }
 
     /// Writes credentials to `dir`: a certificate with these URIs, its key, and this authority as

@@ -192,3 +192,65 @@ async fn the_certificate_of_another_node_is_not_used() {
     assert!(refused.to_string().contains("node 2 of c1"), "{refused}");
     assert_eq!(network.identity(), node(1));
 }
+
+/// Whether each side accepts the other, whoever dials.
+async fn accept_each_other(one: &TlsNetwork, other: &TlsNetwork) -> [bool; 2] {
+    [
+        meet(one, other).await.0.is_ok(),
+        meet(other, one).await.0.is_ok(),
+    ]
+}
+
+#[tokio::test]
+async fn a_node_whose_own_certificate_is_trusted_cannot_issue_another_identity() {
+    let mut params = rcgen::CertificateParams::default();
+    let uri = "chronik://c1/node/2".try_into().unwrap();
+    params.subject_alt_names = vec![rcgen::SanType::URI(uri)];
+    let (authority, holder) = (Authority::new(), Authority::self_signed(params));
+    let one = credentials(&authority, &["chronik://c1/node/1"]);
+    let forged = credentials(&holder, &["chronik://c1/operator"]);
+    let two = tempfile::tempdir().unwrap();
+    write(two.path(), "tls.crt", &holder.pem());
+    write(two.path(), "tls.key", &holder.key_pem());
+    for dir in [&one, &two, &forged] {
+        write(dir.path(), "ca.crt", &(authority.pem() + &holder.pem()));
+    }
+    let (one, two, forged) = (
+        network(&one).await,
+        network(&two).await,
+        network(&forged).await,
+    );
+    assert_eq!(accept_each_other(&one, &two).await, [true; 2]);
+    assert_eq!(accept_each_other(&one, &forged).await, [false; 2]);
+}
+
+#[tokio::test]
+async fn a_removed_authority_is_not_trusted_whatever_the_other_files_hold() {
+    let (kept, removed) = (Authority::new(), Authority::new());
+    let dir = credentials(&kept, &["chronik://c1/node/1"]);
+    let two = credentials(&kept, &["chronik://c1/node/2"]);
+    let three = credentials(&removed, &["chronik://c1/node/3"]);
+    for dir in [&dir, &three] {
+        write(dir.path(), "ca.crt", &(kept.pem() + &removed.pem()));
+    }
+    let (one, two, three) = (
+        network(&dir).await,
+        network(&two).await,
+        network(&three).await,
+    );
+    assert_eq!(accept_each_other(&one, &three).await, [true; 2]);
+
+    std::fs::remove_file(dir.path().join("tls.key")).unwrap();
+    for (trusted, accepts_two) in [
+        (kept.pem(), true),
+        (String::new(), false),
+        (kept.pem(), true),
+    ] {
+        write(dir.path(), "ca.crt", &trusted);
+        let error = one.reload().await.unwrap_err().to_string();
+        assert!(error.contains("tls.key"), "{error}");
+        assert_eq!(accept_each_other(&one, &three).await, [false; 2]);
+        assert_eq!(accept_each_other(&one, &two).await, [accepts_two; 2]);
+        assert_eq!(error.contains("no one is trusted"), !accepts_two, "{error}");
+    }
+}

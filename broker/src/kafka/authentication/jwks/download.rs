@@ -10,13 +10,14 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
 use hyper::header::{ACCEPT, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 
 use crate::config::{JwksEndpoint, JwksTrust};
-use crate::io::{blocking, pem};
+use crate::io::blocking;
+use crate::io::net::tls::trust::{ServerVerifier, TrustStore};
 use crate::security::jwt::{InvalidKeySet, KeySet};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,26 +78,29 @@ fn tls_config(trust: Option<&JwksTrust>) -> Result<ClientConfig, DownloadError> 
     fn invalid(error: impl Error) -> DownloadError {
         DownloadError::Trust(error.to_string())
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("the default provider supports the default versions");
-    let authorities = match trust {
-        None => Vec::new(),
-        Some(JwksTrust::System) => {
-            return Ok(builder
-                .with_native_roots()
-                .map_err(invalid)?
-                .with_no_client_auth());
-        }
-        Some(JwksTrust::File(path)) => pem::certificates(&read_file(path)?).map_err(invalid)?,
-        Some(JwksTrust::Pem(text)) => pem::certificates(text.as_bytes()).map_err(invalid)?,
+    let trust = match trust {
+        None => TrustStore::default(),
+        Some(JwksTrust::System) => system_trust()?,
+        Some(JwksTrust::File(path)) => TrustStore::from_pem(&read_file(path)?).map_err(invalid)?,
+        Some(JwksTrust::Pem(text)) => TrustStore::from_pem(text.as_bytes()).map_err(invalid)?,
     };
-    let mut roots = RootCertStore::empty();
-    for authority in authorities {
-        roots.add(authority).map_err(invalid)?;
+    let verifier = ServerVerifier {
+        trust: Arc::new(trust),
+        checks_host_name: true,
+    };
+    Ok(verifier
+        .client_builder(rustls::DEFAULT_VERSIONS)
+        .with_no_client_auth())
+}
+
+fn system_trust() -> Result<TrustStore, DownloadError> {
+    let found = rustls_native_certs::load_native_certs();
+    if found.certs.is_empty() {
+        let cause = found.errors.first().map(|why| format!(" ({why})"));
+        let cause = cause.unwrap_or_default();
+        return Err(DownloadError::Trust(format!("the system has none{cause}")));
     }
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    Ok(TrustStore::new(found.certs))
 }
 
 /// Redirects are not followed: only the configured server decides which keys are trusted.
@@ -144,6 +148,8 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::io::net::tls::testing::Authority;
+    use crate::io::pem;
     use crate::security::jwt::testing::TestIssuer;
 
     async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, response: String) {
@@ -210,23 +216,29 @@ mod tests {
     #[tokio::test]
     async fn https_needs_a_trusted_certificate_for_the_host() {
         let issuer = TestIssuer::new("k");
-        let certify = |host: &str| rcgen::generate_simple_self_signed([host.to_owned()]).unwrap();
+        let params = |host: &str| rcgen::CertificateParams::new([host.to_owned()]).unwrap();
+        let certify = |host: &str| Authority::self_signed(params(host));
+        let own = |holder: &Authority| (holder.pem(), holder.key_pem());
         let (right, other_key, other_host) =
             (certify("127.0.0.1"), certify("127.0.0.1"), certify("a"));
-        for (served, trusted, is_accepted) in [
-            (&right, &right, true),
-            (&other_key, &right, false),
-            (&other_host, &other_host, false),
+        let authority = Authority::new();
+        for ((served, key), trusted, is_accepted) in [
+            (own(&right), &right, true),
+            (authority.sign(&params("127.0.0.1")), &authority, true),
+            (own(&other_key), &right, false),
+            (own(&other_host), &other_host, false),
+            // It is no CA, so it can't issue itself this name.
+            (other_host.sign(&params("127.0.0.1")), &other_host, false),
         ] {
-            let key = pem::private_key(served.signing_key.serialize_pem().as_bytes()).unwrap();
+            let key = pem::private_key(key.as_bytes()).unwrap();
             let provider = Arc::new(rustls::crypto::ring::default_provider());
             let server = ServerConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()
                 .unwrap()
                 .with_no_client_auth()
-                .with_single_cert(vec![served.cert.der().clone()], key)
+                .with_single_cert(pem::certificates(served.as_bytes()).unwrap(), key)
                 .unwrap();
-            let tls = Some((server, JwksTrust::Pem(trusted.cert.pem())));
+            let tls = Some((server, JwksTrust::Pem(trusted.pem())));
             match download_from(tls, "200 OK", &issuer.jwks()).await {
                 Ok(keys) => assert!(is_accepted && keys == issuer.key_set()),
                 Err(error) => {
