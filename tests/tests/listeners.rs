@@ -7,11 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_broker::io::pem;
-use chronik_tests::certificates::CertificateAuthority;
+use chronik_tests::certificates::{CertificateAuthority, replace_file};
 use chronik_tests::cluster::free_ports;
 use chronik_tests::command::run_chronik_with_input;
 use chronik_tests::raw_connection::{api_key, encode_request};
-use chronik_tests::{Cluster, Node, WAIT_TIMEOUT, wait_until};
+use chronik_tests::{Cluster, Node, NodeBuilder, WAIT_TIMEOUT, run_chronik, wait_until};
+use rcgen::{CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
@@ -19,14 +20,31 @@ use tempfile::TempDir;
 type TlsClient = StreamOwned<ClientConnection, TcpStream>;
 
 fn tls_client(stream: TcpStream, trusted: &CertificateAuthority) -> TlsClient {
+    tls_client_as(stream, trusted, None)
+}
+
+/// `own` has the client's key and certificates.
+fn tls_client_as(
+    stream: TcpStream,
+    trusted: &CertificateAuthority,
+    own: Option<&str>,
+) -> TlsClient {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pem::certificates(trusted.pem().as_bytes()).unwrap());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+        .with_root_certificates(roots);
+    let config = match own.map(str::as_bytes) {
+        Some(own) => config
+            .with_client_auth_cert(
+                pem::certificates(own).unwrap(),
+                pem::private_key(own).unwrap(),
+            )
+            .unwrap(),
+        None => config.with_no_client_auth(),
+    };
     let connection = ClientConnection::new(config.into(), "localhost".try_into().unwrap());
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     StreamOwned::new(connection.unwrap(), stream)
@@ -145,6 +163,127 @@ fn renewed_certificates_are_used_for_new_connections() {
             .log_lines_containing("may not trust this server's certificate")
             .is_empty()
     });
+}
+
+/// A node that requires client certificates, and has its files in a folder.
+struct MutualTls {
+    dir: TempDir,
+    authority: CertificateAuthority,
+    node: Node,
+}
+
+impl MutualTls {
+    fn start(trusted: &str) -> Self {
+        let (dir, authority) = (TempDir::new().unwrap(), CertificateAuthority::new());
+        authority.issue_for_host(dir.path(), "localhost");
+        replace_file(dir.path(), "clients.pem", trusted);
+        let store = dir.path().join("clients.pem").display().to_string();
+        let settings = [
+            ("ssl.client.auth", "required"),
+            ("ssl.truststore.location", &store),
+        ];
+        let node = start_tls_node(dir.path(), &settings);
+        Self {
+            dir,
+            authority,
+            node,
+        }
+    }
+
+    fn serves(&self, own: &str) -> bool {
+        let stream = TcpStream::connect(self.node.bootstrap()).unwrap();
+        ask_for_versions(&mut tls_client_as(stream, &self.authority, Some(own))).is_ok()
+    }
+}
+
+#[test]
+fn a_client_whose_certificate_is_in_the_trust_store_cannot_issue_another_name() {
+    let params = |name: &str| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params
+    };
+    let alice =
+        CertifiedIssuer::self_signed(params("alice"), KeyPair::generate().unwrap()).unwrap();
+    let listener = MutualTls::start(&alice.pem());
+    assert!(listener.serves(&(alice.key().serialize_pem() + &alice.pem())));
+    let key = KeyPair::generate().unwrap();
+    let admin = params("admin").signed_by(&key, &alice).unwrap();
+    assert!(!listener.serves(&(key.serialize_pem() + &admin.pem())));
+}
+
+#[test]
+fn a_removed_authority_is_not_trusted_while_the_listeners_key_is_wrong() {
+    let (kept, removed) = (CertificateAuthority::new(), CertificateAuthority::new());
+    let [alice, bob] = [&kept, &removed].map(|authority| {
+        let dir = TempDir::new().unwrap();
+        authority.issue_for_host(dir.path(), "client");
+        let read = |name| std::fs::read_to_string(dir.path().join(name)).unwrap();
+        read("tls.key") + &read("tls.crt")
+    });
+    let listener = MutualTls::start(&(kept.pem() + &removed.pem()));
+    assert!(listener.serves(&bob));
+    let dir = listener.dir.path();
+    replace_file(
+        dir,
+        "tls.key",
+        &KeyPair::generate().unwrap().serialize_pem(),
+    );
+    replace_file(dir, "clients.pem", &kept.pem());
+    wait_until("the removal", || !listener.serves(&bob));
+    assert!(listener.serves(&alice));
+    replace_file(dir, "clients.pem", "");
+    wait_until("the emptied store", || !listener.serves(&alice));
+}
+
+#[test]
+fn a_secret_in_place_of_a_path_is_not_printed() {
+    let key = KeyPair::generate().unwrap().serialize_pem();
+    let secret = key.lines().nth(1).unwrap();
+    let log = NodeBuilder::default()
+        .set("kafka_addr", "SSL://127.0.0.1:0")
+        .set("ssl.keystore.location", &key)
+        .build()
+        .refusal();
+    assert!(
+        log.contains("must be the path") && !log.contains(secret),
+        "{log}"
+    );
+
+    let node = Node::start_default();
+    let (admin, bootstrap) = (node.grpc_address(), node.bootstrap());
+    let (tls_dir, properties) = (
+        format!("--tls-dir={key}"),
+        format!("sasl.password={secret}"),
+    );
+    for arguments in [
+        &["cluster", "nodes", "--admin", &admin, &tls_dir][..],
+        &["cluster", "nodes", "--admin", &admin, "--tls-dir", &key],
+        &[
+            "topic",
+            "list",
+            "--bootstrap",
+            &bootstrap,
+            "--command-config",
+            &properties,
+        ],
+        &[
+            "user",
+            "create",
+            "a",
+            "--admin",
+            &admin,
+            "--password-file",
+            &secret[4..24],
+        ],
+    ] {
+        let output = run_chronik(arguments);
+        assert!(
+            output.code == 2 && !output.stderr.contains(&secret[4..24]),
+            "{output:?}"
+        );
+    }
 }
 
 #[test]

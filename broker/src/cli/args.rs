@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use clap::{Args, ValueEnum};
+use clap::{ArgMatches, Args, ValueEnum};
 
 use super::address_flags::{bootstrap_flag, command_config_flag};
 use super::output::{Output, OutputFormat};
@@ -12,6 +12,7 @@ use crate::client::{
     ClientError, ClientSecurity, DEFAULT_BOOTSTRAP, NetworkClient, Properties, PropertyError,
 };
 use crate::config::HostPort;
+use crate::io::path;
 use crate::record::Compression;
 
 /// The flags that every command accepts.
@@ -83,6 +84,23 @@ impl GlobalArgs {
     pub(super) fn bootstrap_flag(&self) -> String {
         bootstrap_flag(&self.bootstrap) + &command_config_flag(self.command_config.as_deref())
     }
+}
+
+/// Refuses a file's content in any flag that takes a path, because errors quote paths. A value parser
+/// can't do this: its errors quote the value too.
+pub(super) fn check_paths(matches: &ArgMatches) -> Result<(), Failure> {
+    for id in matches.ids() {
+        // The other arguments have other types.
+        let paths = matches.try_get_many::<PathBuf>(id.as_str()).ok().flatten();
+        for given in paths.into_iter().flatten() {
+            path::check(&given.to_string_lossy()).map_err(|why| {
+                Failure::Usage(format!("invalid {}: {why}", id.as_str().replace('_', "-")))
+            })?;
+        }
+    }
+    matches
+        .subcommand()
+        .map_or(Ok(()), |(_, it)| check_paths(it))
 }
 
 /// Checks the syntax of a comma-separated list of addresses.

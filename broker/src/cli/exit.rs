@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 use super::address_flags::AddressFlags;
 use crate::client::ClientError;
 use crate::io::grpc::innermost;
+use crate::io::path;
 use crate::io::printable::escape;
 use crate::protocol::ErrorCode;
 
@@ -117,6 +118,16 @@ pub(super) fn note(text: &str) {
 
 /// Prints help (exit code 0), or what is wrong with the arguments (exit code 2).
 pub(super) fn print_usage(usage: &clap::Error) -> ExitCode {
+    // PEM begins with dashes, so it is taken for an unknown flag, and quoted.
+    if usage
+        .context()
+        .any(|(_, value)| path::looks_secret(&value.to_string()))
+    {
+        note(
+            "an argument is invalid. It is not shown, because it looks like a key or a password; give keys as files",
+        );
+        return ExitCode::from(USAGE);
+    }
     // A closed pipe (`chronik --help | head -1`) is no failure.
     let _ = usage.print();
     if usage.use_stderr() {

@@ -119,7 +119,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             _ => String::new(),
         },
     };
-    let outcome = cluster::check_address(&matches).and_then(|()| dispatch(cli));
+    let outcome = args::check_paths(&matches)
+        .and_then(|()| cluster::check_address(&matches))
+        .and_then(|()| dispatch(cli));
     exit::report(outcome, &flags)
 }
 

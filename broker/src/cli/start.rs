@@ -124,6 +124,11 @@ fn stop_with_stdin() {
 }
 
 fn load(args: &StartArgs) -> Result<NodeConfig, Failure> {
-    config::load(args.config.as_deref(), environment(), args.settings())
-        .map_err(|why| Failure::Usage(why.to_string()))
+    config::load_on(
+        &server::ThisMachine,
+        args.config.as_deref(),
+        environment(),
+        args.settings(),
+    )
+    .map_err(|why| Failure::Usage(why.to_string()))
 }

@@ -38,6 +38,9 @@ pub enum ConfigError {
     /// The settings of a listener are incomplete or not supported.
     #[error("{0}")]
     Listener(String),
+    /// With these variables of Kafka's images the node would lose data, protection or its cluster.
+    #[error("{0}")]
+    Variables(String),
     /// Settings that are valid by themselves but not together.
     #[error("contradictory settings: {0}")]
     Contradiction(String),

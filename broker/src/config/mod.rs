@@ -1,7 +1,7 @@
 //! The configuration of a node: Chronik's own settings, and the broker, topic and group settings of
 //! Apache Kafka.
 //!
-//! [`load`] reads the static configuration at start: the YAML file, then `CHRONIK_*` variables, then
+//! [`load_on`] reads the static configuration at start: the YAML file, then `CHRONIK_*` variables, then
 //! flags. A later source overrides the same name in an earlier one. Two names of one setting, such
 //! as `data_dir` and `log.dirs`, must have the same value. [`Settings`] adds the dynamic settings
 //! from the metadata image.
@@ -25,6 +25,7 @@ mod layers;
 mod listeners;
 mod load;
 mod log_config;
+mod machine;
 mod node;
 mod offset_reset;
 mod origin;
@@ -49,7 +50,8 @@ pub use group::{
 };
 pub use layers::{ConfigLayers, ConfigSource, ConfigSynonym};
 pub use listeners::{ListenerConfig, NamedAddress, SecurityProtocol};
-pub use load::{canonical_name, check_file, load, node_id_in_environment};
+pub use load::{canonical_name, check_file, load, load_on, node_id_in_environment};
+pub use machine::{DirContent, Machine};
 pub use node::{HostPort, NODE_SETTINGS, NodeConfig, NodeSetting};
 pub use offset_reset::OffsetReset;
 pub use sasl::{EnabledMechanism, JwksConfig, JwksEndpoint, JwksTrust, SaslConfig};

@@ -105,6 +105,10 @@ pub struct NodeConfig {
     pub broker: BTreeMap<&'static str, String>,
     /// The given settings and variables that have no effect on this node.
     pub without_effect: Vec<String>,
+    /// Other surprises in the configuration, for the log.
+    pub warnings: Vec<String>,
+    /// Whether `cluster` was derived from the controllers in the variables of Kafka's images.
+    pub has_quorum_variables: bool,
 }
 
 impl NodeConfig {
@@ -181,7 +185,8 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "data_dir",
         default: "./data",
-        documentation: "Folder in which the node stores all of its data.",
+        documentation: "Folder in which the node stores all of its data. In a container the default may also be the \
+                        folder of one of Kafka's images, if that has the node's data or a volume.",
         synonyms: &["log.dirs", "log.dir"],
     },
     NodeSetting {

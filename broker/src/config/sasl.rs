@@ -9,6 +9,7 @@ use hyper::Uri;
 
 use super::ListenerSettings;
 use super::security_settings::SecuritySettings;
+use crate::io::path;
 use crate::security::jaas::JaasConfig;
 use crate::security::jwt::JwtRules;
 use crate::security::sasl::SaslMechanism;
@@ -265,11 +266,9 @@ impl JwksEndpoint {
     fn parse(text: &str, trust: JwksTrust) -> Result<Self, &'static str> {
         const INVALID: &str = "must be https://HOST/PATH, http://HOST/PATH or file:///PATH";
         if let Some(rest) = text.strip_prefix("file:") {
-            let path = PathBuf::from(rest.strip_prefix("//").unwrap_or(rest));
-            return path
-                .is_absolute()
-                .then_some(Self::File(path))
-                .ok_or(INVALID);
+            let file = rest.strip_prefix("//").unwrap_or(rest);
+            let is_path = file.starts_with('/') && path::check(file).is_ok();
+            return is_path.then(|| Self::File(file.into())).ok_or(INVALID);
         }
         let url: Uri = text.parse().map_err(|_| INVALID)?;
         if !matches!(url.scheme_str(), Some("http" | "https"))
@@ -302,7 +301,9 @@ impl JwksTrust {
             option("ssl.truststore.certificates"),
         ) {
             (None, None) => Ok(Self::System),
-            (Some(path), None) => Ok(Self::File(path.into())),
+            (Some(file), None) => path::check(file)
+                .map(|()| Self::File(file.into()))
+                .map_err(|why| format!("ssl.truststore.location in sasl.jaas.config: {why}")),
             (None, Some(pem)) => Ok(Self::Pem(pem.clone())),
             (Some(_), Some(_)) => Err("sasl.jaas.config has both ssl.truststore.location and \
                                        ssl.truststore.certificates: remove one of them"

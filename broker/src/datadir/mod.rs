@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use self::files::{is_empty, read, replace};
 pub use self::identity::{DataDirIdentity, FORMAT_VERSION, raise_format};
-use self::identity::{check_identity, new_identity, read_identity, write_identity};
+use self::identity::{IDENTITY_FILE, check_identity, new_identity, read_identity, write_identity};
 
 use crate::ids::{BrokerEpoch, NodeId};
 use crate::io::disk::{Disk, create_dir_durably};
@@ -26,6 +26,8 @@ const LOCK_FILE: &str = ".lock";
 const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
 /// This file exists while acknowledged records may not be on disk.
 const UNFLUSHED_FILE: &str = "unflushed";
+/// This file exists if the node found its cluster by the quorum variables of Kafka's images.
+const QUORUM_MARK_FILE: &str = "kafka-quorum";
 const WAL_DIR: &str = "wal";
 /// Name of the metadata log's folder, which is among those of the topics.
 pub(crate) const META: &str = "__meta";
@@ -81,6 +83,28 @@ fn io_error<'a>(
         path: path.to_owned(),
         source,
     }
+}
+
+/// What a folder shows of its node without being opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FoundNode {
+    /// Whether it has any log. A node that still waits for its cluster has none.
+    pub has_data: bool,
+    /// See [`DataDir::set_quorum_mark`].
+    pub has_quorum_mark: bool,
+}
+
+/// Returns `None` if no node has used the folder. Changes nothing.
+pub fn find_node(disk: &dyn Disk, path: &Path) -> Result<Option<FoundNode>, DataDirError> {
+    let has = |name| {
+        disk.exists(&path.join(name))
+            .map_err(io_error("look in", path))
+    };
+    let found = FoundNode {
+        has_data: !is_empty(disk, &path.join(WAL_DIR))?,
+        has_quorum_mark: has(QUORUM_MARK_FILE)?,
+    };
+    Ok((found.has_data || has(IDENTITY_FILE)?).then_some(found))
 }
 
 /// An open data folder. It is locked against other processes until this is dropped.
@@ -224,6 +248,26 @@ impl DataDir {
         write_identity(self.disk.as_ref(), &self.path, &self.identity, true)
     }
 
+    /// Records whether the node finds its cluster by the quorum variables of Kafka's images. Without the
+    /// mark, a later start can't tell it from a node that an earlier release started alone with the
+    /// same variables. Call this before the node forms or joins a cluster.
+    pub fn set_quorum_mark(&self, has_quorum_variables: bool) -> Result<(), DataDirError> {
+        let has_mark = self.disk.exists(&self.path.join(QUORUM_MARK_FILE));
+        match (
+            has_mark.map_err(io_error("look in", &self.path))?,
+            has_quorum_variables,
+        ) {
+            (false, true) => replace(
+                self.disk.as_ref(),
+                &self.path,
+                QUORUM_MARK_FILE,
+                b"the cluster was found by Kafka's quorum variables\n",
+            ),
+            (true, false) if !self.formed => self.remove(QUORUM_MARK_FILE),
+            _ => Ok(()),
+        }
+    }
+
     /// The broker epoch of the last run, if it ended with a clean shutdown. `None` at the first
     /// start and after a crash.
     pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
@@ -323,7 +367,6 @@ impl Drop for DataDir {
 
 #[cfg(test)]
 mod tests {
-    use super::identity::IDENTITY_FILE;
     use super::*;
     use crate::io::disk::sim::SimDisk;
 

@@ -2,10 +2,12 @@
 //! (`node`), and the Kafka listeners. If any task ends by itself, the process ends too.
 
 mod listeners;
+mod machine;
 mod network;
 mod quick_start;
 mod system;
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -33,6 +35,8 @@ use crate::node::{Io, NodeError, Planes, PlanesOptions, failed, refused, wal_opt
 use crate::raft::{self, RaftRunMode};
 use crate::wal;
 
+pub use machine::ThisMachine;
+
 /// Maximum duration of an orderly shutdown. The next start recovers what was not finished.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a start waits for a data folder that is in use, because the process that uses it may be
@@ -51,6 +55,9 @@ pub async fn run(config: NodeConfig, log_level: LogLevelHandle) -> Result<(), No
     system::disable_huge_pages();
     for name in &config.without_effect {
         tracing::warn!(setting = name, "this setting has no effect on this node");
+    }
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
     }
     let mut server = tokio::select! {
         server = Server::start(config, log_level) => server?,
@@ -87,6 +94,8 @@ fn program_name() -> String {
 /// A running node that serves clients.
 struct Server {
     cluster_id: String,
+    /// The absolute path.
+    data_dir: String,
     /// The address of the first listener.
     kafka_addr: SocketAddr,
     /// The names and addresses of all listeners.
@@ -138,6 +147,9 @@ impl Server {
 
         let cluster_id = dir.identity().cluster_id.clone();
         let network = network::peer_network(&config, &cluster_id, &mut http_tasks).await?;
+        let data_dir = std::path::absolute(dir.path()).map_err(failed)?;
+        dir.set_quorum_mark(config.has_quorum_variables)
+            .map_err(failed)?;
         let clock = Arc::new(SystemClock::start());
         let settings = Arc::new(Settings::new(config));
         let files = system::FileBudget::for_process();
@@ -178,6 +190,7 @@ impl Server {
         readiness.set(BrokerState::Ready);
         Ok(Self {
             cluster_id,
+            data_dir: data_dir.display().to_string(),
             kafka_addr,
             listeners,
             is_open,
@@ -202,6 +215,7 @@ impl Server {
             wal = %self.planes.addresses.wal,
             grpc = %self.planes.addresses.grpc,
             http = %self.http_addr,
+            data_dir = self.data_dir,
             ms = start_duration.as_millis() as u64,
             "ready"
         );
@@ -245,7 +259,17 @@ async fn open_data_dir(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<Data
         );
         blocking(move || DataDir::open(disk, &path, node, cluster_id.as_deref(), Uuid::new_v4))
     };
-    retry_while_in_use(open).await.map_err(refused)
+    retry_while_in_use(open).await.map_err(|error| match &error {
+        DataDirError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied => {
+            refused(format!(
+                "{error}; this process runs as user {}, who must be able to write to the data directory {}: change its \
+                 owner, or run the node as its owner",
+                rustix::process::geteuid().as_raw(),
+                config.data_dir.display()
+            ))
+        }
+        _ => refused(error),
+    })
 }
 
 /// Repeats the attempt to open a data folder while another process uses it, for a limited time.

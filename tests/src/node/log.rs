@@ -38,8 +38,8 @@ impl NodeLog {
         }
     }
 
-    /// Waits for the line `ready`, which names the node's addresses.
-    pub(super) fn wait_for_ready_line(&mut self) -> Value {
+    /// Waits for the line `ready`, which names the node's addresses. The error has the log.
+    pub(super) fn wait_for_ready_line(&mut self) -> Result<Value, String> {
         let startup_lines = self.startup_lines.get_mut().expect("no thread panicked");
         let startup_lines = startup_lines.take().expect("this is the first wait");
         let mut log = String::new();
@@ -51,11 +51,11 @@ impl NodeLog {
                 Ok(line) => {
                     let event: Value = serde_json::from_str(&line).unwrap_or_default();
                     if event["message"] == "ready" {
-                        return event;
+                        return Ok(event);
                     }
                     log = log + &line + "\n";
                 }
-                Err(why) => panic!("the node did not become ready ({why}):\n{log}"),
+                Err(why) => return Err(format!("{why}\n{log}")),
             }
         }
     }

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::command::{
     CommandOutput, chronik_binary, remove_test_variables, run_chronik_with_input, send_signal,
 };
-use crate::wait::WAIT_TIMEOUT;
+use crate::wait::{WAIT_TIMEOUT, wait_for};
 use log::NodeLog;
 
 /// Configures a node before its first start.
@@ -25,6 +25,8 @@ pub struct NodeBuilder {
     host: Option<String>,
     binary: Option<PathBuf>,
     command_prefix: Vec<String>,
+    /// The working directory and the variables.
+    container: Option<(PathBuf, Vec<(String, String)>)>,
 }
 
 impl NodeBuilder {
@@ -54,6 +56,17 @@ impl NodeBuilder {
     #[must_use]
     pub fn command_prefix(mut self, prefix: &[&str]) -> Self {
         self.command_prefix = prefix.iter().map(|&word| word.to_owned()).collect();
+        self
+    }
+
+    /// Leaves the data folder and the addresses for clients and for Raft to these variables.
+    #[must_use]
+    pub fn container(mut self, working_dir: &Path, variables: &[(&str, &str)]) -> Self {
+        let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
+        self.container = Some((
+            working_dir.to_owned(),
+            variables.iter().map(owned).collect(),
+        ));
         self
     }
 
@@ -164,17 +177,16 @@ impl Node {
             }
         };
         remove_test_variables(&mut command);
-        command
-            .args(["start", "--log-format", "json"])
-            .arg("--data-dir")
-            .arg(&self.data_dir);
+        command.args(["start", "--log-format", "json"]);
+        let mut ports = vec![("wal-receiver", self.ports.wal), ("http", self.ports.http)];
+        if let Some((working_dir, variables)) = &self.builder.container {
+            command.current_dir(working_dir).envs(variables.clone());
+        } else {
+            command.arg("--data-dir").arg(&self.data_dir);
+            ports.extend([("kafka", self.ports.kafka), ("grpc", self.ports.grpc)]);
+        }
         let host = self.host();
-        for (listener, port) in [
-            ("kafka", self.ports.kafka),
-            ("wal-receiver", self.ports.wal),
-            ("grpc", self.ports.grpc),
-            ("http", self.ports.http),
-        ] {
+        for (listener, port) in ports {
             command
                 .arg(format!("--{listener}-addr"))
                 .arg(format!("{host}:{port}"));
@@ -193,7 +205,23 @@ impl Node {
     /// Waits until a node that was started with [`spawn`](Self::spawn) is ready.
     pub fn wait_until_ready(&mut self) {
         let process = self.process.as_mut().expect("the node was spawned");
-        self.ports = Ports::from_ready_line(&process.log.wait_for_ready_line());
+        let ready = process.log.wait_for_ready_line();
+        let ready = ready.unwrap_or_else(|log| panic!("the node did not become ready: {log}"));
+        self.ports = Ports::from_ready_line(&ready);
+    }
+
+    /// Starts the node, asserts that it exits with code 2 before it is ready, and returns its log.
+    pub fn refusal(mut self) -> String {
+        self.spawn();
+        let process = self.process.as_mut().expect("the node was spawned");
+        let log = process.log.wait_for_ready_line();
+        let log = log.expect_err("the node is refused");
+        let status = wait_for("the node to exit", || {
+            process.child.try_wait().expect("the node is our child")
+        });
+        self.process = None;
+        assert_eq!(status.code(), Some(2), "{log}");
+        log
     }
 
     /// Kills the node with SIGKILL.

@@ -13,10 +13,14 @@ const MAX_BYTES: usize = 4096;
 
 pub(super) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
     let (source, password) = match file {
-        Some(path) => (
-            format!("--password-file {}", path.display()),
-            std::fs::File::open(path).and_then(only_line),
-        ),
+        Some(path) => match std::fs::File::open(path) {
+            Ok(file) => (
+                format!("--password-file {}", path.display()),
+                only_line(file),
+            ),
+            // What was given may be the password itself.
+            Err(why) => ("the file in --password-file".to_owned(), Err(why)),
+        },
         None if io::stdin().is_terminal() => ("the terminal".to_owned(), ask_twice(user)),
         None => ("standard input".to_owned(), only_line(io::stdin())),
     };

@@ -123,6 +123,43 @@ fn a_private_key_is_not_in_the_description_of_a_listener() {
 }
 
 #[test]
+fn a_key_in_place_of_a_path_is_refused_and_not_quoted() {
+    let key = "-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----";
+    let tls = "listeners: SSL://:1\nssl.keystore.location: /k\nlog.dirs: /d";
+    let jaas = format!(
+        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location=\"{}\";",
+        key.replace('\n', " ")
+    );
+    let oauth = "listeners: SASL_PLAINTEXT://:1\nsasl.enabled.mechanisms: OAUTHBEARER\n\
+                 sasl.oauthbearer.jwks.endpoint.url: file:///k";
+    let url = format!("file:///{key}");
+    for (yaml, name, value) in [
+        (tls, "ssl.key.location", key),
+        (tls, "ssl.keystore.location", key),
+        (tls, "ssl.certificate.location", key),
+        (tls, "ssl.truststore.location", key),
+        (tls, "listener.name.ssl.ssl.key.location", key),
+        (tls, "sasl.oauthbearer.assertion.private.key.file", key),
+        (tls, "tls_dir", key),
+        (tls, "http_tls_dir", key),
+        (tls, "data_dir", key),
+        (tls, "broker_rack_file", key),
+        (tls, "advertised_listeners_file", key),
+        (tls, "ssl.client.auth", key),
+        (oauth, "sasl.jaas.config", &jaas),
+        (oauth, "sasl.oauthbearer.jwks.endpoint.url", &url),
+    ] {
+        let error = load_from(yaml, &[], &[(name, value)])
+            .expect_err(name)
+            .to_string();
+        assert!(
+            error.contains(name) && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn listeners_that_cannot_work_are_refused() {
     let tls = "listeners: SSL://:1\nssl.keystore.location: /k\n";
     for (yaml, reason) in [
@@ -260,7 +297,8 @@ fn kafkas_variables_are_ignored_unless_only_they_configure_the_listeners() {
     let default = load_from("", &[], &[]).unwrap();
     let unrelated = [("KAFKA_NODE_ID", "x"), ("CLUSTER_ID", "y")];
     assert_eq!(load_from("", &unrelated, &[]).unwrap(), default);
-    let mut config = container("1@a:1,2@b:1,3@c:1", "kafka_addr: 0.0.0.0:9092");
+    let mut config = container("2@b:1", "kafka_addr: 0.0.0.0:9092");
+    assert!(config.warnings.remove(0).contains("not on a volume"));
     let reported = std::mem::take(&mut config.without_effect);
     assert_eq!(config, default);
     for (variable, _) in CONTAINER {

@@ -286,7 +286,7 @@ fn split_name<'a>(
 }
 
 /// Returns the words of a name in lower case, with dots between them.
-fn dotted(name: &str) -> String {
+pub(super) fn dotted(name: &str) -> String {
     let words = name.split(['.', '_', '-']).filter(|word| !word.is_empty());
     words.collect::<Vec<_>>().join(".").to_ascii_lowercase()
 }

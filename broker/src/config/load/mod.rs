@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use super::cluster::ExplicitIds;
 use super::error::ConfigError;
+use super::machine::{BlankMachine, Machine};
 use super::origin::ConfigOrigin;
 use super::{
     ClusterConfig, ConfigLayers, LinkSecurity, NODE_SETTINGS, NamedAddress, NodeConfig,
@@ -33,9 +34,19 @@ use sources::{RawSetting, read_environment, read_yaml, similar_name};
 /// The effective value of each setting that was given, by its canonical name.
 type EffectiveSettings = BTreeMap<&'static str, RawSetting>;
 
-/// Reads the configuration from the YAML file, the `CHRONIK_*` variables among `environment`, and
-/// the settings on the command line.
+/// Reads the configuration as [`load_on`] does, without looking at this machine.
 pub fn load(
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+    command_line: impl IntoIterator<Item = (String, String)>,
+) -> Result<NodeConfig, ConfigError> {
+    load_on(&BlankMachine, file, environment, command_line)
+}
+
+/// Reads the configuration of a node on `machine` from the YAML file, the `CHRONIK_*` and `KAFKA_*`
+/// variables among `environment`, and the settings on the command line.
+pub fn load_on(
+    machine: &dyn Machine,
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
     command_line: impl IntoIterator<Item = (String, String)>,
@@ -55,12 +66,7 @@ pub fn load(
         value,
         origin: ConfigOrigin::CommandLine,
     }));
-    let mut unused_variables = Vec::new();
-    let mut all = kafka_variables::read(&environment, &settings, &mut unused_variables);
-    all.extend(settings);
-    let mut config = build_config(all)?;
-    config.without_effect.extend(unused_variables);
-    Ok(config)
+    kafka_variables::configure(&environment, &settings, machine)
 }
 
 /// Checks whether a node with this environment could start with a configuration file. `text` is the
@@ -164,6 +170,7 @@ fn is_same_value(canonical_name: &str, one: &RawSetting, other: &RawSetting) -> 
 }
 
 fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
+    settings.iter().try_for_each(RawSetting::check_path)?;
     let has_prefix = |raw: &RawSetting| raw.name.starts_with(listeners::PREFIX);
     let (prefixed, settings): (Vec<_>, Vec<_>) = settings.into_iter().partition(has_prefix);
     let settings = effective_settings(settings)?;
@@ -181,6 +188,8 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
     let config = NodeConfig {
         listeners: listeners::listeners(&settings, &prefixed, &mut without_effect)?,
         without_effect,
+        warnings: Vec::new(),
+        has_quorum_variables: false,
         advertised_listeners_file: optional_setting(
             &settings,
             "advertised_listeners_file",

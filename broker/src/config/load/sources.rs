@@ -8,10 +8,14 @@ use super::listeners::PREFIX;
 use crate::config::error::ConfigError;
 use crate::config::origin::ConfigOrigin;
 use crate::config::{ConfigDefinition, NODE_SETTINGS, broker_definition, broker_definitions};
+use crate::io::path;
 
 /// The prefix of some of Chronik's own settings. The names of their variables do not repeat it:
 /// `CHRONIK_DURABILITY` sets `chronik.durability`.
 const OWN_PREFIX: &str = "chronik.";
+
+/// Stands for a secret in errors.
+const HIDDEN: &str = "[hidden]";
 
 /// A setting as it was given.
 #[derive(Debug, Clone)]
@@ -25,11 +29,33 @@ pub(super) struct RawSetting {
 impl RawSetting {
     /// Returns the value, or a placeholder if it is a secret.
     pub(super) fn displayed_value(&self) -> &str {
-        if broker_definition(&self.name).is_some_and(ConfigDefinition::sensitive) {
-            "[hidden]"
+        if broker_definition(&self.name).is_some_and(ConfigDefinition::sensitive)
+            || path::looks_secret(&self.value)
+        {
+            HIDDEN
         } else {
             &self.value
         }
+    }
+
+    /// Refuses a file's content where its path belongs, before any error or response can quote it.
+    pub(super) fn check_path(&self) -> Result<(), ConfigError> {
+        let last_word = self.name.rsplit(['.', '_']).next().unwrap_or_default();
+        if !["location", "file", "dir", "dirs", "path"].contains(&last_word) {
+            return Ok(());
+        }
+        let advice = match last_word {
+            "location" => {
+                "; PEM text belongs in ssl.keystore.key, ssl.keystore.certificate.chain or ssl.truststore.certificates"
+            }
+            _ => "",
+        };
+        path::check(&self.value).map_err(|why| ConfigError::InvalidValue {
+            name: self.name.clone(),
+            value: HIDDEN.to_owned(),
+            origin: self.origin.clone(),
+            reason: format!("{why}{advice}"),
+        })
     }
 }
 
@@ -253,7 +279,7 @@ pub(super) fn similar_name(unknown: &str) -> Option<&'static str> {
 }
 
 /// Returns the Levenshtein distance, counted in bytes.
-fn edit_distance(a: &str, b: &str) -> usize {
+pub(super) fn edit_distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], i + 1);
