@@ -99,7 +99,7 @@ fn postpone_without_descriptor<T: Default>(created: io::Result<T>, path: &Path) 
 
 impl SyncPass {
     fn sync(&self, context: &WalContext) -> Result<(), WalError> {
-        if self.files.len() > MAX_FILES_SYNCED_SINGLY {
+        if self.files.len() > MAX_FILES_SYNCED_SINGLY && context.disk.syncfs_reports_errors() {
             self.sync_together(context)
         } else {
             self.sync_singly(context)

@@ -187,6 +187,9 @@ impl WalTask {
             queue.wait_until_filled().await;
             loop {
                 tokio::time::sleep(round_delay()).await;
+                if let Some(delay) = self.shared.context.disk.simulated_delay() {
+                    delay.await;
+                }
                 if queue.is_closed() {
                     return;
                 }

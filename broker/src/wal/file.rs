@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 
 use super::deferred_writes::{DeferredWrites, Slices, split_at, total_len};
 use super::handle_cache::{CachedFile, EvictionPolicy, HandleCache};
@@ -20,6 +20,9 @@ use crate::io::disk::{DiskFile, OpenMode, ReadAt, is_full_error, is_out_of_descr
 /// write between two such positions in one large folio. Any other write needs several, and a third
 /// more CPU time.
 const WRITE_UNIT_BYTES: u64 = 64 << 10;
+
+/// The right to write to a file. It excludes other writers, but not readers.
+type WriteAccess<'a> = RwLockUpgradableReadGuard<'a, DeferredWrites>;
 
 /// A file that is written through the WAL.
 ///
@@ -36,9 +39,11 @@ pub struct WalFile {
     pub(super) truncations: AtomicU64,
     pub(super) writeback: Writeback,
     reserve_file: Arc<ReserveFile>,
-    /// Locked after the reserve file's `space` and before `state`; held while the deferred writes
-    /// are written.
-    deferred: Mutex<DeferredWrites>,
+    /// Locked after the reserve file's `space` and before `state`. Writers hold it as a
+    /// [`WriteAccess`] while they wait for the disk, and exclusively only to change memory, because
+    /// event loops read it.
+    deferred: RwLock<DeferredWrites>,
+    /// Never held while the disk is used.
     state: Mutex<FileState>,
     /// Whether a sync has failed. Held during a sync; no other lock is taken meanwhile.
     sync_failed: Mutex<bool>,
@@ -116,7 +121,7 @@ impl WalFile {
             truncations: AtomicU64::new(0),
             writeback: Writeback::default(),
             reserve_file,
-            deferred: Mutex::default(),
+            deferred: RwLock::default(),
             state: Mutex::default(),
             sync_failed: Mutex::default(),
             commit: Mutex::default(),
@@ -133,9 +138,17 @@ impl WalFile {
         self.open(OpenMode::Write, false)
     }
 
+    /// Like `handle`, but returns `WouldBlock` if opening the file may wait for the disk.
+    pub fn handle_without_waiting(&self) -> io::Result<Arc<dyn DiskFile>> {
+        if self.state.lock().handle.is_none() {
+            self.cache.disk.open(&self.path, OpenMode::ReadCached)?;
+        }
+        self.handle()
+    }
+
     /// The position of the first byte that is deferred. `None` if the file itself has all bytes.
     pub fn deferred_from(&self) -> Option<u64> {
-        let deferred = self.deferred.lock();
+        let deferred = self.deferred.read();
         (!deferred.is_empty()).then(|| deferred.start())
     }
 
@@ -145,12 +158,18 @@ impl WalFile {
             self.recently_used.store(true, Ordering::Relaxed);
         }
         let mut state = self.state.lock();
-        let handle = if let Some(handle) = &state.handle {
-            handle.clone()
-        } else {
-            let handle = self.cache.with_descriptor(|| self.open_on_disk(mode))?;
-            state.handle = Some(handle.clone());
-            handle
+        let handle = loop {
+            if let Some(handle) = &state.handle {
+                break handle.clone();
+            }
+            let retirements = state.retirements;
+            drop(state);
+            let opened = self.cache.with_descriptor(|| self.open_on_disk(mode))?;
+            state = self.state.lock();
+            // After a retirement, the path may lead to another file.
+            if state.retirements == retirements {
+                state.handle.get_or_insert(opened);
+            }
         };
         state.writing |= to_write;
         let new = !std::mem::replace(&mut state.cached, true);
@@ -188,7 +207,7 @@ impl WalFile {
         start: u64,
     ) -> Result<Option<Refusal>, WalError> {
         let _ordinary_write = self.reserve_file.begin_write();
-        let mut deferred = self.deferred.lock();
+        let mut deferred = self.deferred.upgradable_read();
         let end = start + total_len(parts) as u64;
         let last_unit = end - end % WRITE_UNIT_BYTES;
         if last_unit <= start {
@@ -213,7 +232,7 @@ impl WalFile {
     /// from `refused_from` on.
     fn write_now(
         &self,
-        deferred: &mut DeferredWrites,
+        deferred: &mut WriteAccess<'_>,
         parts: &[IoSlice<'_>],
         start: u64,
         refused_from: u64,
@@ -262,7 +281,7 @@ impl WalFile {
     /// Defers a small append, if the reserve file has space for it and the file is open, so that
     /// writing it later needs neither a descriptor nor a new directory entry. Counts as a write,
     /// which keeps the file open until it is synced.
-    fn defer(&self, deferred: &mut DeferredWrites, parts: &[IoSlice<'_>], start: u64) -> bool {
+    fn defer(&self, deferred: &mut WriteAccess<'_>, parts: &[IoSlice<'_>], start: u64) -> bool {
         let bytes = deferred.len() + total_len(parts);
         let mut state = self.state.lock();
         if state.handle.is_none()
@@ -274,7 +293,8 @@ impl WalFile {
             return false;
         }
         state.writes += 1;
-        deferred.extend(parts, start);
+        drop(state);
+        deferred.with_upgraded(|deferred| deferred.extend(parts, start));
         true
     }
 
@@ -293,7 +313,7 @@ impl WalFile {
     /// Like `write_deferred`, but fails if the disk is full instead of using the reserve file's
     /// space.
     fn try_write_deferred(&self) -> io::Result<u64> {
-        let mut deferred = self.deferred.lock();
+        let mut deferred = self.deferred.upgradable_read();
         if !deferred.is_empty() {
             let handle = self.handle_if_open();
             let handle = handle.expect("a file with deferred writes stays open until it is synced");
@@ -303,13 +323,13 @@ impl WalFile {
         Ok(self.state.lock().writes)
     }
 
-    fn clear_deferred(&self, deferred: &mut DeferredWrites) {
+    fn clear_deferred(&self, deferred: &mut WriteAccess<'_>) {
         if deferred.is_empty() {
             return;
         }
         self.reserve_file
             .release(disk_space_for(deferred.len()), &self.weak_self);
-        deferred.clear();
+        deferred.with_upgraded(DeferredWrites::clear);
     }
 
     /// Makes all writes so far durable, deferred ones included, but not the file's name.
@@ -381,7 +401,7 @@ impl WalFile {
     /// Resets the state after a retirement, because the caller may now change or delete the file.
     pub(super) fn reset_after_retire(&self) {
         assert!(
-            self.deferred.lock().is_empty(),
+            self.deferred.upgradable_read().is_empty(),
             "a file has no deferred writes when it is retired"
         );
         let mut state = self.state.lock();
@@ -418,8 +438,7 @@ impl DeferringFile for WalFile {
 
 impl CachedFile for WalFile {
     fn evict(&self, policy: EvictionPolicy) -> bool {
-        // If the lock is taken, the file may be about to be opened. The thread that opens it may
-        // even be this one, looking for a file descriptor.
+        // If the lock is taken, the file is in use.
         let Some(mut state) = self.state.try_lock() else {
             return false;
         };
@@ -438,7 +457,8 @@ impl CachedFile for WalFile {
 /// Reads the file together with its deferred writes.
 impl ReadAt for WalFile {
     fn len(&self) -> io::Result<u64> {
-        let deferred = self.deferred.lock();
+        // Waits for a write in progress, which may still be taken back.
+        let deferred = self.deferred.upgradable_read();
         if deferred.is_empty() {
             self.handle()?.len()
         } else {
@@ -447,14 +467,15 @@ impl ReadAt for WalFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.read_with(buffer, position, |file, buffer| {
-            file.read_at(buffer, position)
+        self.read_with(buffer, position, |buffer| {
+            self.handle()?.read_at(buffer, position)
         })
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.read_with(buffer, position, |file, buffer| {
-            file.read_cached_at(buffer, position)
+        self.read_with(buffer, position, |buffer| {
+            self.handle_without_waiting()?
+                .read_cached_at(buffer, position)
         })
     }
 }
@@ -464,10 +485,10 @@ impl WalFile {
         &self,
         buffer: &mut [u8],
         position: u64,
-        read: impl FnOnce(&dyn DiskFile, &mut [u8]) -> io::Result<usize>,
+        read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
         let in_file = {
-            let deferred = self.deferred.lock();
+            let deferred = self.deferred.read();
             if deferred.is_empty() {
                 buffer.len()
             } else if position >= deferred.start() {
@@ -477,7 +498,7 @@ impl WalFile {
                     .map_or(buffer.len(), |bytes| bytes.min(buffer.len()))
             }
         };
-        read(&*self.handle()?, &mut buffer[..in_file])
+        read(&mut buffer[..in_file])
     }
 }
 

@@ -374,10 +374,12 @@ impl ReplayTargets<'_> {
 
     fn sync_all(&self) -> Result<(), WalError> {
         if self.paths.len() > self.open.len().min(MAX_FILES_SYNCED_SINGLY) {
-            return self
-                .syncfs_handle
-                .sync_filesystem()
-                .context("sync the file system of", self.root);
+            let synced = if self.disk.syncfs_reports_errors() {
+                self.syncfs_handle.sync_filesystem()
+            } else {
+                self.disk.sync_filesystem(self.root)
+            };
+            return synced.context("sync the file system of", self.root);
         }
         for (path, file) in &self.open {
             file.sync_data().context("sync", path)?;

@@ -4,12 +4,15 @@ pub mod aligned;
 pub mod real;
 mod region;
 pub mod sim;
+mod syncfs;
+pub mod watched;
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use rustix::io::Errno;
 
 pub use self::region::{FileRegion, RegionFile};
@@ -72,14 +75,23 @@ pub trait Disk: Send + Sync + 'static {
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Makes the entries of a folder durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes all data and names in the file system that contains `path` durable (syncfs).
+    /// Makes all data and names below the folder `path` durable, with `syncfs` if that reports errors.
     fn sync_filesystem(&self, path: &Path) -> io::Result<()>;
+    /// Whether [`DiskFile::sync_filesystem`] fails if data was lost. If not, it must not be used.
+    fn syncfs_reports_errors(&self) -> bool {
+        true
+    }
     /// Free space for files below `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
     /// Locks a file against other processes until the returned guard is dropped. Returns
     /// `WouldBlock` if another process holds the lock. If the file is removed meanwhile, the new
     /// file at `path` is locked instead.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>>;
+    /// For the simulation, whose only thread must not block: what a task awaits before it uses a
+    /// disk that is slow or hangs. A real disk blocks in the operation instead.
+    fn simulated_delay(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 }
 
 /// A file that can be read at any position, without a shared cursor.
@@ -91,7 +103,7 @@ pub trait ReadAt: Send + Sync {
     /// Reads at most `buffer.len()` bytes. Returns 0 at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
     /// Like [`Self::read_at`], but never waits for the disk: returns `WouldBlock` if the first byte
-    /// is not in memory. Where the operating system does not support that, it may wait.
+    /// is not in memory, or if the file system can't tell.
     fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
 
     /// Reads exactly `buffer.len()` bytes. Returns `UnexpectedEof` if the file ends before.
@@ -122,9 +134,9 @@ pub trait DiskFile: ReadAt {
     fn set_len(&self, length: u64) -> io::Result<()>;
     /// Makes the contents durable (fdatasync).
     fn sync_data(&self) -> io::Result<()>;
-    /// Like [`Disk::sync_filesystem`], for the file system that contains this file. Fails if any
-    /// write to the file system could not be written back since this file was opened, even if
-    /// another handle has reported the error already.
+    /// Makes the file system that contains this file durable (syncfs). Fails if any write to it
+    /// could not be written back since this file was opened, even if another handle has reported
+    /// the error already. See [`Disk::syncfs_reports_errors`].
     fn sync_filesystem(&self) -> io::Result<()>;
     /// Makes the contents and the metadata durable (fsync).
     fn sync_all(&self) -> io::Result<()>;

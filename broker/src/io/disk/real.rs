@@ -6,17 +6,18 @@ use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{
-    Advice, CWD, FlockOperation, Mode, OFlags, ResolveFlags, fadvise, flock, openat2, sendfile,
-    statvfs, syncfs,
+    Advice, CWD, FlockOperation, Mode, OFlags, ResolveFlags, fadvise, fcntl_setfl, flock, openat2,
+    sendfile, statvfs, syncfs,
 };
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use smallvec::SmallVec;
 
 use super::aligned::AlignedBuffer;
+use super::syncfs::{REPORTS_ERRORS, sync_tree};
 use super::{BLOCK_BYTES, DirEntry, Disk, DiskFile, OpenMode, ReadAt};
 use crate::io::clock::unix_ms;
 
@@ -45,7 +46,8 @@ impl Disk for RealDisk {
             }
             OpenMode::Direct => return Ok(Arc::new(RealFile(open_direct(path)?))),
         }
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        let file = options.open(path)?;
+        Ok(Arc::new(RealFile(without_access_times(file))))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -97,7 +99,15 @@ impl Disk for RealDisk {
     }
 
     fn sync_filesystem(&self, path: &Path) -> io::Result<()> {
-        Ok(syncfs(File::open(or_current_dir(path))?)?)
+        if self.syncfs_reports_errors() {
+            Ok(syncfs(File::open(or_current_dir(path))?)?)
+        } else {
+            sync_tree(or_current_dir(path))
+        }
+    }
+
+    fn syncfs_reports_errors(&self) -> bool {
+        *REPORTS_ERRORS
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
@@ -142,12 +152,21 @@ fn or_current_dir(path: &Path) -> &Path {
     }
 }
 
+/// Even a read from the page cache updates the access time of a file that was written, and for that
+/// it may wait for the file system's journal.
+fn without_access_times(file: File) -> File {
+    if let Err(error) = fcntl_setfl(&file, OFlags::NOATIME) {
+        tracing::trace!(%error, "reads update the access time of a file of another owner");
+    }
+    file
+}
+
 /// Every failure counts as `WouldBlock`, because kernels before 5.12 and some container runtimes
 /// refuse the call. An ordinary open then reports the real error, if there is one.
 fn open_cached(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
     openat2(CWD, path, flags, Mode::empty(), ResolveFlags::CACHED)
-        .map(File::from)
+        .map(|file| without_access_times(file.into()))
         .map_err(|_| io::ErrorKind::WouldBlock.into())
 }
 
@@ -204,8 +223,12 @@ impl ReadAt for RealFile {
             ) {
                 Err(Errno::INTR) => {}
                 // Old kernels and some file systems don't support the flag.
-                Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
-                    return self.read_at(buffer, position);
+                Err(error @ (Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL)) => {
+                    static LOGGED: Once = Once::new();
+                    LOGGED.call_once(|| {
+                        tracing::warn!(%error, "the file system does not support RWF_NOWAIT, so all reads go to other threads, which is slower");
+                    });
+                    return Err(io::ErrorKind::WouldBlock.into());
                 }
                 Ok(0) if !buffer.is_empty() => return check_end(position, self.len()?),
                 other => return Ok(other?),
@@ -311,6 +334,38 @@ impl DiskFile for RealFile {
 mod tests {
     use super::*;
 
+    fn supports_cached_reads(folder: &Path) -> bool {
+        let path = folder.join("probe");
+        fs::write(&path, "a").expect("written");
+        let file = File::open(path).expect("there");
+        let flags = ReadWriteFlags::NOWAIT;
+        preadv2(file, &mut [IoSliceMut::new(&mut [0])], 0, flags).is_ok()
+    }
+
+    #[test]
+    fn a_cached_read_would_block_where_the_file_system_cannot_tell() {
+        // Like ZFS and FUSE, procfs refuses the flag.
+        let file = RealDisk
+            .open(Path::new("/proc/self/cmdline"), OpenMode::Read)
+            .expect("there");
+        let read = file.read_cached_at(&mut [0], 0);
+        assert_eq!(read.map_err(|it| it.kind()), Err(io::ErrorKind::WouldBlock));
+        assert_eq!(file.read_at(&mut [0], 0).ok(), Some(1));
+    }
+
+    #[test]
+    fn a_read_does_not_write_the_access_time() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("f");
+        fs::write(&path, "a").expect("written");
+        let long_ago = fs::FileTimes::new().set_accessed(UNIX_EPOCH);
+        let changed = File::open(&path).and_then(|file| file.set_times(long_ago));
+        changed.expect("changed");
+        let file = RealDisk.open(&path, OpenMode::Write).expect("there");
+        file.read_exact_at(&mut [0], 0).expect("read");
+        assert_eq!(fs::metadata(&path).expect("there").atime(), 0);
+    }
+
     #[test]
     fn vectored_writes_of_any_number_of_parts_arrive_whole() {
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -346,7 +401,7 @@ mod tests {
         file.evict_before(u64::from(u32::MAX)).expect("evicted");
         // A file system in memory evicts nothing, and others may not tell what is cached.
         let probe = file.read_cached_at(&mut [0], 0);
-        if probe.is_ok() {
+        if probe.is_ok() || !supports_cached_reads(folder.path()) {
             eprintln!("skipped: the page cache is not visible here");
             return;
         }
@@ -406,6 +461,10 @@ mod tests {
     #[test]
     fn a_cached_read_gives_what_the_page_cache_holds_and_waits_for_nothing_else() {
         let folder = tempfile::tempdir().expect("a temporary folder");
+        if !supports_cached_reads(folder.path()) {
+            eprintln!("skipped: the page cache is not visible here");
+            return;
+        }
         let path = folder.path().join("f");
         let file = RealDisk.open(&path, OpenMode::CreateNew).expect("made");
         file.write_all_at(&[IoSlice::new(&vec![7; 1 << 20])], 0)
@@ -426,7 +485,7 @@ mod tests {
         fadvise(File::open(&path).expect("there"), 0, None, Advice::DontNeed).expect("dropped");
         match file.read_cached_at(&mut bytes, 0) {
             Err(error) => assert_eq!(error.kind(), io::ErrorKind::WouldBlock),
-            // File systems in memory, and those without support for it, read in any case.
+            // The kernel may keep pages in spite of the advice.
             Ok(read) => assert_eq!(bytes[..read], vec![7; read]),
         }
     }

@@ -36,6 +36,9 @@ impl Log {
             _ => return Ok(None),
         };
         let error = || LogError::io("reading", file.path());
+        if source == ReadSource::PageCache {
+            file.wal_file().handle_without_waiting().map_err(error())?;
+        }
         // Pinned before any header is read, so that a truncation meanwhile invalidates the region.
         let Some(pinned) = file.wal_file().pin().map_err(error())? else {
             return Ok(None);

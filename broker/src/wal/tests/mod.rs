@@ -1,11 +1,13 @@
 //! Tests of the WAL on simulated and real disks.
 
+mod blocked;
 mod crash;
 mod deferred;
 mod descriptors;
 mod direct;
 mod faults;
 mod inline_commit;
+mod old_kernel;
 mod threads;
 mod writeback;
 

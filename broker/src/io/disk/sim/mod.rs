@@ -4,8 +4,9 @@
 //! Only synced data is durable. A crash keeps a random subset of the unsynced sectors, file lengths
 //! and names, chosen by a seed, so writes are lost, reordered and torn. Each changing operation has
 //! a fault point before and after it, at which the machine can crash. Errors can be injected, and
-//! the space can be limited.
+//! the space can be limited. `delays` makes the disk slow, or lets it hang.
 
+mod delays;
 mod file;
 mod names;
 
@@ -15,10 +16,14 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use tokio::sync::watch;
 
+use self::delays::Block;
+pub use self::delays::{BlockedOperation, Speed};
 use self::file::FileData;
 use self::names::{DirectoryTree, Inode, NodeKind};
 use super::{BLOCK_BYTES, DirEntry, Disk, DiskFile, OpenMode, ReadAt};
@@ -61,6 +66,9 @@ struct State {
     faults: Vec<Fault>,
     /// A part of a path, and what happens before the next read of such a file.
     before_read: Option<(String, Box<dyn FnOnce() + Send>)>,
+    block: Option<Block>,
+    /// Whether `syncfs` hides errors, as before Linux 5.8.
+    has_old_kernel: bool,
     capacity: Option<u64>,
     used: u64,
     operations: u64,
@@ -76,6 +84,7 @@ struct State {
 #[derive(Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
+    speed: watch::Sender<Speed>,
 }
 
 impl Default for SimDisk {
@@ -110,6 +119,8 @@ impl SimDisk {
             locks: BTreeSet::new(),
             faults: Vec::new(),
             before_read: None,
+            block: None,
+            has_old_kernel: false,
             capacity,
             used,
             operations: 0,
@@ -120,7 +131,23 @@ impl SimDisk {
         };
         Self {
             state: Arc::new(Mutex::new(state)),
+            speed: watch::Sender::default(),
         }
+    }
+
+    /// The same device with other contents.
+    fn restarted(
+        &self,
+        state: &State,
+        files: BTreeMap<Inode, FileData>,
+        names: DirectoryTree,
+    ) -> Self {
+        let disk = Self {
+            speed: self.speed.clone(),
+            ..Self::from_parts(files, names, state.capacity)
+        };
+        disk.state.lock().has_old_kernel = state.has_old_kernel;
+        disk.with_clock(state.clock.clone())
     }
 
     /// Number of fault points so far. Each changing operation has two, one before and one after it.
@@ -157,7 +184,7 @@ impl SimDisk {
             .into_iter()
             .map(|inode| (inode, state.files[&inode].after_power_loss(&mut random)))
             .collect();
-        Self::from_parts(files, names, state.capacity).with_clock(state.clock.clone())
+        self.restarted(&state, files, names)
     }
 
     /// The disk after the process was killed while the machine kept running. All writes are there,
@@ -167,8 +194,7 @@ impl SimDisk {
         let mut state = self.state.lock();
         state.crashed = true;
         // A power loss may still undo an unsynced removal, so removed files are kept too.
-        Self::from_parts(state.files.clone(), state.names.clone(), state.capacity)
-            .with_clock(state.clock.clone())
+        self.restarted(&state, state.files.clone(), state.names.clone())
     }
 
     /// Sets the clock from which files get their times.
@@ -188,6 +214,11 @@ impl SimDisk {
     /// `WouldBlock`.
     pub fn set_cold(&self, cold: bool) {
         self.state.lock().cold = cold;
+    }
+
+    /// Makes [`DiskFile::sync_filesystem`] hide errors, as `syncfs` does before Linux 5.8.
+    pub fn use_old_kernel(&self) {
+        self.state.lock().has_old_kernel = true;
     }
 
     /// Total size of all files.
@@ -219,6 +250,7 @@ impl SimDisk {
         path: &Path,
         body: impl FnOnce(&mut State) -> io::Result<T>,
     ) -> io::Result<T> {
+        self.wait_if_blocked(operation, path);
         let mut state = self.state.lock();
         state.pass_fault_point()?;
         state.take_injected_fault(operation, path)?;
@@ -390,6 +422,14 @@ impl Disk for SimDisk {
             state.files.values_mut().for_each(FileData::sync);
             Ok(())
         })
+    }
+
+    fn syncfs_reports_errors(&self) -> bool {
+        !self.state.lock().has_old_kernel
+    }
+
+    fn simulated_delay(&self) -> Option<BoxFuture<'static, ()>> {
+        self.delay()
     }
 
     fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
@@ -577,7 +617,12 @@ impl DiskFile for SimFile {
     }
 
     fn sync_filesystem(&self) -> io::Result<()> {
-        self.disk.sync_filesystem(&self.path)
+        let synced = self.disk.sync_filesystem(&self.path);
+        if self.disk.syncfs_reports_errors() {
+            synced
+        } else {
+            Ok(())
+        }
     }
 
     fn sync_all(&self) -> io::Result<()> {

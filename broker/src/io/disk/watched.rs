@@ -1,0 +1,322 @@
+//! A disk that records which of its operations are running, so that a watchdog can notice a stall
+//! without touching the disk.
+
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+
+use super::{DirEntry, Disk, DiskFile, OpenMode, ReadAt};
+use crate::io::clock::Clock;
+
+/// An operation that has not ended yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunningOperation {
+    /// A noun, such as "sync".
+    pub kind: &'static str,
+    pub path: Arc<Path>,
+    pub age: Duration,
+    /// The part of `age` since the disk last made a write durable. An operation on much data may take
+    /// long on a disk that works.
+    pub without_progress: Duration,
+}
+
+#[derive(Default)]
+struct Operations {
+    /// The kind, the path and the start of each running operation, in the order of their starts.
+    running: BTreeMap<u64, (&'static str, Arc<Path>, Duration)>,
+    started: u64,
+    last_progress: Duration,
+}
+
+/// The running operations of a [`WatchedDisk`].
+pub struct DiskMonitor {
+    clock: Arc<dyn Clock>,
+    /// Never held during an operation.
+    operations: Mutex<Operations>,
+}
+
+/// Counts an operation as running until it is dropped.
+struct OperationGuard {
+    monitor: Arc<DiskMonitor>,
+    number: u64,
+}
+
+impl Drop for OperationGuard {
+    fn drop(&mut self) {
+        self.monitor.operations.lock().running.remove(&self.number);
+    }
+}
+
+impl DiskMonitor {
+    pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(Self {
+            clock,
+            operations: Mutex::default(),
+        })
+    }
+
+    /// The operation that has been running longest. Never waits for the disk.
+    pub fn oldest_operation(&self) -> Option<RunningOperation> {
+        let now = self.clock.monotonic();
+        let operations = self.operations.lock();
+        let (kind, path, start) = operations.running.values().next()?;
+        Some(RunningOperation {
+            kind,
+            path: path.clone(),
+            age: now.saturating_sub(*start),
+            without_progress: now.saturating_sub(operations.last_progress.max(*start)),
+        })
+    }
+
+    fn begin(self: &Arc<Self>, kind: &'static str, path: Arc<Path>) -> OperationGuard {
+        let now = self.clock.monotonic();
+        let mut operations = self.operations.lock();
+        operations.started += 1;
+        let number = operations.started;
+        operations.running.insert(number, (kind, path, now));
+        OperationGuard {
+            monitor: self.clone(),
+            number,
+        }
+    }
+
+    fn note_progress(&self) {
+        let now = self.clock.monotonic();
+        self.operations.lock().last_progress = now;
+    }
+}
+
+/// Passes all operations on to another disk, and reports those that may wait to a [`DiskMonitor`].
+pub struct WatchedDisk {
+    disk: Arc<dyn Disk>,
+    monitor: Arc<DiskMonitor>,
+}
+
+impl WatchedDisk {
+    pub fn new(disk: Arc<dyn Disk>, monitor: Arc<DiskMonitor>) -> Self {
+        Self { disk, monitor }
+    }
+
+    fn watch<'a, T>(
+        &self,
+        kind: &'static str,
+        path: &'a Path,
+        operation: impl FnOnce(&'a Path) -> T,
+    ) -> T {
+        let _running = self.monitor.begin(kind, path.into());
+        operation(path)
+    }
+}
+
+impl Disk for WatchedDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let shared_path: Arc<Path> = path.into();
+        let _running =
+            (mode != OpenMode::ReadCached).then(|| self.monitor.begin("open", shared_path.clone()));
+        Ok(Arc::new(WatchedFile {
+            file: self.disk.open(path, mode)?,
+            path: shared_path,
+            monitor: self.monitor.clone(),
+            is_written: AtomicBool::new(false),
+        }))
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.watch("creation", path, |path| self.disk.create_dir_all(path))
+    }
+
+    fn make_private(&self, path: &Path) -> io::Result<()> {
+        self.watch("chmod", path, |path| self.disk.make_private(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.watch("rename", from, |from| self.disk.rename(from, to))
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.watch("removal", path, |path| self.disk.remove_file(path))
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.watch("removal", path, |path| self.disk.remove_dir(path))
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.watch("removal", path, |path| self.disk.remove_dir_all(path))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.watch("listing", path, |path| self.disk.list(path))
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.watch("stat", path, |path| self.disk.exists(path))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.watch("sync", path, |path| self.disk.sync_dir(path))
+    }
+
+    fn sync_filesystem(&self, path: &Path) -> io::Result<()> {
+        self.watch("syncfs", path, |path| self.disk.sync_filesystem(path))
+    }
+
+    fn syncfs_reports_errors(&self) -> bool {
+        self.disk.syncfs_reports_errors()
+    }
+
+    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.watch("statfs", path, |path| self.disk.free_bytes(path))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
+        self.watch("lock", path, |path| self.disk.lock(path))
+    }
+
+    fn simulated_delay(&self) -> Option<BoxFuture<'static, ()>> {
+        let delay = self.disk.simulated_delay()?;
+        let running = self.monitor.begin("sync", Path::new("/").into());
+        Some(Box::pin(async move {
+            delay.await;
+            drop(running);
+        }))
+    }
+}
+
+struct WatchedFile {
+    file: Arc<dyn DiskFile>,
+    path: Arc<Path>,
+    monitor: Arc<DiskMonitor>,
+    /// Whether the next sync needs the disk. Any other may succeed although the disk hangs.
+    is_written: AtomicBool,
+}
+
+impl WatchedFile {
+    fn watch<T>(&self, kind: &'static str, operation: impl FnOnce(&dyn DiskFile) -> T) -> T {
+        let _running = self.monitor.begin(kind, self.path.clone());
+        operation(&*self.file)
+    }
+
+    fn sync(&self, sync: impl FnOnce(&dyn DiskFile) -> io::Result<()>) -> io::Result<()> {
+        let was_written = self.is_written.swap(false, Ordering::Relaxed);
+        self.watch("sync", sync)?;
+        if was_written {
+            self.monitor.note_progress();
+        }
+        Ok(())
+    }
+}
+
+impl ReadAt for WatchedFile {
+    fn len(&self) -> io::Result<u64> {
+        self.watch("stat", |file| file.len())
+    }
+
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.watch("read", |file| file.read_at(buffer, position))
+    }
+
+    fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_cached_at(buffer, position)
+    }
+}
+
+impl DiskFile for WatchedFile {
+    fn write_all_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.watch("write", |file| file.write_all_at(parts, position))?;
+        self.is_written.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
+        self.watch("sendfile", |file| file.send_to(socket, position, len))
+    }
+
+    fn load(&self, position: u64, len: usize) -> io::Result<()> {
+        self.watch("read", |file| file.load(position, len))
+    }
+
+    fn evict_before(&self, end: u64) -> io::Result<()> {
+        self.watch("fadvise", |file| file.evict_before(end))
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.watch("truncation", |file| file.set_len(length))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.sync(|file| file.sync_data())
+    }
+
+    fn sync_filesystem(&self) -> io::Result<()> {
+        self.watch("syncfs", |file| file.sync_filesystem())
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        self.sync(|file| file.sync_all())
+    }
+
+    fn modified_ms(&self) -> io::Result<i64> {
+        self.watch("stat", |file| file.modified_ms())
+    }
+
+    fn set_modified_ms(&self, ms: i64) -> io::Result<()> {
+        self.watch("write", |file| file.set_modified_ms(ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use super::*;
+    use crate::io::disk::sim::{Operation, SimDisk};
+
+    #[derive(Default)]
+    struct SecondsClock(AtomicU64);
+
+    impl Clock for SecondsClock {
+        fn wall_ms(&self) -> i64 {
+            0
+        }
+
+        fn monotonic(&self) -> Duration {
+            Duration::from_secs(self.0.load(Ordering::Relaxed))
+        }
+    }
+
+    #[test]
+    fn an_operation_ages_until_it_ends_and_only_syncs_of_writes_are_progress() {
+        let (sim, clock) = (SimDisk::new(), Arc::new(SecondsClock::default()));
+        let monitor = DiskMonitor::new(clock.clone());
+        let disk = WatchedDisk::new(Arc::new(sim.clone()), monitor.clone());
+        let open = |path| disk.open(Path::new(path), OpenMode::Create).expect("made");
+        let (stuck, other) = (open("/stuck"), open("/other"));
+        assert_eq!(monitor.oldest_operation(), None);
+        let oldest_at = |seconds| {
+            clock.0.store(seconds, Ordering::Relaxed);
+            let oldest = monitor.oldest_operation().expect("one is running");
+            assert_eq!((oldest.kind, &*oldest.path), ("sync", Path::new("/stuck")));
+            (oldest.age.as_secs(), oldest.without_progress.as_secs())
+        };
+        std::thread::scope(|threads| {
+            let blocked = sim.block(Operation::Sync, "stuck");
+            threads.spawn(|| stuck.sync_data().expect("synced"));
+            blocked.wait_until_reached();
+            assert_eq!(oldest_at(3), (3, 3));
+            other.sync_data().expect("synced");
+            assert_eq!(oldest_at(4), (4, 4), "that sync had nothing to write");
+            let written = other.write_all_at(&[IoSlice::new(b"a")], 0);
+            written.and_then(|()| other.sync_all()).expect("synced");
+            assert_eq!(oldest_at(6), (6, 2));
+        });
+        assert_eq!(monitor.oldest_operation(), None);
+    }
+}
