@@ -98,6 +98,7 @@ pub(super) fn run(args: StartArgs) -> Result<(), Failure> {
     let outcome = runtime.block_on(server::run(config, log_level));
     // The server has stopped in order. A thread that is still blocked is not worth waiting for.
     runtime.shutdown_background();
+    logging::flush();
     outcome.map_err(|why| match why {
         NodeError::Refused(why) => Failure::Usage(why),
         NodeError::Failed(why) => Failure::Failed(why),

@@ -5,11 +5,14 @@
 //! line nor control a terminal.
 
 mod filter;
+mod queue;
 #[cfg(test)]
 pub(crate) mod testing;
 
 use std::fmt;
 use std::io::{self, IsTerminal, stderr};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use tracing::Dispatch;
 use tracing_subscriber::field::RecordFields;
@@ -21,9 +24,22 @@ use tracing_subscriber::{Layer, Registry, reload};
 
 pub use self::filter::InvalidLogFilter;
 use self::filter::{LogFilter, is_empty, parse_filter};
+use self::queue::LineQueue;
 use crate::io::printable::{EscapingWriter, escape, escape_json};
 
 const DEFAULT_FILTER: &str = "info";
+/// How long a thread waits for its line to be written. Less than it takes to elect another Raft leader.
+const MAX_LINE_WAIT: Duration = Duration::from_millis(250);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+static LINES: LazyLock<Arc<LineQueue>> = LazyLock::new(|| {
+    LineQueue::start(stderr(), MAX_LINE_WAIT, |dropped| {
+        tracing::warn!(
+            dropped,
+            "log lines were dropped, because standard error was blocked"
+        );
+    })
+});
 
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -71,9 +87,14 @@ pub fn start(filter: Option<&str>, format: LogFormat) -> Result<LogLevelHandle, 
         (LogFormat::Json, _) | (LogFormat::Auto, false) => LineFormat::Json,
         (LogFormat::Text | LogFormat::Auto, has_colors) => LineFormat::Text { has_colors },
     };
-    let (dispatch, level) = subscriber(filter, format, stderr)?;
+    let (dispatch, level) = subscriber(filter, format, || LINES.line())?;
     dispatch.init();
     Ok(level)
+}
+
+/// Waits briefly for lines that are not written yet. To be called before the process ends.
+pub fn flush() {
+    LINES.drain(FLUSH_TIMEOUT);
 }
 
 fn subscriber<W: io::Write + 'static>(
