@@ -19,6 +19,7 @@
 //! - [`raw_connection`]: Kafka requests that no client would send;
 //! - [`network`], [`small_disk`], [`link_proxy`]: network partitions, full disks, recorded links;
 //! - [`memory_cgroup`]: a memory limit;
+//! - [`volume`]: real file systems on a device that is slow, hangs or loses power;
 //! - [`wait_for`] and [`wait_until`]: waiting for a condition. Tests never sleep.
 
 pub mod certificates;
@@ -34,6 +35,7 @@ pub mod node;
 pub mod raw_connection;
 pub mod seeded_rng;
 pub mod small_disk;
+pub mod volume;
 pub mod wait;
 pub mod write_load;
 

@@ -31,6 +31,8 @@ pub struct WriteLoadOptions {
     pub min_record_bytes: usize,
     /// How long each writer waits after each record.
     pub pause: Duration,
+    /// The settings of the producer.
+    pub settings: &'static [(&'static str, &'static str)],
 }
 
 impl Default for WriteLoadOptions {
@@ -40,6 +42,11 @@ impl Default for WriteLoadOptions {
             replication_factor: 3,
             min_record_bytes: 0,
             pause: Duration::ZERO,
+            settings: &[
+                ("linger.ms", "1"),
+                ("socket.timeout.ms", "5000"),
+                ("topic.metadata.refresh.interval.ms", "200"),
+            ],
         }
     }
 }
@@ -64,12 +71,7 @@ impl WriteLoad {
         let factor = options.replication_factor;
         let min_insync = ("min.insync.replicas", if factor > 1 { "2" } else { "1" });
         create_topic(servers, TOPIC, PARTITIONS, factor, &[min_insync]).await;
-        let settings = [
-            ("linger.ms", "1"),
-            ("socket.timeout.ms", "5000"),
-            ("topic.metadata.refresh.interval.ms", "200"),
-        ];
-        let producer = create_producer(servers, &settings);
+        let producer = create_producer(servers, options.settings);
         let stop = Arc::new(AtomicBool::new(false));
         let acked: Arc<[AtomicU64]> = (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
         let writer = |partition| Writer {

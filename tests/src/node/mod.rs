@@ -5,7 +5,7 @@ mod log;
 mod memory;
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 
 use serde_json::Value;
@@ -234,6 +234,15 @@ impl Node {
     /// Stops the node with SIGTERM, and asserts that it exits in time and without an error.
     pub fn stop(&mut self) {
         self.signal("TERM");
+        let status = self.wait_for_exit();
+        assert!(
+            status.success(),
+            "the node failed when it stopped: {status}"
+        );
+    }
+
+    /// Waits until the node's process has ended.
+    pub fn wait_for_exit(&mut self) -> ExitStatus {
         let mut child = self.process.take().expect("the node is running").child;
         let (sender, receiver) = mpsc::channel();
         let waiter = std::thread::spawn(move || drop(sender.send(child.wait())));
@@ -242,10 +251,7 @@ impl Node {
             .expect("the node stops in time")
             .expect("the node is our child");
         waiter.join().expect("the waiter does not panic");
-        assert!(
-            status.success(),
-            "the node failed when it stopped: {status}"
-        );
+        status
     }
 
     /// Sends a signal to the node: `STOP` suspends it, `CONT` resumes it.

@@ -1,0 +1,246 @@
+//! Real file systems on devices that hang, are slow, or lose power. Needs root; see `tests/disk`.
+
+use std::time::{Duration, Instant};
+
+use chronik_tests::volume::Volume;
+use chronik_tests::write_load::{
+    ACKS_BETWEEN_FAULTS, ACKS_PER_PARTITION, PARTITIONS, TOPIC, WriteLoad, WriteLoadOptions,
+};
+use chronik_tests::{
+    Cluster, NO_REBALANCE_DELAY, Node, NodeBuilder, SeededRng, env_number, wait_until,
+};
+
+const ALL_NODES: [usize; 3] = [0, 1, 2];
+/// Longer than any wait of a test, so that no timeout of a leader or a client ends a stall.
+const NEVER_MS: &str = "300000";
+const PATIENT_PRODUCER: &[(&str, &str)] = &[
+    ("request.timeout.ms", NEVER_MS),
+    ("socket.timeout.ms", NEVER_MS),
+];
+const STALLED: &str = "the disk has stalled";
+
+/// Three nodes with a volume each, and a load.
+async fn start_cluster(volumes: &[Volume]) -> (Cluster, WriteLoad) {
+    let mut cluster = Cluster::build(3, |id, node| {
+        node.data_dir(&volumes[id].data_dir())
+            .set("replica.lag.time.max.ms", NEVER_MS)
+            .set("offsets.topic.num.partitions", "1")
+    });
+    cluster.start_all();
+    let options = WriteLoadOptions {
+        pause: Duration::from_millis(5),
+        settings: PATIENT_PRODUCER,
+        ..WriteLoadOptions::default()
+    };
+    let load = WriteLoad::start_with(&cluster, options).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    (cluster, load)
+}
+
+fn three_volumes() -> Option<Vec<Volume>> {
+    let file_systems = ["ext4", "xfs", "ext4"];
+    file_systems.into_iter().map(Volume::new).collect()
+}
+
+/// Makes one node the leader of all partitions.
+fn move_leaders_to(cluster: &Cluster, leader: usize) {
+    let replicas = ALL_NODES.map(|step| (leader + step) % 3);
+    let moves: Vec<_> = (0..PARTITIONS)
+        .map(|partition| (TOPIC, partition, &replicas[..]))
+        .collect();
+    cluster.start_reassignment(&moves);
+    cluster.wait_for_partitions(leader, TOPIC, "the new order", |it| it.replicas == replicas);
+    cluster.administer(&["elect"]).expect_success();
+    cluster.wait_for_partitions(leader, TOPIC, "the leader", |it| it.leader == Some(leader));
+}
+
+fn wait_until_stall_is_reported(node: &Node) {
+    wait_until("the node to be not ready", || {
+        let (status, reason) = node.http("GET", "/readyz", "");
+        status == 503 && reason.starts_with(STALLED)
+    });
+    assert_eq!(node.http("GET", "/livez", "").0, 200);
+    assert!(node.metrics().contains("\nchronik_disk_stalled 1"));
+    wait_until("the line in the log", || {
+        let lines = node.log_lines_containing(STALLED);
+        let data_dir = node.data_dir().to_string_lossy();
+        let mut paths = lines.iter().filter_map(|line| line["path"].as_str());
+        paths.any(|path| path.starts_with(&*data_dir))
+    });
+}
+
+fn wait_until_ready(node: &Node) {
+    wait_until("the node to be ready", || {
+        node.http("GET", "/readyz", "").0 == 200
+    });
+    assert!(node.metrics().contains("\nchronik_disk_stalled 0"));
+}
+
+/// Hangs a disk, and waits until each partition acknowledges more records than were under way.
+/// `leader` and `hung` count from the controller.
+async fn writes_resume_with_a_hung_disk(leader: usize, hung: usize) {
+    let Some(volumes) = three_volumes() else {
+        return;
+    };
+    let (cluster, load) = start_cluster(&volumes).await;
+    let controller = cluster.raft_leader(&ALL_NODES);
+    let [leader, hung, healthy] = [leader, hung, hung + 1].map(|step| (controller + step) % 3);
+    move_leaders_to(&cluster, leader);
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+
+    let (hang, since) = (volumes[hung].hang(), Instant::now());
+    load.wait_for_acks_per_partition(100).await;
+    println!("writes resumed after {:.1?}", since.elapsed());
+    wait_until_stall_is_reported(&cluster[hung]);
+    cluster.wait_for_partitions(healthy, TOPIC, "ISRs without the node", |it| {
+        it.is_led_by_other_than(hung) && !it.in_sync.contains(&hung)
+    });
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+
+    drop(hang);
+    wait_until_ready(&cluster[hung]);
+    cluster.wait_until_in_sync(healthy, TOPIC);
+    // The node that has come back must have everything.
+    move_leaders_to(&cluster, hung);
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    load.stop_and_verify(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_resume_while_the_disk_of_a_leader_hangs() {
+    writes_resume_with_a_hung_disk(1, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_resume_while_the_disk_of_a_follower_hangs() {
+    writes_resume_with_a_hung_disk(1, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_resume_while_the_disk_of_the_controller_hangs() {
+    writes_resume_with_a_hung_disk(0, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_disk_hangs_gives_up_after_sigterm() {
+    let Some(volumes) = three_volumes() else {
+        return;
+    };
+    let (mut cluster, load) = start_cluster(&volumes).await;
+    let hang = volumes[1].hang();
+    cluster[1].signal("TERM");
+    // The kernel keeps the threads that wait for the disk, but the main thread ends.
+    let status = format!("/proc/{}/status", cluster[1].pid());
+    wait_until("the end of the main thread", || {
+        std::fs::read_to_string(&status).is_ok_and(|it| it.contains("(zombie)"))
+    });
+    load.wait_for_acks_per_partition(100).await;
+    drop(hang);
+    assert_eq!(cluster[1].wait_for_exit().code(), Some(1));
+    cluster[1].start();
+    cluster.wait_until_in_sync(0, TOPIC);
+    load.stop_and_verify(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_disk_and_a_stall_of_all_disks_move_no_leader() {
+    let Some(volumes) = three_volumes() else {
+        return;
+    };
+    let (cluster, load) = start_cluster(&volumes).await;
+    let leaders = || {
+        let partitions = cluster.wait_until_in_sync(0, TOPIC);
+        partitions.iter().map(|it| it.leader).collect::<Vec<_>>()
+    };
+    let fencings = || {
+        let lines = cluster
+            .nodes()
+            .map(|it| it.log_lines_containing("fenced a node"));
+        lines.flatten().collect::<Vec<_>>()
+    };
+    let before = (leaders(), fencings());
+    let time = Duration::from_secs(env_number("CHRONIK_STALL_SECONDS", 7));
+
+    let slow = volumes[cluster.raft_leader(&ALL_NODES)].slow_down(Duration::from_millis(250));
+    load.run_for(time).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    drop(slow);
+
+    let hangs: Vec<_> = volumes.iter().map(Volume::hang).collect();
+    load.run_for(time).await;
+    wait_until_stall_is_reported(&cluster[cluster.partition_leader(0, TOPIC, 0)]);
+    drop(hangs);
+    cluster.nodes().for_each(wait_until_ready);
+    load.wait_for_acks_per_partition(ACKS_BETWEEN_FAULTS).await;
+    assert_eq!((leaders(), fencings()), before);
+    load.stop_and_verify(&cluster).await;
+}
+
+async fn start_single_node(volume: &Volume, min_record_bytes: usize) -> (Node, WriteLoad) {
+    let node = NodeBuilder::default()
+        .data_dir(&volume.data_dir())
+        .set_all(&[NO_REBALANCE_DELAY, ("offsets.topic.num.partitions", "1")])
+        .start();
+    let options = WriteLoadOptions {
+        replication_factor: 1,
+        min_record_bytes,
+        ..WriteLoadOptions::default()
+    };
+    let load = WriteLoad::start_with(&node, options).await;
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+    (node, load)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_keeps_its_partitions_and_resumes_with_its_disk() {
+    let Some(volume) = Volume::new("xfs") else {
+        return;
+    };
+    let (node, load) = start_single_node(&volume, 0).await;
+    let hang = volume.hang();
+    wait_until_stall_is_reported(&node);
+    let topic = node.run(&["topic", "describe", TOPIC, "--output", "json"]);
+    assert_eq!(topic.json()["partitions"][0]["leader"], 0);
+    drop(hang);
+    load.wait_for_acks_per_partition(ACKS_BETWEEN_FAULTS).await;
+    wait_until_ready(&node);
+    assert!(node.log_lines_containing("fenced").is_empty());
+    load.stop_and_verify(&node).await;
+}
+
+async fn acknowledged_records_survive_power_cuts(file_system: &str) {
+    let Some(volume) = Volume::new(file_system) else {
+        return;
+    };
+    let mut rng = SeededRng::new(env_number("CHRONIK_SEED", 1));
+    let (mut node, load) = start_single_node(&volume, 1_000).await;
+    for _ in 0..env_number("CHRONIK_POWER_CUTS", 2) {
+        load.wait_for_acks(ACKS_BETWEEN_FAULTS + rng.below(4_000) as u64)
+            .await;
+        let unsynced = volume.data_dir().with_file_name("unsynced");
+        std::fs::write(&unsynced, "a").expect("the volume is mounted");
+        volume.cut_power(&mut node);
+        assert_eq!(
+            std::fs::read_to_string(&unsynced).unwrap_or_default(),
+            "",
+            "the page cache is lost"
+        );
+        // Otherwise the next write would replace a file, and file systems flush that by themselves.
+        if unsynced.exists() {
+            std::fs::remove_file(&unsynced).expect("the volume is mounted");
+        }
+        node.start();
+    }
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+    load.stop_and_verify(&node).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn acknowledged_records_survive_power_cuts_on_ext4() {
+    acknowledged_records_survive_power_cuts("ext4").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn acknowledged_records_survive_power_cuts_on_xfs() {
+    acknowledged_records_survive_power_cuts("xfs").await;
+}
