@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 
 use super::cluster::ClusterConfig;
 use super::listeners::{ListenerConfig, SecurityProtocol};
@@ -97,6 +98,8 @@ pub struct NodeConfig {
     /// `None` if there is no authorizer, so that every client may do everything.
     pub authorizer: Option<AuthorizerConfig>,
     pub durability: Durability,
+    /// How long a disk operation may take before the disk counts as stalled.
+    pub disk_stall_timeout: Duration,
     /// Size limit of a produced batch's records after decompression.
     pub max_decompressed_batch_bytes: u32,
     /// The memory for the records in unsent responses.
@@ -297,6 +300,13 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         name: "allow.everyone.if.no.acl.found",
         default: "false",
         documentation: "Whether the authorizer allows everything on a resource for which there is no ACL.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.disk.stall.timeout.ms",
+        default: "5000",
+        documentation: "How long an operation may wait for the disk, 1000 at least. After that the node is not ready, \
+                        and other nodes take over its partitions and clients until the disk answers again.",
         synonyms: &[],
     },
     NodeSetting {

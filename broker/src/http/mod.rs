@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::io::net::tls::acceptor::ReloadingAcceptor;
 use crate::logging::LogLevelHandle;
+use crate::node::DiskWatchdog;
 use connections::HttpLimits;
 use metrics::{ExpositionFormat, NodeMetrics};
 
@@ -59,6 +60,8 @@ pub struct HttpState {
     pub readiness: Arc<Readiness>,
     /// Empty while the node starts.
     pub metrics: Arc<OnceLock<NodeMetrics>>,
+    /// Empty while the node starts.
+    pub disk: Arc<OnceLock<Arc<DiskWatchdog>>>,
     pub log_level: LogLevelHandle,
 }
 
@@ -85,7 +88,10 @@ fn router(state: HttpState) -> Router {
 
 async fn get_readiness(State(state): State<HttpState>) -> Response {
     match state.readiness.get() {
-        BrokerState::Ready => "ready\n".into_response(),
+        BrokerState::Ready => match state.disk.get().and_then(|disk| disk.problem()) {
+            None => "ready\n".into_response(),
+            Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n").into_response(),
+        },
         BrokerState::Starting => (StatusCode::SERVICE_UNAVAILABLE, "starting\n").into_response(),
         BrokerState::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response(),
     }

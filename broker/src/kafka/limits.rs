@@ -11,6 +11,8 @@ use crate::security::quota::QuotaWindow;
 pub struct ConnectionLimits {
     /// `max.connections`.
     pub max_connections: usize,
+    /// The file descriptors that all connections may use. See `OpenSockets`.
+    pub max_descriptors: usize,
     /// `max.connections.per.ip`.
     pub max_connections_per_ip: usize,
     /// `max.connections.per.ip.overrides`: names or addresses with their own limits.
@@ -47,6 +49,7 @@ impl Default for ConnectionLimits {
     fn default() -> Self {
         Self {
             max_connections: usize::MAX,
+            max_descriptors: usize::MAX,
             max_connections_per_ip: usize::MAX,
             max_connections_by_host: Vec::new(),
             max_creation_rate: None,

@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +18,7 @@ use super::handshake::{ClientStream, Handshake};
 use super::limits::ConnectionLimits;
 use super::listener_context::{ListenerContext, ListenerEvent};
 use super::metrics::{ListenerMetrics, ReasonLabel};
+use super::open_sockets::OpenSockets;
 use super::pending_connections::{PendingConnection, PendingConnections};
 use super::request_handler::{ApiRequestHandler, ResponseFuture};
 use super::request_memory::RequestMemory;
@@ -107,6 +108,8 @@ pub async fn serve<H: ApiRequestHandler>(
         pending: PendingConnections::new(limits.max_pending_connections),
         held: Arc::new(Semaphore::new(MAX_HELD_CONNECTIONS)),
         quotas: Arc::clone(&quotas),
+        sockets: OpenSockets::new(limits.max_descriptors),
+        withdrawn: handler.withdrawn(),
         context: Arc::new(ListenerContext {
             handler,
             memory: RequestMemory::new(&limits),
@@ -120,6 +123,7 @@ pub async fn serve<H: ApiRequestHandler>(
         Arc::clone(&connections.pending),
     );
     let mut apis_changed = context.handler.apis_changed();
+    let mut withdrawn = context.handler.withdrawn();
     // The connection that was accepted last, until it is served or closed.
     let mut next: Option<Accepted> = None;
     loop {
@@ -138,6 +142,11 @@ pub async fn serve<H: ApiRequestHandler>(
                 apis_changed = context.handler.apis_changed();
                 tracing::info!("closing client connections, so that clients learn the new APIs");
                 context.close_signal.swap(Arc::default()).trigger(ListenerEvent::Upgrade);
+            }
+            Ok(()) = withdrawn.changed() => {
+                if *withdrawn.borrow_and_update() {
+                    connections.abandon_all();
+                }
             }
             () = quotas.changed(), if next.is_some() => {}
             () = pending.make_room(), if next.is_some() => {}
@@ -192,13 +201,28 @@ struct Connections<H> {
     pending: Arc<PendingConnections>,
     held: Arc<Semaphore>,
     quotas: Arc<ConnectionQuotas>,
+    sockets: Arc<OpenSockets>,
+    withdrawn: watch::Receiver<bool>,
     context: Arc<ListenerContext<H>>,
 }
 
 impl<H: ApiRequestHandler> Connections<H> {
+    /// Closes all connections without waiting for their requests.
+    fn abandon_all(&self) {
+        let close_signal = self.context.close_signal.swap(Arc::default());
+        close_signal.trigger(ListenerEvent::DiskStalled);
+        self.sockets.shut_down_all();
+    }
+
     /// Serves or closes a connection. Returns it if it has to wait for room.
     fn admit(&mut self, accepted: Accepted) -> Option<Accepted> {
         let peer = accepted.peer;
+        if *self.withdrawn.borrow() {
+            tracing::debug!(%peer, "connection rejected: {}", ListenerEvent::DiskStalled);
+            let reason = ReasonLabel::DiskStalled;
+            self.context.metrics.connection_rejected(reason);
+            return None;
+        }
         if accepted.handshake.is_required() && self.pending.is_full() {
             log_delayed(peer, &"too many clients have not authenticated yet");
             return Some(accepted);
@@ -251,11 +275,12 @@ impl<H: ApiRequestHandler> Connections<H> {
         let metrics = Arc::clone(&context.metrics);
         metrics.accepted.inc();
         metrics.connections.inc();
+        let socket = self.sockets.add(&accepted.stream);
         let (thread, assignment) = self.threads.least_loaded();
         let connection = async move {
             let served = serve_connection(context, accepted, pending, slot).await;
             let (reason, unfinished) = served.unwrap_or_else(|reason| (reason, None));
-            drop(assignment);
+            drop((socket, assignment));
             metrics.connections.dec();
             metrics.connection_closed(reason.label());
             log_closed(&reason, peer, handshake.listener_name());

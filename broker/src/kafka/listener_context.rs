@@ -29,6 +29,9 @@ pub(super) enum ListenerEvent {
     /// Clients ask for the APIs once for each connection, so they must connect again to use new ones.
     #[error("the cluster was upgraded and has new APIs")]
     Upgrade,
+    /// Running requests get no response, because they may wait for the disk.
+    #[error("the disk has stalled, and other nodes have taken over")]
+    DiskStalled,
 }
 
 /// Tells connections to finish their requests and close. Connections check it at every wake-up, so

@@ -58,6 +58,8 @@ pub enum ReasonLabel {
     Shutdown,
     /// The cluster version was raised.
     Upgrade,
+    /// The node serves no clients while its disk is stalled.
+    DiskStalled,
     /// `max.connections.per.ip`.
     MaxConnectionsPerIp,
     /// The quota `connection_creation_rate`.
@@ -78,6 +80,7 @@ impl EncodeLabelValue for ReasonLabel {
             Self::Handler => "handler",
             Self::Shutdown => "shutdown",
             Self::Upgrade => "upgrade",
+            Self::DiskStalled => "disk_stalled",
             Self::MaxConnectionsPerIp => "max_connections_per_ip",
             Self::ConnectionCreationRate => "connection_creation_rate",
         };

@@ -26,6 +26,7 @@ mod listener_context;
 mod listener_view;
 pub mod metrics;
 pub mod offload;
+mod open_sockets;
 mod partition_reads;
 mod pending_connections;
 mod replica_lookup;
@@ -46,6 +47,7 @@ mod transaction_requests;
 use std::io;
 use std::sync::Arc;
 
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::connection_quotas::ConnectionQuotas;
@@ -82,6 +84,9 @@ pub struct Broker {
     pub logs: Arc<LogManager>,
     /// The WAL of the data plane. A Produce request waits until it has room.
     pub wal: Arc<GroupCommitWal>,
+    /// True while the node serves no clients, because its disk has stalled and other nodes have taken
+    /// over.
+    pub withdrawn: watch::Receiver<bool>,
     /// The coordinator of consumer groups.
     pub groups: Arc<GroupCoordinator>,
     /// The coordinator of transactions.
@@ -119,7 +124,10 @@ pub async fn serve(
     metrics: Arc<ListenerMetrics>,
     stop: CancellationToken,
 ) -> io::Result<()> {
-    let limits = ConnectionLimits::from_settings(&broker.settings.static_broker_config());
+    let limits = ConnectionLimits {
+        max_descriptors: max_connections,
+        ..ConnectionLimits::from_settings(&broker.settings.static_broker_config())
+    };
     let quotas = ConnectionQuotas::new(&limits);
     let handshakes: Vec<_> = listeners
         .iter()

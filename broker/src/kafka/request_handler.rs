@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tokio::sync::watch;
 
 use super::api::Api;
 use super::session::Session;
@@ -76,6 +77,9 @@ pub trait ApiRequestHandler: Send + Sync + 'static {
 
     /// Resolves when other APIs are supported than at the time of this call.
     fn apis_changed(&self) -> BoxFuture<'static, ()>;
+
+    /// While this is true, all connections are closed at once, and new ones are rejected.
+    fn withdrawn(&self) -> watch::Receiver<bool>;
 
     /// Decodes a request and starts it. A serial request has no effect before its future is polled.
     fn start(

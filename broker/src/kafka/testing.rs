@@ -103,6 +103,7 @@ impl TestBroker {
             logs: Arc::clone(&node.logs),
             wal: Arc::clone(&node.wal),
             settings,
+            withdrawn: tokio::sync::watch::channel(false).1,
             audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(10)),
             offload: OffloadPools::default(),

@@ -20,6 +20,32 @@ pub struct Heartbeat {
     pub applied: u64,
     /// Whether the node's disk is full.
     pub disk_full: bool,
+    pub disk: DiskState,
+}
+
+/// Whether a node's disk answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum DiskState {
+    #[default]
+    Working,
+    /// An operation is waiting, but not for long enough to give up on the disk.
+    Slow,
+    /// An operation has taken longer than `chronik.disk.stall.timeout.ms`, and has not ended.
+    Stalled,
+    /// The disk answers again after a stall, but not for long yet.
+    Recovering,
+}
+
+impl DiskState {
+    /// Whether no operation is waiting for long.
+    pub fn answers(self) -> bool {
+        matches!(self, Self::Working | Self::Recovering)
+    }
+
+    /// Whether a fenced node with such a disk stays fenced.
+    pub fn keeps_fenced(self) -> bool {
+        matches!(self, Self::Stalled | Self::Recovering)
+    }
 }
 
 /// The nodes whose disks are full. They get new replicas only if too few other nodes can. This is
@@ -36,6 +62,8 @@ pub enum HeartbeatReply {
         /// up.
         fenced: bool,
         full_disks: FullDisks,
+        /// Whether the controller acts on `Heartbeat::disk`. Those of 0.1 and 0.2 don't.
+        reads_disk_state: bool,
     },
     /// The receiver does not lead the metadata plane.
     NotLeader {

@@ -56,7 +56,9 @@ pub mod topology;
 pub use command::{AlterPartition, Command, ConfigChange, ElectionKind, Move, NewTopic};
 pub use endpoints::{ListenerEndpoints, ListenerId};
 pub use features::{Feature, FeatureUpdate};
-pub use heartbeat::{FullDisks, Heartbeat, HeartbeatLink, HeartbeatReply, HeartbeatSink};
+pub use heartbeat::{
+    DiskState, FullDisks, Heartbeat, HeartbeatLink, HeartbeatReply, HeartbeatSink,
+};
 pub use image::{Image, TopicChange};
 pub use membership::{
     Member, Members, Membership, MembershipError, PeerStatus, RaftRole, RaftStatus, TargetRole,

@@ -8,15 +8,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::addresses::AdvertisedAddresses;
 use super::tasks::TaskResult;
-use super::{Io, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
+use super::{DiskWatchdog, Io, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
 use crate::config::{HostPort, Settings};
 use crate::datadir::DataDir;
 use crate::ids::BrokerEpoch;
 use crate::kafka::configs::initial_settings;
 use crate::metadata::controller::{
-    self, ControllerOptions, ControllerService, LeaveError, RegisterError, register_node,
+    self, ControllerOptions, ControllerService, LeaveError, LocalDisk, RegisterError, register_node,
 };
-use crate::metadata::{ClusterVersion, Endpoint, Membership as _, MetadataPlane as _, Node};
+use crate::metadata::{
+    ClusterVersion, DiskState, Endpoint, Membership as _, MetadataPlane as _, Node,
+};
 use crate::raft::{LocalNode, ProbeDialler, RaftNode};
 use crate::stream::ReplicaManager;
 use crate::wal::{Durability, GroupCommitWal};
@@ -106,6 +108,26 @@ pub(super) async fn register(
     Ok(epoch)
 }
 
+/// What this node knows about its disk.
+pub(super) struct NodeDisk {
+    pub(super) wal: Arc<GroupCommitWal>,
+    pub(super) watchdog: Arc<DiskWatchdog>,
+}
+
+impl LocalDisk for NodeDisk {
+    fn is_full(&self) -> bool {
+        self.wal.was_full()
+    }
+
+    fn state(&self) -> DiskState {
+        self.watchdog.state()
+    }
+
+    fn set_fenced(&self, is_fenced: bool) {
+        self.watchdog.set_fenced(is_fenced);
+    }
+}
+
 /// Sends heartbeats. Fails if the registration ends, because another process has registered with
 /// the same node id or the node was removed.
 pub(super) async fn send_heartbeats(
@@ -113,14 +135,11 @@ pub(super) async fn send_heartbeats(
     node: Node,
     epoch: BrokerEpoch,
     options: ControllerOptions,
-    wal: Arc<GroupCommitWal>,
+    disk: NodeDisk,
     stop: CancellationToken,
 ) -> TaskResult {
     // The Raft node is both the metadata plane and the connection for the heartbeats.
-    let heartbeats =
-        controller::send_heartbeats(raft.clone(), raft, &node, epoch, &options, || {
-            wal.was_full()
-        });
+    let heartbeats = controller::send_heartbeats(raft.clone(), raft, &node, epoch, &options, &disk);
     stop.run_until_cancelled(heartbeats)
         .await
         .map_or(Ok(()), |superseded| Err(superseded.into()))

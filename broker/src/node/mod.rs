@@ -5,6 +5,7 @@
 //! Start reading at [`Planes`], which starts and stops everything in order. The other files are in
 //! the order of the start-up:
 //!
+//! - `disk_watchdog` notices a disk that no longer answers.
 //! - `addresses` listens for other nodes.
 //! - `grpc` serves the gRPC port.
 //! - `raft_group` forms the Raft group, or joins it.
@@ -16,6 +17,7 @@
 //! - `replication` starts the links between leaders and followers.
 
 pub mod addresses;
+mod disk_watchdog;
 mod endpoints;
 mod grpc;
 mod lifecycle;
@@ -42,6 +44,7 @@ use crate::ids::{BrokerEpoch, NodeId};
 use crate::io::blocking;
 use crate::io::clock::Clock;
 use crate::io::disk::Disk;
+use crate::io::disk::watched::{DiskMonitor, WatchedDisk};
 use crate::io::net::{Listener, Network};
 use crate::io::rng::Rng;
 use crate::kafka::Broker;
@@ -66,6 +69,7 @@ use endpoints::EndpointPublisher;
 use grpc::GrpcServer;
 use tasks::{TaskGroup, TaskResult};
 
+pub use disk_watchdog::DiskWatchdog;
 pub use storage::{JOURNAL_DIR, wal_options};
 
 /// Everything outside of the process that a node uses. The simulation replaces it.
@@ -121,6 +125,7 @@ pub struct Planes {
     pub raft: Arc<RaftNode>,
     /// The state of the Raft group as its leader sees it.
     pub quorum: Arc<dyn QuorumView>,
+    pub disk: Arc<DiskWatchdog>,
     pub wal: Arc<GroupCommitWal>,
     pub logs: Arc<LogManager>,
     pub partitions: Arc<ReplicaManager>,
@@ -141,8 +146,8 @@ pub struct Planes {
     link_tasks: TaskGroup,
     /// Send heartbeats, and publish the addresses of the listeners.
     registration_tasks: TaskGroup,
-    /// Serve the gRPC port, and run the controller while this node leads the Raft group. They stop
-    /// last.
+    /// Serve the gRPC port, watch the disk, and run the controller while this node leads the Raft
+    /// group. They stop last.
     metadata_tasks: TaskGroup,
     /// Receives the reason if the Raft node or the WAL can no longer run.
     fatal_errors: mpsc::Receiver<String>,
@@ -153,7 +158,7 @@ impl Planes {
     /// that the metadata demands. If the Raft group has no majority, this waits until it has one.
     pub async fn start(options: PlanesOptions) -> Result<Self, NodeError> {
         let PlanesOptions {
-            io,
+            mut io,
             wal,
             raft: limits,
             mut dir,
@@ -161,6 +166,9 @@ impl Planes {
             advertised_addr,
             endpoints,
         } = options;
+        let disk_monitor = DiskMonitor::new(io.clock.clone());
+        io.disk = Arc::new(WatchedDisk::new(io.disk, disk_monitor.clone()));
+        let disk = DiskWatchdog::new(disk_monitor);
         let (fatal_sender, mut fatal_errors) = mpsc::channel(1);
         let MetadataServices {
             local_node,
@@ -169,7 +177,7 @@ impl Planes {
             grpc_server,
             raft,
             controller,
-            tasks: metadata_tasks,
+            tasks: mut metadata_tasks,
         } = MetadataServices::start(
             &io,
             limits,
@@ -180,6 +188,14 @@ impl Planes {
         )
         .await
         .map_err(|error| actual_reason(error, &mut fatal_errors))?;
+        metadata_tasks.spawn("watch the disk", |stop| {
+            let (disk, clock) = (disk.clone(), io.clock.clone());
+            let timeout = settings.config().disk_stall_timeout;
+            async move {
+                stop.run_until_cancelled(disk.run(&*clock, timeout)).await;
+                Ok(())
+            }
+        });
         let (storage, (), rack) = tokio::try_join!(
             storage::open(&io, wal, &dir, settings.clone(), fatal_sender),
             raft_group::catch_up(&raft, &settings.config().cluster, &io),
@@ -199,7 +215,10 @@ impl Planes {
                 registration,
                 epoch,
                 controller_options(&settings),
-                wal.clone(),
+                lifecycle::NodeDisk {
+                    wal: wal.clone(),
+                    watchdog: disk.clone(),
+                },
                 stop,
             )
         });
@@ -245,7 +264,13 @@ impl Planes {
             }
         }
         // Only now do all logs have the settings of their topics.
-        storage::spawn_maintenance(&logs, &settings, raft.subscribe(), &mut replica_tasks);
+        storage::spawn_maintenance(
+            &io.disk,
+            &logs,
+            &settings,
+            raft.subscribe(),
+            &mut replica_tasks,
+        );
         let mut link_tasks = TaskGroup::new();
         let link_metrics = LinkMetrics::default();
         let replication = replication::ReplicationServices {
@@ -279,6 +304,7 @@ impl Planes {
             epoch,
             raft,
             quorum,
+            disk,
             wal,
             logs,
             partitions,
@@ -314,6 +340,7 @@ impl Planes {
             partitions: self.partitions.clone(),
             logs: self.logs.clone(),
             wal: self.wal.clone(),
+            withdrawn: self.disk.withdrawn(),
             audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
             offload: OffloadPools::default(),

@@ -13,6 +13,7 @@ use super::{Io, METADATA_PLANE_ENDED, NodeError, failed};
 use crate::config::{NodeConfig, Settings};
 use crate::datadir::DataDir;
 use crate::io::blocking;
+use crate::io::disk::Disk;
 use crate::io::memory::memory_limit_bytes;
 use crate::log::{LogManager, LogManagerOptions};
 use crate::metadata::Image;
@@ -100,6 +101,7 @@ pub fn wal_options(config: &NodeConfig, open_files: usize) -> WalOptions {
 /// Starts the background maintenance of the logs: retention, checkpoints and compaction. Changes of
 /// the dynamic settings apply at once.
 pub(super) fn spawn_maintenance(
+    disk: &Arc<dyn Disk>,
     logs: &Arc<LogManager>,
     settings: &Arc<Settings>,
     images: watch::Receiver<Arc<Image>>,
@@ -108,8 +110,12 @@ pub(super) fn spawn_maintenance(
     tasks.spawn("apply the settings of the logs", |stop| {
         follow_settings(logs.clone(), settings.clone(), images, stop)
     });
-    tasks.spawn("maintain the logs", |stop| maintain(logs.clone(), stop));
-    tasks.spawn("compact the logs", |stop| compact(logs.clone(), stop));
+    tasks.spawn("maintain the logs", |stop| {
+        maintain(disk.clone(), logs.clone(), stop)
+    });
+    tasks.spawn("compact the logs", |stop| {
+        compact(disk.clone(), logs.clone(), stop)
+    });
 }
 
 /// Writes everything to disk, so that the next start has nothing to recover. Blocks.
@@ -140,7 +146,22 @@ async fn follow_settings(
     }
 }
 
-async fn maintain(logs: Arc<LogManager>, stop: CancellationToken) -> TaskResult {
+/// Like `blocking`, but in the simulation it first waits for a disk that is slow or hangs.
+async fn on_disk<T: Send + 'static>(
+    disk: &dyn Disk,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if let Some(delay) = disk.simulated_delay() {
+        delay.await;
+    }
+    blocking(work).await
+}
+
+async fn maintain(
+    disk: Arc<dyn Disk>,
+    logs: Arc<LogManager>,
+    stop: CancellationToken,
+) -> TaskResult {
     loop {
         tokio::select! {
             biased;
@@ -148,13 +169,17 @@ async fn maintain(logs: Arc<LogManager>, stop: CancellationToken) -> TaskResult 
             () = tokio::time::sleep(MAINTENANCE_CHECK_INTERVAL) => {}
         }
         let logs = logs.clone();
-        blocking(move || logs.maintain()).await?;
+        on_disk(&*disk, move || logs.maintain()).await?;
     }
 }
 
 /// Looks for due compactions on one more thread each second, up to the limit. A thread that finds
 /// none ends at once.
-async fn compact(logs: Arc<LogManager>, stop: CancellationToken) -> TaskResult {
+async fn compact(
+    disk: Arc<dyn Disk>,
+    logs: Arc<LogManager>,
+    stop: CancellationToken,
+) -> TaskResult {
     let mut running = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -164,7 +189,7 @@ async fn compact(logs: Arc<LogManager>, stop: CancellationToken) -> TaskResult {
             () = tokio::time::sleep(MAINTENANCE_CHECK_INTERVAL) => {
                 if running.len() < logs.compaction_threads() {
                     let logs = logs.clone();
-                    running.push(blocking(move || logs.compact_due()));
+                    running.push(on_disk(&*disk, move || logs.compact_due()));
                 }
             }
         }

@@ -109,6 +109,9 @@ impl Driver {
                 next_reserve_check = now + RESERVE_CHECK_INTERVAL;
                 self.keep_reserve_file();
             }
+            if let Some(delay) = self.core.simulated_write_delay() {
+                delay.await;
+            }
             let output = self.core.process(self.clock.monotonic(), &mut |message| {
                 self.transport.send(message);
             })?;

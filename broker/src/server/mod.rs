@@ -30,6 +30,7 @@ use crate::kafka::listener::Listener;
 use crate::kafka::metrics::ListenerMetrics;
 use crate::kafka::{self, Broker};
 use crate::logging::LogLevelHandle;
+use crate::metadata::DiskState;
 use crate::node::tasks::{TaskGroup, TaskResult};
 use crate::node::{Io, NodeError, Planes, PlanesOptions, failed, refused, wal_options};
 use crate::raft::{self, RaftRunMode};
@@ -70,18 +71,36 @@ pub async fn run(config: NodeConfig, log_level: LogLevelHandle) -> Result<(), No
         signal = signals.next() => tracing::info!(signal, "stopping"),
         reason = server.failure() => return Err(failed(reason)),
     }
-    tokio::select! {
-        result = tokio::time::timeout(SHUTDOWN_TIMEOUT, server.stop()) => {
-            result.map_err(|_elapsed| {
-                failed(format!("the shutdown took more than {} s", SHUTDOWN_TIMEOUT.as_secs()))
-            })??;
-        }
-        signal = signals.next() => {
-            return Err(failed(format!("received {signal} during the shutdown: stopped without finishing it")));
-        }
-    }
+    stop(server, &mut signals).await?;
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Stops the node in order, or gives up.
+async fn stop(server: Server, signals: &mut StopSignals) -> Result<(), NodeError> {
+    let disk = server.planes.disk.clone();
+    let mut withdrawn = disk.withdrawn();
+    let mut stopping = Box::pin(server.stop());
+    // Other nodes have taken over, so there is nothing to wait for.
+    let is_replaced = |withdrawn: &bool| *withdrawn && disk.state() == DiskState::Stalled;
+    let reason = tokio::select! {
+        result = &mut stopping => return result,
+        true = async { withdrawn.wait_for(is_replaced).await.is_ok() } => {
+            "stopped without a clean shutdown".to_owned()
+        }
+        () = tokio::time::sleep(SHUTDOWN_TIMEOUT) => {
+            format!("the shutdown took more than {} s", SHUTDOWN_TIMEOUT.as_secs())
+        }
+        signal = signals.next() => {
+            format!("received {signal} during the shutdown: stopped without finishing it")
+        }
+    };
+    // Dropping the WAL would wait for its threads, which may wait for the disk. The process ends now.
+    std::mem::forget(stopping);
+    Err(failed(match disk.problem() {
+        Some(problem) => format!("{reason}; {problem}"),
+        None => reason,
+    }))
 }
 
 /// Returns the name under which this program was started.
@@ -129,7 +148,9 @@ impl Server {
 
         let readiness = Arc::new(Readiness::default());
         let metrics = Arc::new(OnceLock::new());
+        let disk_watchdog = Arc::new(OnceLock::new());
         let http_state = HttpState {
+            disk: disk_watchdog.clone(),
             readiness: readiness.clone(),
             metrics: metrics.clone(),
             log_level,
@@ -176,6 +197,7 @@ impl Server {
         })
         .await?;
 
+        disk_watchdog.get_or_init(|| planes.disk.clone());
         let kafka_metrics = Arc::new(ListenerMetrics::default());
         let broker = planes.broker();
         metrics

@@ -51,7 +51,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} nodes of {{ $labels.namespace }}/{{ $labels.chronik_cluster }} are fenced'
-          description: The controller gets no heartbeats from these nodes. Check their pods and logs.
+          description: The controller gets no heartbeats from these nodes, or their disks have stalled. Check their pods and logs.
       - alert: ChronikConsumerGroupStalled
         expr: >-
           kafka_consumergroup_lag_sum > 0
@@ -81,6 +81,21 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.namespace }}/{{ $labels.pod }} is full'
           description: The node rejects writes until there is free space. Enlarge the volume (spec.pools[].storage.size), or shorten the retention.
+      - alert: ChronikDiskStalled
+        expr: max by (namespace, chronik_cluster, pod) (chronik_disk_stalled) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: 'The disk of {{ $labels.namespace }}/{{ $labels.pod }} does not answer'
+          description: >-
+            Other nodes take over the partitions of which they have an in-sync replica; the rest wait for this disk. The
+            pod's log names the operation that hangs. Check the volume and its machine. The node returns by itself when the
+            disk answers.
+      - alert: ChronikDiskStallsRepeatedly
+        expr: sum by (namespace, chronik_cluster, pod) (rate(chronik_disk_stalls_total[30m])) > 0.0014
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of {{ $labels.namespace }}/{{ $labels.pod }} has stalled three times or more in 30 minutes'
+          description: Each stall delays writes for seconds, and may move leaders. Replace the volume.
       - alert: ChronikSlowDisk
         expr: >-
           histogram_quantile(0.99, sum by (namespace, chronik_cluster, pod, le) (rate(chronik_wal_fsync_seconds_bucket[5m]))) > 0.5

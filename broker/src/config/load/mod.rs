@@ -204,6 +204,7 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
         cluster: cluster_config(&settings)?,
         authorizer,
         durability: setting(&settings, "chronik.durability", parse::durability)?,
+        disk_stall_timeout: setting(&settings, "chronik.disk.stall.timeout.ms", parse::timeout)?,
         max_decompressed_batch_bytes: setting(
             &settings,
             "chronik.max.decompressed.batch.bytes",

@@ -1,6 +1,7 @@
 //! Parses the values of Chronik's own settings. Errors say what is allowed.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::config::{HostPort, InitialVoter, NamedAddress};
 use crate::ids::NodeId;
@@ -115,6 +116,17 @@ pub(super) fn response_memory(text: &str) -> Result<usize, String> {
         Ok(bytes @ MIN_BYTES..) => Ok(bytes as usize),
         _ => Err(format!(
             "must be a number of bytes from {MIN_BYTES} to {}",
+            u32::MAX
+        )),
+    }
+}
+
+/// Parses milliseconds, of a second at least.
+pub(super) fn timeout(text: &str) -> Result<Duration, String> {
+    match text.parse::<u32>() {
+        Ok(ms @ 1000..) => Ok(Duration::from_millis(ms.into())),
+        _ => Err(format!(
+            "must be a number of milliseconds from 1000 to {}",
             u32::MAX
         )),
     }

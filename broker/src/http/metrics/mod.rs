@@ -64,6 +64,7 @@ impl NodeMetrics {
         registry.register_collector(Box::new(GroupsCollector::new(&latest_groups)));
         registry.register_collector(Box::new(storage::LogsCollector::new(&broker.logs)));
         registry.register_collector(Box::new(storage::WalCollector::new(&broker.wal)));
+        registry.register_collector(Box::new(storage::DiskCollector::new(&planes.disk)));
         registry.register_collector(Box::new(storage::RaftCollector::new(&planes.raft)));
         let transactions = TransactionsCollector::default();
         registry.register_collector(Box::new(transactions.clone()));

@@ -1,4 +1,4 @@
-//! Metrics of the logs, of the message WAL, and of the Raft log.
+//! Metrics of the disk, of the logs, of the message WAL, and of the Raft log.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,9 +9,45 @@ use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::{encode_counter, encode_duration_histogram, encode_gauge};
 use crate::log::LogManager;
+use crate::metadata::DiskState;
+use crate::node::DiskWatchdog;
 use crate::raft::RaftNode;
 use crate::raft::stats::COMMIT_BUCKETS_US;
 use crate::wal::{FSYNC_BUCKETS_US, GroupCommitWal};
+
+pub(super) struct DiskCollector(Arc<DiskWatchdog>);
+
+impl DiskCollector {
+    pub(super) fn new(disk: &Arc<DiskWatchdog>) -> Self {
+        Self(disk.clone())
+    }
+}
+
+impl fmt::Debug for DiskCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DiskCollector")
+    }
+}
+
+impl Collector for DiskCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let encoder = &mut encoder;
+        let oldest = (
+            "chronik_disk_oldest_operation_seconds",
+            "Time for which the oldest running disk operation has been waiting",
+        );
+        let age = self.0.oldest_operation().map(|it| it.age);
+        encode_gauge(encoder, oldest, age.unwrap_or_default().as_secs_f64())?;
+        let stalled = (
+            "chronik_disk_stalled",
+            "1 while a disk operation takes longer than chronik.disk.stall.timeout.ms, otherwise 0",
+        );
+        let is_stalled = self.0.state() == DiskState::Stalled;
+        encode_gauge(encoder, stalled, f64::from(u8::from(is_stalled)))?;
+        let stalls = ("chronik_disk_stalls", "Times that the disk has stalled");
+        encode_counter(encoder, stalls, self.0.stalls() as f64)
+    }
+}
 
 pub(super) struct LogsCollector(Arc<LogManager>);
 

@@ -493,6 +493,10 @@ impl ApiRequestHandler for Arc<Broker> {
         })
     }
 
+    fn withdrawn(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.withdrawn.clone()
+    }
+
     fn start(&self, request: ApiRequest) -> Result<StartedRequest<DelayedProduce>, DecodeError> {
         let throttle = self.throttler.begin(&request);
         let ApiRequest {

@@ -75,6 +75,7 @@ impl CloseReason {
             Self::RequestFailed(_) => ReasonLabel::Handler,
             Self::Listener(ListenerEvent::Shutdown) => ReasonLabel::Shutdown,
             Self::Listener(ListenerEvent::Upgrade) => ReasonLabel::Upgrade,
+            Self::Listener(ListenerEvent::DiskStalled) => ReasonLabel::DiskStalled,
         }
     }
 }

@@ -35,7 +35,7 @@ use self::send_buffer::SendBuffer;
 use self::transport::Transport;
 use super::api::Api;
 use super::authentication::AuthenticationError;
-use super::listener_context::{CloseSignal, ListenerContext};
+use super::listener_context::{CloseSignal, ListenerContext, ListenerEvent};
 use super::request_handler::{ApiRequestHandler, ApiResponse, ResponseFuture};
 use super::request_memory::RequestReservation;
 use super::session::Session;
@@ -174,10 +174,14 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             let _: Poll<()> = self.timer.as_mut().poll(cx);
             self.waker = Some(cx.waker().clone());
         }
-        if self.closing.is_none()
-            && let Some(event) = self.close_signal.event()
-        {
-            self.closing = Some(CloseReason::Listener(event));
+        match self.close_signal.event() {
+            Some(event @ ListenerEvent::DiskStalled) => {
+                return Poll::Ready(CloseReason::Listener(event));
+            }
+            Some(event) if self.closing.is_none() => {
+                self.closing = Some(CloseReason::Listener(event));
+            }
+            _ => {}
         }
         loop {
             self.poll_throttle(cx);

@@ -51,6 +51,8 @@ pub(super) const SILENT: &[u8] = b"silent";
 pub(super) const CLOSE: &[u8] = b"close";
 /// The handler panics.
 pub(super) const PANIC: &[u8] = b"panic";
+/// The handler blocks its thread while the test holds `ManualHandler::disk`.
+pub(super) const BLOCKING: &[u8] = b"blocking";
 /// The request cannot be decoded.
 pub(super) const MALFORMED: &[u8] = b"malformed";
 
@@ -76,6 +78,8 @@ struct HandlerState {
     changed: Mutex<Option<watch::Sender<usize>>>,
     response_memory: OnceLock<ResponseMemory>,
     apis_changed: Arc<Notify>,
+    withdrawn: watch::Sender<bool>,
+    disk: tokio::sync::Mutex<()>,
 }
 
 impl ManualHandler {
@@ -96,6 +100,14 @@ impl ManualHandler {
 
     pub(super) fn change_apis(&self) {
         self.0.apis_changed.notify_one();
+    }
+
+    pub(super) fn set_withdrawn(&self, is_withdrawn: bool) {
+        self.0.withdrawn.send_replace(is_withdrawn);
+    }
+
+    pub(super) fn disk(&self) -> &tokio::sync::Mutex<()> {
+        &self.0.disk
     }
 
     pub(super) fn events(&self) -> Vec<String> {
@@ -180,6 +192,10 @@ impl ApiRequestHandler for ManualHandler {
         Box::pin(Arc::clone(&self.0.apis_changed).notified_owned())
     }
 
+    fn withdrawn(&self) -> watch::Receiver<bool> {
+        self.0.withdrawn.subscribe()
+    }
+
     fn start(&self, request: ApiRequest) -> Result<StartedRequest<ManualResponse>, DecodeError> {
         let ApiRequest { api, body, .. } = request;
         if body == MALFORMED {
@@ -187,6 +203,12 @@ impl ApiRequestHandler for ManualHandler {
                 offset: 0,
                 value: 2,
             });
+        }
+        if body == BLOCKING {
+            self.add_event("+blocking".to_owned());
+            while self.0.disk.try_lock().is_err() {
+                std::thread::sleep(Duration::from_millis(1));
+            }
         }
         let handler = self.clone();
         Ok(match api.key {

@@ -13,3 +13,4 @@ mod share_groups;
 mod slow_clients;
 mod tls;
 mod transactions;
+mod withdrawal;

@@ -5,7 +5,7 @@ use prost::Message as _;
 
 use super::{DecodeError, directory_from, directory_to};
 use crate::ids::NodeId;
-use crate::metadata::heartbeat::{Heartbeat, HeartbeatReply};
+use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatReply};
 use crate::metadata::proto;
 
 pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
@@ -15,7 +15,14 @@ pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         epoch,
         applied,
         disk_full,
+        disk,
     } = heartbeat;
+    let disk = match disk {
+        DiskState::Working => proto::DiskState::Working,
+        DiskState::Slow => proto::DiskState::Slow,
+        DiskState::Stalled => proto::DiskState::Stalled,
+        DiskState::Recovering => proto::DiskState::Recovering,
+    };
     let directory = directory_to(*directory);
     proto::Heartbeat {
         node: node.get(),
@@ -23,6 +30,7 @@ pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         epoch: epoch.get(),
         applied: *applied,
         disk_full: *disk_full,
+        disk: disk.into(),
     }
     .encode_to_vec()
 }
@@ -35,14 +43,25 @@ pub fn decode_heartbeat(bytes: Bytes) -> Result<Heartbeat, DecodeError> {
         epoch: message.epoch.try_into()?,
         applied: message.applied,
         disk_full: message.disk_full,
+        disk: match message.disk() {
+            proto::DiskState::Working => DiskState::Working,
+            proto::DiskState::Slow => DiskState::Slow,
+            proto::DiskState::Stalled => DiskState::Stalled,
+            proto::DiskState::Recovering => DiskState::Recovering,
+        },
     })
 }
 
 pub fn encode_reply(reply: &HeartbeatReply) -> Vec<u8> {
     use proto::heartbeat_reply::Kind;
     let kind = match reply {
-        HeartbeatReply::Alive { fenced, full_disks } => Kind::Alive(proto::Alive {
+        HeartbeatReply::Alive {
+            fenced,
+            full_disks,
+            reads_disk_state,
+        } => Kind::Alive(proto::Alive {
             fenced: *fenced,
+            reads_disk_state: *reads_disk_state,
             full_disks: full_disks.iter().map(|node| node.get()).collect(),
         }),
         HeartbeatReply::NotLeader { leader } => Kind::NotLeader(proto::NotLeader {
@@ -60,8 +79,13 @@ pub fn decode_reply(bytes: Bytes) -> Result<HeartbeatReply, DecodeError> {
             .kind
             .ok_or(DecodeError::UnknownKind)?
         {
-            Kind::Alive(proto::Alive { fenced, full_disks }) => HeartbeatReply::Alive {
+            Kind::Alive(proto::Alive {
                 fenced,
+                full_disks,
+                reads_disk_state,
+            }) => HeartbeatReply::Alive {
+                fenced,
+                reads_disk_state,
                 full_disks: full_disks
                     .into_iter()
                     .map(TryInto::try_into)
@@ -89,6 +113,7 @@ mod tests {
             epoch: BrokerEpoch::new(8),
             applied: 99,
             disk_full: true,
+            disk: DiskState::Stalled,
         };
         assert_eq!(
             decode_heartbeat(encode_heartbeat(&heartbeat).into()).expect("what was encoded"),
@@ -97,6 +122,7 @@ mod tests {
         let replies = [
             HeartbeatReply::Alive {
                 fenced: true,
+                reads_disk_state: true,
                 full_disks: [NodeId::new(0), NodeId::new(4)].into(),
             },
             HeartbeatReply::NotLeader { leader: None },

@@ -1,18 +1,20 @@
 //! A broker's side of the controller protocol: it registers, sends heartbeats, and leaves the
 //! cluster in an orderly way. Apache Kafka's `BrokerLifecycleManager` does the same.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ControllerOptions;
 use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::command::Command;
-use crate::metadata::heartbeat::{Heartbeat, HeartbeatLink, HeartbeatReply};
+use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatLink, HeartbeatReply};
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::Node;
-use crate::metadata::{MetadataPlane, ProposeError};
+use crate::metadata::{Image, MetadataPlane, ProposeError, VotingRole};
 
 /// How long a node waits to register once it knows that its id is registered with another data
 /// folder. This is longer than that registration's session can last, even if the controller changes
@@ -88,56 +90,118 @@ pub struct RegistrationSuperseded {
     pub epoch: BrokerEpoch,
 }
 
+/// This node's disk, as the heartbeats report it. No method may block.
+pub trait LocalDisk: Sync {
+    fn is_full(&self) -> bool;
+    fn state(&self) -> DiskState;
+    /// Receives what the controller says. A node whose disk has stalled can't learn it from its image.
+    fn set_fenced(&self, is_fenced: bool);
+}
+
 /// Sends heartbeats as long as the node is registered. A fenced node continues to send them: the
-/// controller unfences it once its heartbeats arrive and its image has caught up.
-///
-/// `is_disk_full` must not block.
+/// controller unfences it once its heartbeats arrive, its image has caught up, and its disk works.
 pub async fn send_heartbeats(
     plane: Arc<dyn MetadataPlane>,
     link: Arc<dyn HeartbeatLink>,
     node: &Node,
     epoch: BrokerEpoch,
     options: &ControllerOptions,
-    is_disk_full: impl Fn() -> bool,
+    disk: &dyn LocalDisk,
 ) -> RegistrationSuperseded {
     // The leader that the last reply named.
     let mut leader_hint = None;
-    let mut fenced = false;
+    let mut was_fenced = false;
     loop {
         let due = Instant::now() + options.heartbeat_interval;
-        if let Some(to) = leader_hint.take().or_else(|| plane.leader()) {
-            let applied = plane.image().index();
-            let heartbeat = Heartbeat {
-                node: node.id,
-                directory: node.directory,
-                epoch,
-                applied,
-                disk_full: is_disk_full(),
-            };
-            match timeout(options.probe_after / 2, link.send(to, &heartbeat)).await {
-                Ok(Ok(HeartbeatReply::Alive { fenced: now, .. })) => {
-                    match (std::mem::replace(&mut fenced, now), now) {
-                        (false, true) => tracing::warn!(
-                            "the controller has fenced this node, so it leads no partitions and is in no ISR"
-                        ),
-                        (true, false) => tracing::info!("the controller has unfenced this node"),
-                        _ => {}
-                    }
+        let (image, state) = (plane.image(), disk.state());
+        let heartbeat = Heartbeat {
+            node: node.id,
+            directory: node.directory,
+            epoch,
+            // Controllers of 0.1 and 0.2 unfence a node as soon as its image has caught up.
+            applied: if state.keeps_fenced() {
+                0
+            } else {
+                image.index()
+            },
+            disk_full: disk.is_full(),
+            disk: state,
+        };
+        let leader = leader_hint.take().or_else(|| plane.leader());
+        let sends = receivers(&image, leader, state).into_iter();
+        let sends = sends.map(|to| send_heartbeat(&*link, to, &heartbeat, options));
+        let (mut is_fenced, mut is_state_ignored) = (None, false);
+        for (from, reply) in join_all(sends).await.into_iter().flatten() {
+            match reply {
+                HeartbeatReply::Alive {
+                    fenced,
+                    reads_disk_state,
+                    ..
+                } => {
+                    // This node may still take itself for the controller, and know nothing.
+                    is_fenced = is_fenced.max(Some(fenced));
+                    is_state_ignored |= !reads_disk_state;
                 }
-                Ok(Ok(HeartbeatReply::NotLeader { leader })) => {
-                    leader_hint = leader.filter(|leader| *leader != to);
+                HeartbeatReply::NotLeader { leader } => {
+                    leader_hint = leader.filter(|leader| *leader != from);
                 }
-                Ok(Ok(HeartbeatReply::Superseded)) => {
+                HeartbeatReply::Superseded => {
                     return RegistrationSuperseded {
                         node: node.id,
                         epoch,
                     };
                 }
-                Ok(Err(why)) => tracing::debug!(%why, "a heartbeat failed"),
-                Err(_) => tracing::debug!(to = to.get(), "a heartbeat got no reply in time"),
             }
         }
+        match is_fenced {
+            Some(true) if !was_fenced => {
+                tracing::warn!(
+                    "the controller has fenced this node, so it leads no partitions and is in no ISR"
+                );
+                was_fenced = true;
+            }
+            Some(false) if was_fenced && !state.keeps_fenced() => {
+                tracing::info!("the controller has unfenced this node");
+                was_fenced = false;
+            }
+            _ => {}
+        }
+        disk.set_fenced(was_fenced);
+        if is_state_ignored && is_fenced == Some(false) {
+            be_silent_while_stalled(disk, options).await;
+        }
         tokio::time::sleep_until(due).await;
+    }
+}
+
+/// The nodes that get the next heartbeat. A node whose Raft log waits for the disk does not notice a
+/// new leader, so it tries all voters.
+fn receivers(image: &Image, leader: Option<NodeId>, disk: DiskState) -> BTreeSet<NodeId> {
+    let voters = image
+        .voting_roles()
+        .filter(|(_, role)| *role == VotingRole::Voter && disk != DiskState::Working);
+    voters.map(|(node, _)| node).chain(leader).collect()
+}
+
+async fn send_heartbeat(
+    link: &dyn HeartbeatLink,
+    to: NodeId,
+    heartbeat: &Heartbeat,
+    options: &ControllerOptions,
+) -> Option<(NodeId, HeartbeatReply)> {
+    match timeout(options.probe_after / 2, link.send(to, heartbeat)).await {
+        Ok(Ok(reply)) => return Some((to, reply)),
+        Ok(Err(why)) => tracing::debug!(%why, "a heartbeat failed"),
+        Err(_) => tracing::debug!(to = to.get(), "a heartbeat got no reply in time"),
+    }
+    None
+}
+
+/// Makes a controller of 0.1 or 0.2 fence this node if its disk has stalled. They act on silence only.
+async fn be_silent_while_stalled(disk: &dyn LocalDisk, options: &ControllerOptions) {
+    let end = Instant::now() + options.max_silence + 2 * options.heartbeat_interval;
+    while disk.state() == DiskState::Stalled && Instant::now() < end {
+        sleep(options.heartbeat_interval).await;
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::ControllerOptions;
 use super::drain_planner::next_drain_moves;
 use super::heartbeat_sessions::{HeartbeatSessions, ProbeResult, SessionAction};
+use super::stalled_disks::{StallAction, StalledDisks};
 use crate::ids::{BrokerEpoch, NodeId, TopicPartition};
 use crate::metadata::command::{Command, ElectionKind};
 use crate::metadata::election;
@@ -32,6 +33,10 @@ const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 pub enum ControllerTask {
     /// Fence a node that is dead.
     Fence(NodeId),
+    /// Commit an empty command, before a node is fenced for its disk.
+    CheckQuorum(NodeId),
+    /// Fence a node whose disk has stalled.
+    FenceStalled(NodeId),
     /// Unfence a node whose heartbeats have returned.
     Unfence(NodeId),
     /// Revoke the stop of a node that did not stop in time.
@@ -66,6 +71,7 @@ pub struct Controller {
     options: ControllerOptions,
     image: Arc<Image>,
     sessions: HeartbeatSessions,
+    stalled_disks: StalledDisks,
     /// The partitions that are being reassigned, and those without a leader.
     reassigning: BTreeSet<TopicPartition>,
     leaderless: BTreeSet<TopicPartition>,
@@ -93,6 +99,7 @@ impl Controller {
     ) -> Self {
         let mut controller = Self {
             sessions: HeartbeatSessions::new(local, &image, now),
+            stalled_disks: StalledDisks::default(),
             reassigning: BTreeSet::new(),
             leaderless: BTreeSet::new(),
             stops: BTreeMap::new(),
@@ -121,9 +128,11 @@ impl Controller {
             }
         }
         self.sessions.update_image(&image, now);
+        self.stalled_disks.update_image(&image);
     }
 
     pub fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) -> HeartbeatReply {
+        self.stalled_disks.heartbeat(heartbeat, &self.image, now);
         self.sessions.heartbeat(heartbeat, &self.image, now)
     }
 
@@ -138,8 +147,11 @@ impl Controller {
     }
 
     /// A proposal has ended. If its task is still necessary, it is proposed again.
-    pub fn proposal_finished(&mut self, task: ControllerTask) {
+    pub fn proposal_finished(&mut self, task: ControllerTask, now: Duration) {
         self.pending_tasks.remove(&task);
+        if let ControllerTask::CheckQuorum(node) = task {
+            self.stalled_disks.quorum_checked(node, now);
+        }
     }
 
     /// The actions that are due now. Call this after each input, and at least every
@@ -167,6 +179,7 @@ impl Controller {
                 }
             }
         }
+        self.fence_stalled_nodes(&mut actions, now);
         if now >= self.next_check {
             self.next_check = now + CHECK_INTERVAL;
             self.complete_reassignments(&mut actions);
@@ -189,6 +202,26 @@ impl Controller {
     ) {
         if self.pending_tasks.insert(task) {
             actions.push(ControllerAction::Propose(task, command));
+        }
+    }
+
+    fn fence_stalled_nodes(&mut self, actions: &mut Vec<ControllerAction>, now: Duration) {
+        for action in self.stalled_disks.next_actions(&self.image, now) {
+            let (task, command) = match action {
+                // Nodes of every release know this command.
+                StallAction::CheckQuorum(node) => (
+                    ControllerTask::CheckQuorum(node),
+                    Command::ElectLeaders {
+                        kind: ElectionKind::Preferred,
+                        partitions: Vec::new(),
+                    },
+                ),
+                StallAction::Fence(node, epoch) => (
+                    ControllerTask::FenceStalled(node),
+                    Command::FenceNode { node, epoch },
+                ),
+            };
+            self.propose(actions, task, command);
         }
     }
 
@@ -257,6 +290,9 @@ impl Controller {
         let alive = |id: NodeId| {
             self.image.active_epoch(id).is_some()
                 && !self.pending_tasks.contains(&ControllerTask::Fence(id))
+                && !self
+                    .pending_tasks
+                    .contains(&ControllerTask::FenceStalled(id))
         };
         let stays = |id: NodeId| self.image.node(id).is_some_and(|node| !node.stopping);
         let allowed = |id: &&TopicPartition| {

@@ -221,7 +221,7 @@ impl ControllerService {
                 // be proposed again.
                 self.with_controller(|controller, now| {
                     controller.update_image(self.plane.image(), now);
-                    controller.proposal_finished(task);
+                    controller.proposal_finished(task, now);
                 });
             }
         }
@@ -237,10 +237,16 @@ fn log_outcome(task: ControllerTask, outcome: &Result<Outcome, ProposeError>) {
                 "fenced a node, because it is dead or can't reach the controller"
             );
         }
+        (ControllerTask::FenceStalled(node), Ok(Outcome::Done)) => {
+            tracing::warn!(
+                node = node.get(),
+                "fenced a node, because its disk has stalled"
+            );
+        }
         (ControllerTask::Unfence(node), Ok(Outcome::Done)) => {
             tracing::info!(
                 node = node.get(),
-                "unfenced a node, because its heartbeats have returned"
+                "unfenced a node, because its heartbeats have returned and its disk works"
             );
         }
         (ControllerTask::EndStop(node), Ok(Outcome::Done)) => {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::ControllerOptions;
 use crate::ids::{BrokerEpoch, NodeId};
-use crate::metadata::heartbeat::{FullDisks, Heartbeat, HeartbeatReply};
+use crate::metadata::heartbeat::{DiskState, FullDisks, Heartbeat, HeartbeatReply};
 use crate::metadata::image::Image;
 
 /// The result of a probe.
@@ -38,6 +38,7 @@ struct HeartbeatSession {
     /// Whether a fenced node sends heartbeats again and its image has caught up.
     may_unfence: bool,
     disk_full: bool,
+    disk: DiskState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +108,7 @@ impl HeartbeatSessions {
                 fenced_at: None,
                 may_unfence: false,
                 disk_full: false,
+                disk: DiskState::Working,
             };
             let session = self.nodes.entry(node.id).or_insert(new_session);
             if session.epoch != node.epoch {
@@ -132,6 +134,7 @@ impl HeartbeatSessions {
             epoch,
             applied,
             disk_full,
+            disk,
         } = *heartbeat;
         let Some(node) = image.node(id).filter(|node| node.epoch >= epoch) else {
             // A newer registration than this image shows is valid, unless the image should already
@@ -141,6 +144,7 @@ impl HeartbeatSessions {
             return if newer {
                 HeartbeatReply::Alive {
                     fenced: false,
+                    reads_disk_state: true,
                     full_disks: self.full_disks(),
                 }
             } else {
@@ -157,16 +161,19 @@ impl HeartbeatSessions {
         {
             session.last_heartbeat = now;
             session.disk_full = disk_full;
+            session.disk = disk;
             if matches!(session.probe, ProbeState::Unanswered | ProbeState::Refused) {
                 session.probe = ProbeState::Idle;
             }
             // The node must know that it was fenced before it can lead again. A stopping node stays
             // fenced.
-            session.may_unfence =
-                !node.stopping && session.fenced_at.is_some_and(|index| applied >= index);
+            session.may_unfence = !node.stopping
+                && !disk.keeps_fenced()
+                && session.fenced_at.is_some_and(|index| applied >= index);
         }
         HeartbeatReply::Alive {
             fenced: node.fenced,
+            reads_disk_state: true,
             full_disks: self.full_disks(),
         }
     }
@@ -189,6 +196,8 @@ impl HeartbeatSessions {
     }
 
     pub fn probed(&mut self, node: NodeId, epoch: BrokerEpoch, result: ProbeResult, now: Duration) {
+        let local = self.nodes.get(&self.local);
+        let waits_for_disk = local.is_some_and(|session| !session.disk.answers());
         let Some(session) = self
             .nodes
             .get_mut(&node)
@@ -204,6 +213,11 @@ impl HeartbeatSessions {
         };
         if result == ProbeResult::Answered {
             session.last_answer = Some(now);
+            // While this node waits for its disk it sends no Raft messages, so the others know no
+            // leader to send their heartbeats to.
+            if waits_for_disk {
+                session.last_heartbeat = now;
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 //!
 //! In reading order:
 //! - [`heartbeat_sessions`]: which nodes are alive
+//! - `stalled_disks`: when a node that is alive is fenced for its disk
 //! - [`drain_planner`]: where the replicas of drained nodes go
 //! - [`decisions`]: all decisions, in [`Controller`]
 //! - [`driver`]: runs the controller with the clock, heartbeats and proposals
@@ -16,11 +17,12 @@ pub mod decisions;
 pub mod drain_planner;
 pub mod driver;
 pub mod heartbeat_sessions;
+mod stalled_disks;
 #[cfg(test)]
 mod tests;
 
 pub use broker_lifecycle::{
-    LeaveError, RegisterError, RegistrationSuperseded, leave_isrs, move_leaders_away,
+    LeaveError, LocalDisk, RegisterError, RegistrationSuperseded, leave_isrs, move_leaders_away,
     register_node, send_heartbeats,
 };
 pub use decisions::Controller;

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole, Storage as _};
 
@@ -173,6 +174,16 @@ impl<W> RaftCore<W> {
 
     pub fn stats(&self) -> &Arc<RaftStats> {
         &self.stats
+    }
+
+    /// What the next `process` must wait for in the simulation, if it writes to the disk.
+    pub fn simulated_write_delay(&self) -> Option<BoxFuture<'static, ()>> {
+        let raft = &self.raw.raft;
+        let (stored, unstable) = (self.raw.store().hard_state(), &raft.raft_log.unstable);
+        let writes = !unstable.entries.is_empty()
+            || unstable.snapshot.is_some()
+            || (stored.term, stored.vote) != (raft.term, raft.vote);
+        writes.then(|| self.disk.simulated_delay()).flatten()
     }
 
     pub fn reserve_file(&self) -> &Arc<ReserveFile> {

@@ -218,6 +218,10 @@ impl RaftWalStorage {
         self.members_changed = index;
     }
 
+    pub fn hard_state(&self) -> &HardState {
+        &self.hard_state
+    }
+
     pub fn dir(&self) -> &Path {
         &self.dir
     }

@@ -14,12 +14,13 @@ use super::drain_planner::{DrainBlocker, drain_blocker, next_drain_moves};
 use super::*;
 use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::heartbeat::{
-    FullDisks, Heartbeat, HeartbeatFuture, HeartbeatLink, HeartbeatReply, HeartbeatSink,
+    DiskState, FullDisks, Heartbeat, HeartbeatFuture, HeartbeatLink, HeartbeatReply, HeartbeatSink,
 };
 use crate::metadata::testing::{Cluster, InMemoryMetadata, ids, node};
 use crate::metadata::{Command, Image, MetadataPlane, Node, Outcome, Proposal, ProposeError};
 
 mod addresses;
+mod stalled_disks;
 mod unclean;
 
 /// Runs a controller on node 0 against a cluster state, with a simulated clock.
@@ -89,7 +90,7 @@ impl ControllerHarness {
                         self.cluster.apply(command.clone());
                         self.proposed.push(command);
                         self.controller.update_image(self.cluster.image(), self.now);
-                        self.controller.proposal_finished(task);
+                        self.controller.proposal_finished(task, self.now);
                     }
                 }
             }
@@ -139,6 +140,7 @@ fn heartbeat(id: i32) -> Heartbeat {
         epoch: BrokerEpoch::FIRST,
         applied: 0,
         disk_full: false,
+        disk: DiskState::Working,
     }
 }
 
@@ -229,6 +231,7 @@ fn a_fenced_node_that_is_heard_comes_back_once_it_knows_that_it_was_fenced() {
         harness.controller.heartbeat(&late, harness.now),
         HeartbeatReply::Alive {
             fenced: true,
+            reads_disk_state: true,
             full_disks: FullDisks::new(),
         }
     );
@@ -272,6 +275,7 @@ fn a_heartbeat_of_another_registration_is_superseded_unless_it_is_newer_than_the
     };
     let alive = HeartbeatReply::Alive {
         fenced: false,
+        reads_disk_state: true,
         full_disks: FullDisks::new(),
     };
     let cases = [
@@ -729,7 +733,7 @@ async fn a_node_is_kept_alive_by_its_heartbeats_and_fenced_without_them() {
                 &node(1),
                 epoch,
                 &options,
-                || false,
+                &stalled_disks::TestDisk::default(),
             )
             .await
         }
@@ -762,7 +766,7 @@ async fn a_node_is_kept_alive_by_its_heartbeats_and_fenced_without_them() {
         &node(1),
         epoch,
         &options,
-        || false,
+        &stalled_disks::TestDisk::default(),
     )
     .await;
     assert_eq!(
@@ -1004,7 +1008,7 @@ fn a_task_is_proposed_once_at_a_time() {
     controller.probed(NodeId::new(1), epoch, ProbeResult::Refused, ms(10));
     assert_eq!(fences(controller.next_actions(ms(20))), 1);
     assert_eq!(fences(controller.next_actions(ms(40))), 0);
-    controller.proposal_finished(ControllerTask::Fence(NodeId::new(1)));
+    controller.proposal_finished(ControllerTask::Fence(NodeId::new(1)), Duration::ZERO);
     assert_eq!(
         fences(controller.next_actions(ms(60))),
         1,

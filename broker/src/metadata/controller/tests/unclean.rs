@@ -131,7 +131,7 @@ fn a_node_that_is_being_fenced_is_no_reason_for_an_unclean_election() {
     assert_eq!(controller.next_actions(ms(20)).len(), 2, "both are dead");
     cluster.fence(1);
     controller.update_image(cluster.image(), ms(30));
-    controller.proposal_finished(ControllerTask::Fence(NodeId::new(1)));
+    controller.proposal_finished(ControllerTask::Fence(NodeId::new(1)), Duration::ZERO);
     assert_eq!(
         controller.next_actions(ms(60)),
         [],
