@@ -95,7 +95,12 @@ impl Cluster {
         if node.has_ended() || self.chance(1) {
             return Err(NoResponse);
         }
-        let response = work(node).await;
+        let mut withdrawn = node.broker.withdrawn.clone();
+        let response = tokio::select! {
+            biased;
+            true = async { withdrawn.wait_for(|it| *it).await.is_ok() } => return Err(NoResponse),
+            response = work(node) => response,
+        };
         sleep(self.env.net.delay()).await;
         if node.has_ended() || self.chance(1) {
             Err(NoResponse)

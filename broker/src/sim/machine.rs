@@ -21,7 +21,7 @@ use super::trace::{Trace, note};
 use crate::config::{HostPort, NodeConfig, Settings, load};
 use crate::datadir::DataDir;
 use crate::ids::{BrokerEpoch, NodeId};
-use crate::io::disk::sim::SimDisk;
+use crate::io::disk::sim::{SimDisk, Speed};
 use crate::io::rng::Rng;
 use crate::kafka::Broker;
 use crate::node::{Io, NodeError, Planes, PlanesOptions, failed};
@@ -151,6 +151,11 @@ impl Machine {
         self.max_flush_us.store(max_us, Ordering::Relaxed);
     }
 
+    pub(super) fn set_disk_speed(&self, speed: Speed) {
+        note!(self.env.trace, "the disk of node {} is {speed:?}", self.id);
+        self.state.lock().disk.set_speed(speed);
+    }
+
     /// Limits the free space of the disk, or removes the limit (`None`).
     pub(super) fn set_free_bytes(&self, bytes: Option<u64>) {
         let state = self.state.lock();
@@ -177,6 +182,7 @@ impl Machine {
         self.set_free_bytes(None);
         self.set_max_flush_us(self.env.scenario.max_flush_us);
         self.set_clock_offset(0);
+        self.state.lock().disk.set_speed(Speed::Normal);
         self.state.lock().disk.cancel_crash();
     }
 
@@ -358,6 +364,7 @@ impl Machine {
             ("seeds", seeds.join(",")),
             ("replica.lag.time.max.ms", scenario.lag_max_ms.to_string()),
             ("min.insync.replicas", scenario.min_insync.to_string()),
+            scenario.disk_faults.setting(),
             ("log.retention.check.interval.ms", "1000".to_owned()),
             ("log.cleaner.backoff.ms", "500".to_owned()),
             ("log.cleaner.min.cleanable.ratio", "0.01".to_owned()),

@@ -17,6 +17,7 @@
 //! - `fault_sequences`: faults that build on each other
 //! - `checker` and `views`: the rules that must hold
 //! - `absences`: runs in which a node is away for longer than records and producers are kept
+//! - `disk_faults`: disks that are slow or hang, and what the cluster must do then
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
 //! - `panics`: a panic in any task fails the run
 //! - `trace`: the events of a run, for the report of a failed seed
@@ -27,6 +28,7 @@ mod clock;
 mod cluster;
 mod consumers;
 mod coordinators;
+mod disk_faults;
 mod fault_sequences;
 mod machine;
 mod nemesis;
@@ -204,6 +206,7 @@ async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
     for plan in &scenario.topics {
         cluster.create_topic(plan).await;
     }
+    disk_faults::run_trial(cluster).await?;
     if let Some(plan) = scenario.coordinators {
         return coordinators::run(cluster, plan).await;
     }

@@ -122,6 +122,7 @@ impl Nemesis {
                 machine.set_max_flush_us(50_000 + rng.below(1_000_000));
                 self.after_random_delay(3_000, move |_| machine.set_max_flush_us(normal_us));
             }
+            Fault::StalledDisk => self.stall_disks(),
             Fault::FullDisk => {
                 let machine = cluster.random_machine().clone();
                 machine.set_free_bytes(Some(rng.below(20_000)));
@@ -149,7 +150,7 @@ impl Nemesis {
     }
 
     /// Calls a function after a random time of less than `max_ms`.
-    fn after_random_delay(
+    pub(super) fn after_random_delay(
         self: &Arc<Self>,
         max_ms: u64,
         function: impl FnOnce(&Self) + Send + 'static,

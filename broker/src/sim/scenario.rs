@@ -10,6 +10,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::coordinators::plan::CoordinatorPlan;
+use super::disk_faults::DiskFaultPlan;
 use super::fault_sequences::FaultSequence;
 use super::network::Latency;
 
@@ -29,6 +30,8 @@ pub(super) enum Fault {
     Isolate,
     LateMessages,
     SlowDisk,
+    /// All operations of a disk are slow or hang, or those of all disks.
+    StalledDisk,
     FullDisk,
     ClockJump,
     Reassign,
@@ -122,6 +125,7 @@ pub(super) struct Scenario {
     pub(super) max_outage_ms: u64,
     pub(super) faults: Vec<Fault>,
     pub(super) fault_sequence: Option<FaultSequence>,
+    pub(super) disk_faults: DiskFaultPlan,
     /// If set, transactions and groups are the load, instead of `producers` and `consumers`.
     pub(super) coordinators: Option<CoordinatorPlan>,
     /// Whether the writers of `absences` are the load instead.
@@ -133,6 +137,13 @@ pub(super) struct Scenario {
 impl Scenario {
     /// The scenario of a seed, in the current version.
     pub(super) fn from_seed(seed: u64) -> Self {
+        let mut scenario = Self::from_seed_v3(seed);
+        scenario.draw_disk_faults(seed);
+        scenario
+    }
+
+    /// Version 3 has disks that always answer.
+    pub(super) fn from_seed_v3(seed: u64) -> Self {
         let mut scenario = Self::from_seed_v2(seed);
         scenario.draw_v3_options(seed);
         scenario
@@ -194,6 +205,7 @@ impl Scenario {
             max_outage_ms: 4_000,
             faults,
             fault_sequence: None,
+            disk_faults: DiskFaultPlan::default(),
             coordinators: None,
             has_key_writers: false,
             delete_retention_ms: None,

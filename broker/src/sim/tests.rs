@@ -41,57 +41,57 @@ const RECORDED_SEEDS: [(u64, ScenarioVersion, &str); 16] = [
     ),
     (
         101_000,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a wiped replica had to start at the leader's log start, which was within a batch",
     ),
     (
         100_616,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "like the previous one, but with replicas that a reassignment had added, so that the reassignment did not end",
     ),
     (
         203_646,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a checkpoint had an empty segment that a truncation had removed, so that a start after a crash dropped the later records",
     ),
     (
         204_288,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a stop was marked as clean although the disk of the metadata had been full, so that the node could not start again",
     ),
     (
         6_007_250,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a repeated batch was acknowledged with offsets that were deleted, although another leader had appended it again",
     ),
     (
         7_001_422,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a start dropped the Raft entries after a snapshot that contradicted an entry of the old log",
     ),
     (
         7_007_426,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a full disk rejected the first records of a log, and the node failed because the folder of the log was missing",
     ),
     (
         8_001_467,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a bug of the simulation: a power loss that was planned for a stopped node happened after the end of all faults",
     ),
     (
         11_005_942,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a wiped voter that was made a learner before its return waited to become a voter, and never served",
     ),
     (
         12_001_716,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "a power loss left only the first of several segments that were not synced, so that the log started after its log start",
     ),
     (
         13_001_417,
-        Scenario::from_seed,
+        Scenario::from_seed_v3,
         "like the previous one, but with a log that was in no checkpoint yet",
     ),
 ];

@@ -156,6 +156,7 @@ impl Scenario {
             (topic.cleanup, topic.segment_ms) = (CleanupPolicy::Compaction, Some(SEGMENT_MS));
         }
         scenario.coordinators = Some(plan);
+        scenario.draw_disk_faults(seed);
         scenario
     }
 }
