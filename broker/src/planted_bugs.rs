@@ -39,6 +39,10 @@ pub(crate) enum PlantedBug {
     AssignedBeforeRevoked,
     /// A coordinator takes an append for failed when the ISR becomes too small after it.
     AcceptedRecordForgotten,
+    /// A share partition confirms an acknowledgement before it is stored.
+    ConfirmedBeforeStored,
+    /// A share partition stores a start offset beyond records that members hold.
+    StartPassesHeldRecords,
 }
 
 impl PlantedBug {
@@ -61,6 +65,9 @@ impl PlantedBug {
         Self::AssignedBeforeRevoked,
         Self::AcceptedRecordForgotten,
     ];
+
+    pub(crate) const OF_SHARE_GROUPS: [Self; 2] =
+        [Self::ConfirmedBeforeStored, Self::StartPassesHeldRecords];
 }
 
 thread_local! {

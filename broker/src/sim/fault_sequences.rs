@@ -46,6 +46,9 @@ pub(super) enum FaultSequence {
     SlowVerification,
     /// A node is away until compaction has purged what it missed (rule 17).
     LongAbsence,
+    /// Partitions get new leaders while the share coordinator can't commit what the former ones have
+    /// written (txn rule 21).
+    ShareStateNotCommitted,
 }
 
 /// Interval at which the metadata is checked for the effect of a step.
@@ -69,7 +72,9 @@ impl FaultSequence {
             Self::LeaderMissesIsrJoin | Self::EligibleReplicaWiped | Self::CoordinatorLosesIsr => {
                 scenario.lag_max_ms = 1_000;
             }
-            Self::PrepareNotCommitted | Self::MarkerNotCommitted => scenario.lag_max_ms = 3_000,
+            Self::PrepareNotCommitted | Self::MarkerNotCommitted | Self::ShareStateNotCommitted => {
+                scenario.lag_max_ms = 3_000;
+            }
             Self::OfflineInTransaction => scenario.topics[0].replicas = 1,
             Self::SlowVerification | Self::LongAbsence => {}
             // Followers that the leader cannot reach should stay in the ISR for a while.
@@ -107,6 +112,7 @@ impl Nemesis {
                 FaultSequence::CoordinatorLosesIsr => self.coordinator_loses_isr().await,
                 FaultSequence::SlowVerification => self.slow_verification().await,
                 FaultSequence::LongAbsence => self.long_absence(end).await,
+                FaultSequence::ShareStateNotCommitted => self.share_state_not_committed().await,
             };
             note!(
                 self.cluster.env.trace,

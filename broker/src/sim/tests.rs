@@ -241,8 +241,10 @@ fn plants_by_hand() {
     let wanted = number("FINDINGS").unwrap_or(1) as usize;
     let selected = std::env::var("PLANT").ok();
     let scenario = selected_scenario();
+    let mut of_coordinators = PlantedBug::OF_COORDINATORS.to_vec();
+    of_coordinators.extend(PlantedBug::OF_SHARE_GROUPS);
     let bugs: &[PlantedBug] = match scenario(first).coordinators {
-        Some(_) => &PlantedBug::OF_COORDINATORS,
+        Some(_) => &of_coordinators,
         None if scenario(first).has_key_writers => &[PlantedBug::StaleReplicaResumes],
         None => &PlantedBug::OF_REPLICATION,
     };

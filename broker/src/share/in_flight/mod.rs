@@ -17,6 +17,8 @@ use std::time::Duration;
 pub use self::acknowledge::{AcknowledgeType, Acknowledgement};
 pub use self::acquire::{AcquireMode, AcquireRequest, Acquisition, LogBatch};
 use crate::coordinator::share::{RecordState, ShareState, StateBatch};
+#[cfg(test)]
+use crate::planted_bugs::{PlantedBug, is_planted};
 
 /// The settings of a share group that limit deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -219,7 +221,11 @@ impl InFlightRecords {
                 Transition::Writing(_) => unreachable!("one write is under way at most"),
             });
             batch.transition = next.map(Transition::Writing);
-            if first_offset == start_offset && next.unwrap_or(batch.state).is_terminal() {
+            let is_done = next.unwrap_or(batch.state).is_terminal();
+            #[cfg(test)]
+            let is_done = is_done
+                || (batch.held_lock().is_some() && is_planted(PlantedBug::StartPassesHeldRecords));
+            if first_offset == start_offset && is_done {
                 start_offset = batch.last_offset + 1;
             } else if let Some(state) = next {
                 change.push(StateBatch {

@@ -18,6 +18,8 @@ use crate::coordinator::runtime::Reply;
 use crate::coordinator::share::{ShareCoordinator, SharePartitionKey};
 use crate::ids::LeaderEpoch;
 use crate::io::clock::Clock;
+#[cfg(test)]
+use crate::planted_bugs::{PlantedBug, is_planted};
 use crate::stream::{DataWaiter, Partition};
 
 /// What all share partitions of a node use.
@@ -203,6 +205,8 @@ impl SharePartition {
             let first = it.first_offset.max(state.records.start_offset());
             counters.acknowledged[it.kind as usize] += (first..=it.last_offset).count() as u64;
         }
+        #[cfg(test)]
+        let must_write = must_write && !is_planted(PlantedBug::ConfirmedBeforeStored);
         let written = must_write.then(|| {
             let (reply, written) = oneshot::channel();
             state.queued_replies.push(reply);

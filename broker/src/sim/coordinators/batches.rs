@@ -39,7 +39,26 @@ pub(super) enum TransactionState {
     Idle,
 }
 
+/// The start offset in a record of `__share_group_state`; −1 if it has none.
+pub(super) struct StoredStartOffset {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) is_snapshot: bool,
+}
+
 impl Record {
+    /// Reads a record of `__share_group_state`. `None` for a tombstone.
+    pub(super) fn share_start_offset(&self) -> Option<StoredStartOffset> {
+        let is_snapshot = (&self.key[..]).get_i16() == 0;
+        // The version, and the epochs of the snapshot, maybe of the state, and of the leader.
+        let mut value = self.value.get(if is_snapshot { 14 } else { 10 }..)?;
+        Some(StoredStartOffset {
+            partition: i32::from_be_bytes(*self.key.last_chunk()?),
+            offset: value.get_i64(),
+            is_snapshot,
+        })
+    }
+
     /// Reads a record of a producer.
     pub(super) fn write(&self) -> WriteId {
         (&self.value[..]).get_i64()

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_wire::{FindCoordinatorRequest, RequestResponsePair};
+use kafka_wire::{
+    FindCoordinatorRequest, KafkaRequest as _, RequestResponsePair, ShareFetchRequest,
+};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -76,15 +78,15 @@ const FINAL_CODES: [ErrorCode; 16] = [
 pub(super) enum CoordinatorType {
     Group = 0,
     Transaction = 1,
+    Share = 2,
 }
 
 impl CoordinatorType {
-    pub(super) const ALL: [Self; 2] = [Self::Group, Self::Transaction];
-
     pub(super) fn topic(self) -> &'static str {
         match self {
             Self::Group => "__consumer_offsets",
             Self::Transaction => "__transaction_state",
+            Self::Share => "__share_group_state",
         }
     }
 }
@@ -118,6 +120,8 @@ pub(super) struct Exchange {
 pub(super) struct Client {
     pub(super) workload: Arc<Workload>,
     pub(super) name: String,
+    /// Nodes tell connections apart by it.
+    pub(super) address: SocketAddr,
     /// The supposed leaders of partitions, also of the internal ones.
     leaders: BTreeMap<TopicPartition, i32>,
     /// Each request holds a clone until a node has handled it.
@@ -129,6 +133,7 @@ impl Client {
         Self {
             workload,
             name,
+            address: SocketAddr::from((Ipv4Addr::LOCALHOST, 9)),
             leaders: BTreeMap::new(),
             in_flight: Arc::default(),
         }
@@ -262,6 +267,7 @@ impl Client {
         let (key, body) = (R::API_KEY.value(), encoded(request, version));
         let (workload, node) = (self.workload.clone(), node.clone());
         let in_flight = self.in_flight.clone();
+        let (name, address) = (self.name.clone(), self.address);
         let late_request = is_late.then(|| format!("{} of {}", R::NAME, self.name));
         tokio::spawn(async move {
             let env = &workload.cluster.env;
@@ -271,11 +277,18 @@ impl Client {
                 let machine = node.process.machine;
                 note!(env.trace, "a late {request} reaches node {machine}");
             }
+            let began_at = Instant::now();
             let response = tokio::select! {
                 biased;
                 () = node.listener_closed.cancelled() => None,
-                response = handle(&node, key, version, body) => response,
+                response = handle(&node, address, key, version, body) => response,
             };
+            if let Some(body) = response
+                .as_ref()
+                .filter(|_| key == ShareFetchRequest::API_KEY.value())
+            {
+                workload.record_deliveries(&node, &name, began_at, &decoded(body, version));
+            }
             drop(in_flight);
             response
         })
@@ -300,12 +313,18 @@ impl Client {
 }
 
 /// Passes a request to its handler, as a connection does.
-async fn handle(node: &ServingNode, key: i16, version: i16, body: Bytes) -> Option<ResponseBody> {
+async fn handle(
+    node: &ServingNode,
+    client: SocketAddr,
+    key: i16,
+    version: i16,
+    body: Bytes,
+) -> Option<ResponseBody> {
     let started = node.broker.start(ApiRequest {
         api: node.broker.api(key)?,
         version,
         client_id: "client".into(),
-        session: Session::anonymous(SocketAddr::from((Ipv4Addr::LOCALHOST, 9))),
+        session: Session::anonymous(client),
         body,
     });
     let response = match started.expect("the clients send valid requests") {

@@ -125,7 +125,7 @@ impl Nemesis {
     }
 
     pub(in crate::sim) async fn coordinator_loses_isr(&self) -> Option<()> {
-        let topic = self.cluster.choose(CoordinatorType::ALL)?.topic();
+        let topic = self.random_coordinator_topic()?;
         let is_writing = |leader: &Partition| has_uncommitted(leader, |it| it.marker.is_none());
         let replicas = self.wait_for_leader(topic, is_writing).await?;
         for follower in replicas.followers {
@@ -144,9 +144,32 @@ impl Nemesis {
         Some(())
     }
 
+    pub(in crate::sim) async fn share_state_not_committed(&self) -> Option<()> {
+        let is_writing = |leader: &Partition| has_uncommitted(leader, |_| true);
+        let topic = CoordinatorType::Share.topic();
+        let coordinator = self.wait_for_leader(topic, is_writing).await?;
+        let follower = self.cluster.choose(coordinator.followers)?;
+        self.cut_replication(coordinator.leader, follower);
+        sleep(self.random_duration(200, 600)).await;
+        for id in self.cluster.partitions_of_topic(TOPIC) {
+            let successor = self.cluster.choose(self.aim_at(TOPIC, id)?.followers)?;
+            self.transfer_leadership(id, successor).await?;
+        }
+        // Its log may lack the waiting writes.
+        if self.cluster.chance(50) {
+            self.transfer_leadership(coordinator.id, follower).await?;
+        }
+        Some(())
+    }
+
+    fn random_coordinator_topic(&self) -> Option<&'static str> {
+        let types = self.cluster.env.scenario.coordinators?.coordinator_types();
+        Some(self.cluster.choose(types)?.topic())
+    }
+
     fn random_coordinator(&self) -> Option<Replicas> {
         let cluster = &self.cluster;
-        let topic = cluster.choose(CoordinatorType::ALL)?.topic();
+        let topic = self.random_coordinator_topic()?;
         self.aim_at(topic, cluster.choose(cluster.partitions_of_topic(topic))?)
     }
 

@@ -5,6 +5,7 @@
 //! - `plan`: what the seed decides
 //! - `client`: requests that get lost, late and doubled
 //! - `producer`, `reader` and `member`: the load
+//! - `share`: the share group that a third of the runs have
 //! - `faults`: faults that aim at coordinators
 //! - `batches`: record batches, as the readers and the checker see them
 //! - `checker`: the rules that must hold
@@ -17,6 +18,7 @@ mod member;
 pub(super) mod plan;
 mod producer;
 mod reader;
+mod share;
 mod tests;
 
 use std::convert::Infallible;
@@ -60,10 +62,15 @@ pub(super) async fn run(cluster: &Arc<Cluster>, plan: CoordinatorPlan) -> Result
         history: Mutex::default(),
         faults_ended: CancellationToken::new(),
     });
-    for coordinator in CoordinatorType::ALL {
+    for &coordinator in plan.coordinator_types() {
         let creation = workload.create_internal_topic(coordinator);
         step("an internal topic is not created", creation).await?;
     }
+    step(
+        "the share group is not configured",
+        workload.configure_share_group(),
+    )
+    .await?;
     wait_until_resolved(STEP_TIMEOUT, || cluster.convergence_problem()).await?;
     tokio::select! {
         biased;
@@ -85,7 +92,11 @@ impl Workload {
         let client = Client::new(self.clone(), "administrator".to_owned());
         let name = coordinator.topic();
         let topic = loop {
-            client.find_coordinator(coordinator, GROUP).await;
+            if matches!(coordinator, CoordinatorType::Share) {
+                share::find_share_coordinator(&client).await;
+            } else {
+                client.find_coordinator(coordinator, GROUP).await;
+            }
             let image = cluster.newest_image();
             if let Some(topic) = image.and_then(|image| image.topic(name).cloned()) {
                 break topic;
@@ -131,6 +142,7 @@ impl Workload {
         for number in 0..self.plan.members {
             members.spawn(member::run(self.clone(), number));
         }
+        self.spawn_share_group(&mut members);
         let nemesis = Arc::new(Nemesis::new(cluster.clone()));
         let fault_period_ms = cluster.env.scenario.fault_period_ms;
         nemesis.clone().run(fault_period_ms).await;
@@ -149,6 +161,7 @@ impl Workload {
             step("no transaction commits after the recovery", commit).await?;
         }
         self.wait_for_transactions().await?;
+        self.finish_share_group().await?;
         let reads = reader::read_everything(self);
         step("records or offsets cannot be read", reads).await?;
         self.wait_for_transactions().await?;

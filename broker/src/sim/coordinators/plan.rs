@@ -4,6 +4,8 @@
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
+use super::client::CoordinatorType;
+use super::share::ShareGroupPlan;
 use crate::sim::fault_sequences::FaultSequence;
 use crate::sim::scenario::{CleanupPolicy, Fault, Scenario, TopicPlan, one_of};
 
@@ -55,10 +57,11 @@ pub(in crate::sim) struct CoordinatorPlan {
     pub(super) classic_percent: u64,
     /// The share of requests that are lost. As many are late, doubled, or lose their response.
     pub(super) request_fault_percent: u64,
+    pub(super) share_group: Option<ShareGroupPlan>,
 }
 
 impl CoordinatorPlan {
-    fn draw(rng: &mut SmallRng) -> Self {
+    fn draw(seed: u64, rng: &mut SmallRng) -> Self {
         Self {
             internal_partitions: rng.random_range(1..=2),
             internal_segment_ms: one_of(rng, [None, None, Some(SEGMENT_MS)]),
@@ -70,11 +73,21 @@ impl CoordinatorPlan {
             members: rng.random_range(2..=4),
             classic_percent: one_of(rng, [0, 0, 40, 70, 70, 100]),
             request_fault_percent: one_of(rng, [0, 1, 2, 5]),
+            share_group: ShareGroupPlan::draw(seed),
+        }
+    }
+
+    /// The coordinators that have clients.
+    pub(super) fn coordinator_types(&self) -> &'static [CoordinatorType] {
+        use CoordinatorType::{Group, Share, Transaction};
+        match self.share_group {
+            Some(_) => &[Group, Transaction, Share],
+            None => &[Group, Transaction],
         }
     }
 
     /// The settings of the nodes.
-    pub(in crate::sim) fn settings(&self) -> [(&'static str, String); 10] {
+    pub(in crate::sim) fn settings(&self) -> Vec<(&'static str, String)> {
         let partitions = u64::from(self.internal_partitions);
         let assignment_ms = u64::from(self.assignment_interval_ms);
         let heartbeat_ms = HEARTBEAT_INTERVAL_MS;
@@ -93,7 +106,14 @@ impl CoordinatorPlan {
             ("group.consumer.heartbeat.interval.ms", heartbeat_ms),
             ("group.consumer.assignment.interval.ms", assignment_ms),
         ]
+        .into_iter()
+        .chain(
+            self.share_group
+                .into_iter()
+                .flat_map(|it| it.settings(partitions)),
+        )
         .map(|(name, value)| (name, value.to_string()))
+        .collect()
     }
 }
 
@@ -102,7 +122,7 @@ impl Scenario {
     /// these have no other faults.
     pub(in crate::sim) fn with_coordinators(seed: u64) -> Self {
         let rng = &mut SmallRng::seed_from_u64(seed ^ 0xc00d_1a70);
-        let mut plan = CoordinatorPlan::draw(rng);
+        let mut plan = CoordinatorPlan::draw(seed, rng);
         let mut scenario = Self {
             nodes: one_of(rng, [3, 3, 3, 3, 3, 4]),
             voters: 3,
@@ -129,6 +149,9 @@ impl Scenario {
         scenario.faults.retain(|_| rng.random_bool(0.5));
         for _ in 0..3 {
             scenario.faults.push(one_of(rng, COORDINATOR_FAULTS));
+        }
+        if plan.share_group.is_some_and(|it| it.has_own_faults) {
+            scenario.fault_sequence = Some(FaultSequence::ShareStateNotCommitted);
         }
         if let Some(sequence) = scenario.fault_sequence {
             sequence.prepare(&mut scenario, rng);

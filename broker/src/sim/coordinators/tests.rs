@@ -22,6 +22,8 @@ fn the_first_seeds_find_no_bug_and_do_every_kind_of_work() {
         "reads of offsets",
         "classic assignments",
         "assignments by KIP-848",
+        "redeliveries",
+        "records accepted or rejected",
     ] {
         assert!(counts.get(event) > 0, "no {event} in: {counts}");
     }
@@ -40,6 +42,14 @@ fn planted_bugs_are_found() {
             PlantedBug::AcceptedRecordForgotten => Some(FaultSequence::CoordinatorLosesIsr),
             _ => None,
         };
+        assert_found(bug, Scenario::with_coordinators, sequence);
+    }
+}
+
+#[test]
+fn planted_bugs_of_share_groups_are_found() {
+    for bug in PlantedBug::OF_SHARE_GROUPS {
+        let sequence = Some(FaultSequence::ShareStateNotCommitted);
         assert_found(bug, Scenario::with_coordinators, sequence);
     }
 }

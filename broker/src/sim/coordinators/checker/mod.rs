@@ -1,11 +1,13 @@
 //! Compares what clients were told with the committed logs. Each file states its rules.
 
 mod committed_log;
+mod deliveries;
 mod logs;
 mod offsets;
 mod owners;
 mod transactions;
 
+pub(super) use self::deliveries::Delivery;
 pub(super) use self::offsets::OffsetRead;
 pub(super) use self::transactions::RecordsRead;
 
@@ -21,6 +23,7 @@ pub(super) struct History {
     pub(super) transactions: transactions::Transactions,
     pub(super) offsets: offsets::Offsets,
     pub(super) owners: owners::Owners,
+    pub(super) deliveries: deliveries::Deliveries,
     last_write: WriteId,
 }
 
