@@ -126,8 +126,10 @@ struct Recovery<'a> {
 impl Recovery<'_> {
     fn run(&mut self, content: FolderContent) -> Result<(LogState, MaintenanceState), LogError> {
         let log_start = self.checkpoint.map(|checkpoint| checkpoint.log_start);
-        let (mut unneeded, bases) = split_deleted(&content.segments, log_start);
-        let bases = self.remove_leftover_segments(bases)?;
+        let (mut unneeded, mut bases) = split_deleted(&content.segments, log_start);
+        let leftovers = self.leftover_segments(&bases)?;
+        bases.retain(|base| !leftovers.contains(base));
+        unneeded.extend(leftovers);
         self.load_producers()?;
         let mut is_intact = true;
         for (at, base) in bases.iter().enumerate() {
@@ -150,10 +152,9 @@ impl Recovery<'_> {
         Ok(self.finish(log_start, end, snapshots))
     }
 
-    /// Removes empty files among the compacted segments that the checkpoint does not know, and returns
-    /// the other segments. Releases up to 0.2 could leave such a file within the offsets of another
-    /// segment, where it would look like the end of the log.
-    fn remove_leftover_segments(&self, mut bases: Vec<Offset>) -> Result<Vec<Offset>, LogError> {
+    /// The empty files among the compacted segments that the checkpoint does not know. Releases up to
+    /// 0.2 could leave one within the offsets of another segment, where it would look like a gap.
+    fn leftover_segments(&self, bases: &[Offset]) -> Result<Vec<Offset>, LogError> {
         let known = self.checkpoint.map_or(&[][..], |it| &it.segments);
         let mut leftovers = Vec::new();
         for &base in bases.iter().skip(1).rev().skip(1) {
@@ -171,9 +172,7 @@ impl Recovery<'_> {
                 leftovers.push(base);
             }
         }
-        self.remove_segments(&leftovers)?;
-        bases.retain(|base| !leftovers.contains(base));
-        Ok(bases)
+        Ok(leftovers)
     }
 
     fn finish(
