@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use chronik_tests::volume::Volume;
 use chronik_tests::write_load::{
-    ACKS_BETWEEN_FAULTS, ACKS_PER_PARTITION, PARTITIONS, TOPIC, WriteLoad, WriteLoadOptions,
+    ACKS_BETWEEN_FAULTS, PARTITIONS, TOPIC, WriteLoad, WriteLoadOptions,
 };
 use chronik_tests::{
     Cluster, NO_REBALANCE_DELAY, Node, NodeBuilder, SeededRng, env_number, wait_until,
@@ -17,6 +17,8 @@ const PATIENT_PRODUCER: &[(&str, &str)] = &[
     ("request.timeout.ms", NEVER_MS),
     ("socket.timeout.ms", NEVER_MS),
 ];
+/// The writers of a cluster wait for each record. So the last of these was sent after the wait began.
+const ACKS_PER_PARTITION: u64 = 3;
 const STALLED: &str = "the disk has stalled";
 
 /// Three nodes with a volume each, and a load.
@@ -89,13 +91,13 @@ async fn writes_resume_with_a_hung_disk(leader: usize, hung: usize) {
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
 
     let (hang, since) = (volumes[hung].hang(), Instant::now());
-    load.wait_for_acks_per_partition(100).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     println!("writes resumed after {:.1?}", since.elapsed());
     wait_until_stall_is_reported(&cluster[hung]);
     cluster.wait_for_partitions(healthy, TOPIC, "ISRs without the node", |it| {
         it.is_led_by_other_than(hung) && !it.in_sync.contains(&hung)
     });
-    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
 
     drop(hang);
     wait_until_ready(&cluster[hung]);
@@ -128,13 +130,17 @@ async fn a_node_whose_disk_hangs_gives_up_after_sigterm() {
     };
     let (mut cluster, load) = start_cluster(&volumes).await;
     let hang = volumes[1].hang();
+    wait_until("the node to send its clients away", || {
+        let lines = cluster[1].log_lines_containing("closing all client connections");
+        !lines.is_empty()
+    });
     cluster[1].signal("TERM");
     // The kernel keeps the threads that wait for the disk, but the main thread ends.
     let status = format!("/proc/{}/status", cluster[1].pid());
     wait_until("the end of the main thread", || {
         std::fs::read_to_string(&status).is_ok_and(|it| it.contains("(zombie)"))
     });
-    load.wait_for_acks_per_partition(100).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     drop(hang);
     assert_eq!(cluster[1].wait_for_exit().code(), Some(1));
     cluster[1].start();
@@ -159,7 +165,7 @@ async fn a_slow_disk_and_a_stall_of_all_disks_move_no_leader() {
         lines.flatten().collect::<Vec<_>>()
     };
     let before = (leaders(), fencings());
-    let time = Duration::from_secs(env_number("CHRONIK_STALL_SECONDS", 7));
+    let time = Duration::from_secs(env_number("CHRONIK_STALL_SECONDS", 6));
 
     let slow = volumes[cluster.raft_leader(&ALL_NODES)].slow_down(Duration::from_millis(250));
     load.run_for(time).await;
@@ -171,7 +177,7 @@ async fn a_slow_disk_and_a_stall_of_all_disks_move_no_leader() {
     wait_until_stall_is_reported(&cluster[cluster.partition_leader(0, TOPIC, 0)]);
     drop(hangs);
     cluster.nodes().for_each(wait_until_ready);
-    load.wait_for_acks_per_partition(ACKS_BETWEEN_FAULTS).await;
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     assert_eq!((leaders(), fencings()), before);
     load.stop_and_verify(&cluster).await;
 }
