@@ -6,7 +6,7 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -15,6 +15,14 @@ use parking_lot::Mutex;
 use super::{DirEntry, Disk, DiskFile, OpenMode, ReadAt};
 use crate::io::clock::Clock;
 
+/// A sync of more bytes may take seconds on a disk that works. Commit rounds have fewer.
+const LARGE_SYNC_BYTES: u64 = 64 << 20;
+/// The kinds of operations whose time depends on the amount of data.
+const LARGE_KINDS: [&str; 3] = [LARGE_SYNC, SYNCFS, REMOVAL];
+const LARGE_SYNC: &str = "large sync";
+const SYNCFS: &str = "syncfs";
+const REMOVAL: &str = "removal";
+
 /// An operation that has not ended yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningOperation {
@@ -22,8 +30,8 @@ pub struct RunningOperation {
     pub kind: &'static str,
     pub path: Arc<Path>,
     pub age: Duration,
-    /// The part of `age` since the disk last made a write durable. An operation on much data may take
-    /// long on a disk that works.
+    /// How long this or a later operation has waited since the disk last made a write durable. Those
+    /// on much data don't count.
     pub without_progress: Duration,
 }
 
@@ -67,11 +75,14 @@ impl DiskMonitor {
         let now = self.clock.monotonic();
         let operations = self.operations.lock();
         let (kind, path, start) = operations.running.values().next()?;
+        let mut running = operations.running.values();
+        let small = running.find(|(kind, ..)| !LARGE_KINDS.contains(kind));
+        let waiting_since = small.map_or(now, |(.., start)| operations.last_progress.max(*start));
         Some(RunningOperation {
             kind,
             path: path.clone(),
             age: now.saturating_sub(*start),
-            without_progress: now.saturating_sub(operations.last_progress.max(*start)),
+            without_progress: now.saturating_sub(waiting_since),
         })
     }
 
@@ -124,7 +135,7 @@ impl Disk for WatchedDisk {
             file: self.disk.open(path, mode)?,
             path: shared_path,
             monitor: self.monitor.clone(),
-            is_written: AtomicBool::new(false),
+            unsynced_bytes: AtomicU64::new(0),
         }))
     }
 
@@ -141,15 +152,15 @@ impl Disk for WatchedDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.watch("removal", path, |path| self.disk.remove_file(path))
+        self.watch(REMOVAL, path, |path| self.disk.remove_file(path))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.watch("removal", path, |path| self.disk.remove_dir(path))
+        self.watch(REMOVAL, path, |path| self.disk.remove_dir(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.watch("removal", path, |path| self.disk.remove_dir_all(path))
+        self.watch(REMOVAL, path, |path| self.disk.remove_dir_all(path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -165,7 +176,7 @@ impl Disk for WatchedDisk {
     }
 
     fn sync_filesystem(&self, path: &Path) -> io::Result<()> {
-        self.watch("syncfs", path, |path| self.disk.sync_filesystem(path))
+        self.watch(SYNCFS, path, |path| self.disk.sync_filesystem(path))
     }
 
     fn syncfs_reports_errors(&self) -> bool {
@@ -194,8 +205,8 @@ struct WatchedFile {
     file: Arc<dyn DiskFile>,
     path: Arc<Path>,
     monitor: Arc<DiskMonitor>,
-    /// Whether the next sync needs the disk. Any other may succeed although the disk hangs.
-    is_written: AtomicBool,
+    /// A sync without any may succeed although the disk hangs.
+    unsynced_bytes: AtomicU64,
 }
 
 impl WatchedFile {
@@ -205,9 +216,14 @@ impl WatchedFile {
     }
 
     fn sync(&self, sync: impl FnOnce(&dyn DiskFile) -> io::Result<()>) -> io::Result<()> {
-        let was_written = self.is_written.swap(false, Ordering::Relaxed);
-        self.watch("sync", sync)?;
-        if was_written {
+        let bytes = self.unsynced_bytes.swap(0, Ordering::Relaxed);
+        let kind = if bytes > LARGE_SYNC_BYTES {
+            LARGE_SYNC
+        } else {
+            "sync"
+        };
+        self.watch(kind, sync)?;
+        if bytes > 0 {
             self.monitor.note_progress();
         }
         Ok(())
@@ -231,7 +247,8 @@ impl ReadAt for WatchedFile {
 impl DiskFile for WatchedFile {
     fn write_all_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         self.watch("write", |file| file.write_all_at(parts, position))?;
-        self.is_written.store(true, Ordering::Relaxed);
+        let bytes = parts.iter().map(|part| part.len() as u64).sum();
+        self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
 
@@ -256,7 +273,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn sync_filesystem(&self) -> io::Result<()> {
-        self.watch("syncfs", |file| file.sync_filesystem())
+        self.watch(SYNCFS, |file| file.sync_filesystem())
     }
 
     fn sync_all(&self) -> io::Result<()> {
@@ -274,8 +291,6 @@ impl DiskFile for WatchedFile {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::AtomicU64;
-
     use super::*;
     use crate::io::disk::sim::{Operation, SimDisk};
 
@@ -318,5 +333,21 @@ mod tests {
             assert_eq!(oldest_at(6), (6, 2));
         });
         assert_eq!(monitor.oldest_operation(), None);
+    }
+
+    #[test]
+    fn an_operation_on_much_data_does_not_count_as_waiting_but_hides_no_other() {
+        let clock = Arc::new(SecondsClock::default());
+        let monitor = DiskMonitor::new(clock.clone());
+        let begin = |kind| monitor.begin(kind, Path::new("/").into());
+        let oldest_at = |seconds| {
+            clock.0.store(seconds, Ordering::Relaxed);
+            let oldest = monitor.oldest_operation().expect("one is running");
+            (oldest.age.as_secs(), oldest.without_progress.as_secs())
+        };
+        let _large = LARGE_KINDS.map(begin);
+        assert_eq!(oldest_at(20), (20, 0));
+        let _small = begin("write");
+        assert_eq!(oldest_at(23), (23, 3));
     }
 }

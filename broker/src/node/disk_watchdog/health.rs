@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::metadata::DiskState;
 
-/// An operation counts as stalled after so many timeouts, even if others end meanwhile.
-const MAX_TIMEOUTS: u32 = 6;
+/// An operation counts as stalled after so many timeouts, even if it is large or others end meanwhile.
+const MAX_TIMEOUTS: u32 = 12;
 /// A disk counts as slow after a fifth of the timeout, but after this time at the latest. That is
 /// before the controller loses patience with a node whose Raft log waits for the disk.
 const MAX_SLOW_AFTER: Duration = Duration::from_secs(1);
@@ -161,8 +161,8 @@ mod tests {
     #[test]
     fn a_long_operation_on_a_disk_that_does_other_work_gets_more_time() {
         let mut disk = Timeline::new();
-        (1..=400).for_each(|step| disk.check(step * STEP_MS, 10));
-        assert_eq!(disk.changes, [(30_000, Stalled)]);
+        (1..=700).for_each(|step| disk.check(step * STEP_MS, 10));
+        assert_eq!(disk.changes, [(60_000, Stalled)]);
     }
 
     #[test]
