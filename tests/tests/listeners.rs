@@ -129,6 +129,59 @@ fn a_listener_is_added_node_by_node_and_has_its_own_addresses() {
 }
 
 #[test]
+fn a_node_leads_nothing_until_all_its_listeners_have_addresses() {
+    let (dir, ports) = (TempDir::new().unwrap(), free_ports(6));
+    let (inner, outer) = ports.split_at(3);
+    let publish = |id: usize, content: &str| replace_file(dir.path(), &id.to_string(), content);
+    let address = |id: usize| format!("OUTER://127.0.0.1:{}", outer[id]);
+    publish(0, &address(0));
+    publish(1, &address(1));
+    let mut cluster = Cluster::build(3, |id, node| {
+        let listeners = format!("INNER://127.0.0.1:{},{}", inner[id], address(id));
+        let file = dir.path().join(id.to_string());
+        node.set("kafka_addr", &listeners)
+            .set(
+                "listener.security.protocol.map",
+                "INNER:PLAINTEXT,OUTER:PLAINTEXT",
+            )
+            .set("advertised_listeners_file", file.to_str().unwrap())
+    });
+    cluster.start_all();
+    let bootstrap = format!("127.0.0.1:{}", outer[0]);
+    let produce_from_outside = |topic: &str| {
+        let partitions =
+            cluster.wait_for_partitions(0, topic, "leaders that all clients reach", |it| {
+                it.is_led_by_other_than(2)
+            });
+        let arguments = ["--bootstrap", &bootstrap, "produce", topic];
+        run_chronik_with_input(&arguments, "from outside\n").expect_success();
+        partitions
+    };
+    cluster[2].create_topic("single", 3, 1);
+    produce_from_outside("single");
+    cluster[2].create_topic("orders", 3, 3);
+    let partitions = produce_from_outside("orders");
+    assert!(
+        partitions.iter().any(|it| it.replicas[0] == 2),
+        "it gets its share"
+    );
+    let refused = cluster.administer(&["fill", "2"]);
+    assert!(refused.stderr.contains("no addresses"), "{refused:?}");
+
+    publish(2, &address(2));
+    wait_until("the new address", || advertised_ports(outer[0]) == outer);
+    cluster.wait_until_in_sync(0, "orders");
+    cluster.administer(&["elect"]).expect_success();
+    cluster.wait_for_partitions(0, "orders", "the preferred leaders", |it| {
+        it.leader == Some(it.replicas[0])
+    });
+
+    publish(2, "");
+    produce_from_outside("orders");
+    assert_eq!(cluster[0].consume_all("orders"), "from outside\n".repeat(2));
+}
+
+#[test]
 fn renewed_certificates_are_used_for_new_connections() {
     let (dir, old, new) = (
         TempDir::new().unwrap(),
