@@ -353,6 +353,8 @@ impl Machine {
             .map(|id| format!("node{id}:9391"))
             .collect();
         let id = self.id;
+        // Node 1 has room for about 20 keys, so its compactions end within segments.
+        let dedupe_bytes = if id == 1 { 700 } else { 65_536 };
         let settings = [
             ("node_id", id.to_string()),
             ("cluster_id", "simulated-cluster-0001".to_owned()),
@@ -368,7 +370,7 @@ impl Machine {
             ("log.retention.check.interval.ms", "1000".to_owned()),
             ("log.cleaner.backoff.ms", "500".to_owned()),
             ("log.cleaner.min.cleanable.ratio", "0.01".to_owned()),
-            ("log.cleaner.dedupe.buffer.size", "65536".to_owned()),
+            ("log.cleaner.dedupe.buffer.size", dedupe_bytes.to_string()),
             ("log.segment.delete.delay.ms", "1000".to_owned()),
             ("leader.imbalance.check.interval.seconds", "5".to_owned()),
         ];
