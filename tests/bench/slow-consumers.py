@@ -8,6 +8,7 @@ Needs a release build (CHRONIK_BIN). Variables: CONSUMERS (200); ROUND_SECONDS (
 first of 100 ports.
 """
 
+import itertools
 import multiprocessing
 import os
 import re
@@ -29,7 +30,8 @@ PARTITIONS = 64
 # The limit of the slow consumers for each partition.
 CASES = {"from files": 1 << 20, "copied": 100 << 10}
 READ_BYTES, READ_INTERVAL = 10_000, 0.1
-WARMUP_SECONDS = 3
+TURNS = 20
+WARMUP_SECONDS = 2 + CONSUMERS * READ_INTERVAL / TURNS
 PRODUCE, FETCH = 0, 1
 
 
@@ -112,10 +114,15 @@ class SlowConsumer:
 
 def consume_slowly(partition_bytes, stop):
     frame = fetch_request(b"large", PARTITIONS, partition_bytes)
-    consumers = [SlowConsumer(frame) for _ in range(CONSUMERS)]
+    consumers = []
     deadline = time.monotonic() + WARMUP_SECONDS + ROUND_SECONDS + 60
-    while not stop.wait(READ_INTERVAL) and time.monotonic() < deadline:
-        for consumer in consumers:
+    # They start one after the other and take turns, as independent clients don't send their requests at once.
+    for turn in itertools.cycle(range(TURNS)):
+        if stop.wait(READ_INTERVAL / TURNS) or time.monotonic() > deadline:
+            return
+        if len(consumers) < CONSUMERS:
+            consumers.append(SlowConsumer(frame))
+        for consumer in consumers[turn::TURNS]:
             consumer.read()
 
 

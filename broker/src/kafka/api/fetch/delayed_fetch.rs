@@ -65,6 +65,9 @@ pub(super) struct ReadResult {
     next_offsets: Vec<Offset>,
     /// The bytes read since the task last yielded to other connections.
     bytes_since_yield: usize,
+    /// Whether a batch did not fit into the memory that was left. The other partitions are not read
+    /// then, because most of these reads would be in vain.
+    is_out_of_memory: bool,
     /// Whether there is something to report at once, such as an error or a diverging log.
     respond_now: bool,
 }
@@ -129,6 +132,7 @@ impl DelayedFetch<'_> {
             counted,
             next_offsets: Vec::with_capacity(self.targets.len()),
             bytes_since_yield: 0,
+            is_out_of_memory: false,
             respond_now: false,
         };
         for (index, FetchTarget { fetch, replica }) in self.targets.iter().enumerate() {
@@ -195,7 +199,8 @@ impl DelayedFetch<'_> {
             // Without records to read, no memory is needed. The read still reports errors.
             let has_records = (offsets.log_start.get()..end.get()).contains(&from);
             let at_least_one = result.bytes == 0;
-            let reserved = if has_records && (remaining > 0 || at_least_one) {
+            let has_room = remaining > 0 && !result.is_out_of_memory;
+            let reserved = if has_records && (has_room || at_least_one) {
                 result.reservation.reserve(remaining.max(1)).await
             } else {
                 0
@@ -241,7 +246,11 @@ impl DelayedFetch<'_> {
                 result.bytes_since_yield = 0;
                 tokio::task::yield_now().await;
             }
-            let Some(next) = batches.end else { break };
+            let Some(next) = batches.end else {
+                result.is_out_of_memory |=
+                    has_records && result.bytes > 0 && reserved < remaining.min(MAX_READ_BYTES);
+                break;
+            };
             from = next.get();
             result.counted[index].end = from;
             if remaining == 0 || next >= end {

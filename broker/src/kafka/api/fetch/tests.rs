@@ -599,6 +599,19 @@ async fn with_little_memory_responses_are_shorter_and_the_next_fetch_continues()
     assert_eq!(offsets, (0..7).collect::<Vec<i64>>());
 }
 
+#[tokio::test]
+async fn a_short_response_ends_at_the_first_batch_that_does_not_fit() {
+    let broker = with_data(2);
+    with_large_batches(&broker, 1);
+    let mut unsent = broker.broker.response_memory.reservation();
+    unsent.wait_for(usize::MAX).await;
+    let (first, last) = (partition("t", 0, 0), partition("t", 1, 0));
+    let small = request(0, vec![first.clone(), last.clone()]);
+    assert_eq!(sizes(&fetched(&broker, 12, small).await), [2, 2]);
+    let mixed = request(0, vec![first, partition("large", 0, 0), last]);
+    assert_eq!(sizes(&fetched(&broker, 12, mixed).await), [2, 0, 0]);
+}
+
 /// Their batches are too small to be sent from the file, and too large for a short response.
 #[tokio::test]
 async fn a_small_fetch_passes_consumers_that_hold_all_memory_or_wait_for_it() {
