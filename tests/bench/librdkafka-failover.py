@@ -5,7 +5,7 @@ how many producers hang, and the longest pause of the others. Fails if one hangs
     librdkafka-failover.py [KILL|TERM|STOP]   the signal; after STOP the node is silent, as if its machine had vanished
 
 Needs a release build (CHRONIK_BIN) and confluent-kafka (tests/clients/requirements.txt). Variables: PRODUCERS (8);
-ROUNDS (3), each with a new cluster of three nodes; WAIT_SECONDS (20, after STOP 150) until a producer counts as
+ROUNDS (3), each with a new cluster of three nodes; WAIT_SECONDS (20, after STOP 90) until a producer counts as
 hanging; PORT (19092) is the first of 100 ports.
 """
 
@@ -26,7 +26,7 @@ HERE = Path(__file__).resolve().parent
 SIGNAL = signal.Signals["SIG" + (sys.argv[1] if sys.argv[1:] else "KILL")]
 PRODUCERS = int(os.environ.get("PRODUCERS", "8"))
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
-WAIT_SECONDS = float(os.environ.get("WAIT_SECONDS", "150" if SIGNAL == signal.SIGSTOP else "20"))
+WAIT_SECONDS = float(os.environ.get("WAIT_SECONDS", "90" if SIGNAL == signal.SIGSTOP else "20"))
 PORT = os.environ.get("PORT", "19092")
 NAME = "failover"
 PARTITIONS = 3
@@ -44,8 +44,8 @@ def retry(call):
 
 def produce(config, index, ended_at, has_committed, pauses):
     """Commits transactions until one has begun after the node's end. Stores the time from that end to its commit."""
-    # With the default timeout, the transaction would end before a request to a silent node does.
-    producer = Producer({**config, "transactional.id": f"{NAME}-{index}", "transaction.timeout.ms": 600_000})
+    # With the defaults, the transaction would time out as soon as a request to a silent node does.
+    producer = Producer({**config, "transactional.id": f"{NAME}-{index}", "socket.timeout.ms": 15_000})
     group = Consumer({**config, "group.id": NAME}).consumer_group_metadata()
     producer.init_transactions(60)
     while True:
