@@ -22,6 +22,7 @@ use crate::metadata::DiskState;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a stall that goes on is logged again.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
+const RECOVERING: &str = "the disk is recovering from a stall";
 
 /// The state of this node's disk.
 pub struct DiskWatchdog {
@@ -69,7 +70,9 @@ impl DiskWatchdog {
                 "the disk has stalled: an operation ({kind}) has been waiting for {} s",
                 age.as_secs()
             )),
-            _ => (*self.withdrawn.borrow()).then(|| "the disk is recovering from a stall".into()),
+            // The operation has just ended, and the state follows at the next check.
+            (DiskState::Stalled, None) => Some(RECOVERING.to_owned()),
+            _ => (*self.withdrawn.borrow()).then(|| RECOVERING.to_owned()),
         }
     }
 
@@ -129,6 +132,35 @@ impl DiskWatchdog {
             );
         } else {
             tracing::info!("the disk has recovered: accepting clients again");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::clock::SystemClock;
+
+    #[test]
+    fn a_node_is_not_ready_while_it_is_stalled_or_withdrawn() {
+        use DiskState::{Recovering, Slow, Stalled, Working};
+        let watchdog = DiskWatchdog::new(DiskMonitor::new(Arc::new(SystemClock::start())));
+        for (state, is_fenced, is_withdrawn, is_ready) in [
+            (Slow, true, false, true),
+            (Stalled, false, false, false),
+            (Recovering, false, false, true),
+            (Stalled, true, true, false),
+            (Recovering, false, true, false),
+            (Working, true, false, true),
+        ] {
+            *watchdog.state.lock() = state;
+            watchdog.set_fenced(is_fenced);
+            watchdog.update_withdrawal(state);
+            assert_eq!(
+                (*watchdog.withdrawn.borrow(), watchdog.problem().is_none()),
+                (is_withdrawn, is_ready),
+                "{state:?}, fenced: {is_fenced}"
+            );
         }
     }
 }
