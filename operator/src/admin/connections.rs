@@ -242,7 +242,7 @@ impl BrokerConnections {
     }
 
     /// Asks the Raft leader first, then another node that knows a leader.
-    async fn describe_cluster(
+    pub async fn describe_cluster(
         &self,
         nodes: &BTreeMap<i32, DescribeNodeResponse>,
     ) -> Option<DescribeClusterResponse> {

@@ -9,4 +9,4 @@ mod view;
 
 pub use connections::{AdminResponses, BrokerConnections, Credentials, NodeAddress};
 pub(crate) use connections::{root_cause, write};
-pub use view::{broker_report, cluster_metadata, only_copies};
+pub use view::{broker_report, cluster_metadata, only_copies, stayed_active};

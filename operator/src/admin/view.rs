@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::connections::AdminResponses;
-use super::proto::{DescribeNodeResponse, IsSafeToStopResponse, RaftRole};
+use super::proto::{DescribeClusterResponse, DescribeNodeResponse, IsSafeToStopResponse, RaftRole};
 use crate::lifecycle::{
     BrokerReport, ClusterMember, ClusterMetadata, LeaderlessPartition, OnlyCopies, StopGrant,
 };
@@ -83,6 +83,20 @@ pub fn only_copies(can_stop: Option<&IsSafeToStopResponse>) -> OnlyCopies {
         names: names.collect(),
         total,
     }
+}
+
+/// Whether both descriptions show the same process of a node, and not fenced. A fenced node is in no ISR, so it
+/// seems to have no only copies.
+pub fn stayed_active(
+    node: i32,
+    before: Option<&DescribeClusterResponse>,
+    after: Option<&DescribeClusterResponse>,
+) -> bool {
+    let active_epoch = |cluster: Option<&DescribeClusterResponse>| {
+        let found = cluster?.nodes.iter().find(|it| it.id == node)?;
+        (!found.fenced).then_some(found.epoch)
+    };
+    active_epoch(before).is_some_and(|epoch| active_epoch(after) == Some(epoch))
 }
 
 /// Why a node that has the stop grant can't stop now.

@@ -16,10 +16,17 @@ const DEFAULT_ADDRESSES: [&str; 3] = [
 
 /// The dynamic settings that earlier operators wrote into the configuration file, with one list for each
 /// version. When such a value changes, the pods that they have created are replaced once.
-const FORMERLY_STATIC: [&[&str]; 2] = [
-    &["log.roll.jitter.ms", CREATION_RATE, IP_OVERRIDES],
-    &[CREATION_RATE, IP_OVERRIDES],
+const FORMERLY_STATIC: [&[&str]; 3] = [
+    &[
+        "log.roll.jitter.ms",
+        CREATION_RATE,
+        IP_OVERRIDES,
+        CLEANER_THREADS,
+    ],
+    &[CREATION_RATE, IP_OVERRIDES, CLEANER_THREADS],
+    &[CLEANER_THREADS],
 ];
+const CLEANER_THREADS: &str = "log.cleaner.threads";
 const CREATION_RATE: &str = "max.connection.creation.rate";
 const IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 

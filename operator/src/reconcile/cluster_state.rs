@@ -15,7 +15,7 @@ use super::{next_step, settings};
 use crate::admin::{self, AdminResponses, NodeAddress};
 use crate::build::{broker_container, config};
 use crate::crd::{Pool, Rebalance};
-use crate::lifecycle::{ClusterState, PoolState};
+use crate::lifecycle::{ClusterState, OnlyCopies, PoolState};
 use crate::names;
 
 /// The pools of the spec with their replicas, then removed pools that still have a StatefulSet.
@@ -121,15 +121,25 @@ pub(super) fn cluster_state(
 }
 
 /// Asks the brokers which partitions would be lost with the volumes that a person has marked.
-pub(super) async fn add_only_copies(state: &mut ClusterState, memory: &ClusterMemory) {
+pub(super) async fn add_only_copies(
+    state: &mut ClusterState,
+    responses: &AdminResponses,
+    memory: &ClusterMemory,
+) {
     let (Some(metadata), Some(connections)) = (&mut state.metadata, &memory.connections) else {
         return;
     };
     for (id, _) in state.nodes.iter().filter(|(_, node)| node.is_marked()) {
         let answer = connections.can_stop(*id).await;
-        metadata
-            .only_copies
-            .insert(*id, admin::only_copies(answer.as_ref()));
+        let mut copies = admin::only_copies(answer.as_ref());
+        // The node may have been fenced since `responses`, which also gives an empty answer.
+        if copies == OnlyCopies::Nothing {
+            let after = connections.describe_cluster(&responses.nodes).await;
+            if !admin::stayed_active(*id, responses.cluster.as_ref(), after.as_ref()) {
+                copies = OnlyCopies::Unknown;
+            }
+        }
+        metadata.only_copies.insert(*id, copies);
     }
 }
 

@@ -5,6 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::context::{ClusterMemory, Context};
 use super::dereference::ObservedObjects;
 use super::error::is_refusal;
+use super::listener_secrets::CERTIFICATE_UNUSABLE;
 use super::step::{self, StepOutcome};
 use super::{ReconcileError, apply};
 use crate::lifecycle::{self, ClusterState, Decision, Problem, Step};
@@ -48,7 +49,7 @@ pub(super) async fn take(
     decision: &mut Decision,
     now: Timestamp,
 ) {
-    let Some(step) = decision.step.clone().filter(|it| is_allowed(it, problems)) else {
+    let Some(step) = allowed_step(decision, problems) else {
         return;
     };
     let mut refused = memory.refused_steps.iter();
@@ -95,11 +96,65 @@ async fn try_step(
     outcome
 }
 
-/// Whether a step may be taken. While an object that the cluster needs belongs to somebody else or is
-/// refused, only volumes may grow, because that disturbs no broker.
-fn is_allowed(step: &Step, problems: &[Problem]) -> bool {
-    let is_blocking = |problem: &Problem| {
-        [apply::FOREIGN_OBJECT, apply::OBJECT_REFUSED].contains(&problem.reason)
+/// The step of a decision, unless a problem forbids it. The operation then names that problem.
+fn allowed_step(decision: &mut Decision, problems: &[Problem]) -> Option<Step> {
+    let step = decision.step.as_ref()?;
+    let Some(problem) = problems.iter().find(|it| !is_allowed(step, it)) else {
+        return Some(step.clone());
     };
-    !problems.iter().any(is_blocking) || matches!(step, Step::GrowClaims { .. })
+    if let Some(operation) = &mut decision.operation {
+        operation.step = format!(
+            "{}: waiting until the problem {} is solved",
+            operation.step, problem.reason
+        );
+    }
+    None
+}
+
+/// Whether a step may be taken in spite of a problem.
+fn is_allowed(step: &Step, problem: &Problem) -> bool {
+    match problem.reason {
+        // An object that the cluster needs is missing. Growing a volume disturbs no broker.
+        apply::FOREIGN_OBJECT | apply::OBJECT_REFUSED => matches!(step, Step::GrowClaims { .. }),
+        // The certificate may lack the names of the new nodes, so that clients can't reach leaders there.
+        CERTIFICATE_UNUSABLE => !matches!(step, Step::Fill(_)),
+        _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lifecycle::Operation;
+
+    #[test]
+    fn no_partitions_move_to_new_nodes_while_a_certificate_is_unusable() {
+        let decide = |step: Step, reason: &'static str| {
+            let mut decision = Decision {
+                step: Some(step),
+                operation: Some(Operation {
+                    kind: "ScaleUp",
+                    step: "Planning".to_owned(),
+                    progress: None,
+                    to_copy: None,
+                }),
+                ..Decision::default()
+            };
+            let problem = Problem {
+                reason,
+                message: String::new(),
+            };
+            let is_taken = allowed_step(&mut decision, &[problem]).is_some();
+            (is_taken, decision.operation.expect("it stays").step)
+        };
+        let waiting = "Planning: waiting until the problem CertificateUnusable is solved";
+        assert_eq!(
+            decide(Step::Fill(vec![3]), CERTIFICATE_UNUSABLE),
+            (false, waiting.to_owned())
+        );
+        let taken = (true, "Planning".to_owned());
+        assert_eq!(decide(Step::Promote(3), CERTIFICATE_UNUSABLE), taken);
+        assert_eq!(decide(Step::Fill(vec![3]), "ClientsCaAmbiguous"), taken);
+        assert!(!decide(Step::Promote(3), apply::FOREIGN_OBJECT).0);
+    }
 }

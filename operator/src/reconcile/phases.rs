@@ -135,7 +135,7 @@ async fn run_phases(
         &growth_obstacles,
         memory,
     );
-    cluster_state::add_only_copies(&mut state, memory).await;
+    cluster_state::add_only_copies(&mut state, &responses, memory).await;
     let restart_problem = restart::accept_rollouts(context, &observed, now).await;
     restart::mark_outdated(&observed, &mut state);
     memory.filled.retain(|id| state.needs_fill(*id));

@@ -64,21 +64,27 @@ fn a_setting_that_has_become_dynamic_restarts_nothing() {
     assert_eq!(hash_of(&desired), "80f1dad60e396bd0");
 }
 
-/// Earlier operators wrote these limits into the configuration file, and the first ones also the jitter.
+/// Each earlier operator wrote the settings that it did not know as dynamic into the configuration file.
 #[test]
-fn connection_limits_that_have_become_dynamic_restart_nothing() {
+fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
     use crate::build::pod::{CONFIG_HASH, config_hash, template};
 
     let settings = json!({
+        "log.cleaner.threads": "2",
         "log.roll.jitter.ms": "60000",
         "max.connection.creation.rate": "100",
         "max.connections.per.ip.overrides": "proxy:10",
         "num.partitions": "3",
     });
-    for has_jitter in [true, false] {
+    let became_dynamic = [
+        "log.roll.jitter.ms",
+        "max.connection.creation.rate",
+        "max.connections.per.ip.overrides",
+    ];
+    for known in [0, 1, 3] {
         let mut desired = upgraded(json!({ "pools": [main_pool()], "config": settings }));
         let mut in_file = desired.spec.config.clone();
-        in_file.retain(|name, _| has_jitter || name != "log.roll.jitter.ms");
+        in_file.retain(|name, _| !became_dynamic[..known].contains(&name.as_str()));
         let mut former = template(&desired, &desired.pools[0]);
         former["metadata"]["annotations"][CONFIG_HASH] =
             json!(config_hash(config::file_with(&in_file)));

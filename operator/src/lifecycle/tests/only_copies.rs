@@ -1,8 +1,8 @@
 //! A marked volume with the only copy of partitions is kept, and partitions that are lost are reported.
 
 use super::fixture::*;
-use crate::admin::only_copies;
-use crate::admin::proto::{IsSafeToStopResponse, Partition};
+use crate::admin::proto::{DescribeClusterResponse, IsSafeToStopResponse, Node, Partition};
+use crate::admin::{only_copies, stayed_active};
 use crate::lifecycle::{ClusterState, LeaderlessPartition, OnlyCopies, Step, decide};
 
 fn single() -> OnlyCopies {
@@ -128,6 +128,31 @@ fn brokers_of_earlier_releases_name_only_copies_among_the_unavoidable_partitions
     answer.only_copies_total = Some(0);
     assert_eq!(only_copies(Some(&answer)), OnlyCopies::Nothing);
     assert_eq!(only_copies(None), OnlyCopies::Unknown);
+}
+
+#[test]
+fn an_empty_answer_counts_only_if_the_node_was_active_before_and_after_it() {
+    let cluster = |id, epoch, fenced| DescribeClusterResponse {
+        nodes: vec![Node {
+            id,
+            epoch,
+            fenced,
+            ..Node::default()
+        }],
+        ..DescribeClusterResponse::default()
+    };
+    let active = cluster(2, 7, false);
+    assert!(stayed_active(2, Some(&active), Some(&active)));
+    let (fenced, restarted, absent) = (
+        cluster(2, 7, true),
+        cluster(2, 8, false),
+        cluster(1, 7, false),
+    );
+    for other in [Some(&fenced), Some(&restarted), Some(&absent), None] {
+        assert!(!stayed_active(2, Some(&active), other), "{other:?}");
+        assert!(!stayed_active(2, other, Some(&active)), "{other:?}");
+    }
+    assert!(!stayed_active(2, Some(&fenced), Some(&fenced)));
 }
 
 #[test]

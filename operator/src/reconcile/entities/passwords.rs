@@ -111,8 +111,25 @@ impl<'a> SavedPasswords<'a> {
 
     /// Removes the password of a user that no longer has a generated one.
     pub(super) async fn forget(&self, user: &str) -> Result<(), Outcome> {
+        self.forget_if(user, |_| true).await
+    }
+
+    /// Removes the password of a user without a resource, unless it is from before the cluster was created
+    /// again: that user's resource may be applied later than the cluster's.
+    pub(super) async fn forget_deleted(&self, user: &str) -> Result<(), Outcome> {
+        let cluster = self.brokers.cluster.uid();
+        self.forget_if(user, |it| it.cluster == cluster).await
+    }
+
+    async fn forget_if(
+        &self,
+        user: &str,
+        is_obsolete: impl FnOnce(&SavedPassword) -> bool,
+    ) -> Result<(), Outcome> {
         let secret = self.secrets.read_cached(&self.name)?;
-        if secret.is_some_and(|it| self.is_own(&it) && read_entry(&it, user).is_some()) {
+        let saved = secret.filter(|it| self.is_own(it));
+        let saved = saved.and_then(|it| read_entry(&it, user));
+        if saved.as_ref().is_some_and(is_obsolete) {
             let patch = json!({ "data": { key(user): null } });
             self.secrets.merge(&self.name, true, patch).await?;
         }

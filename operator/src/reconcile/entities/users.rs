@@ -87,7 +87,7 @@ impl Entity for ChronikUser {
             set_password(user, None, brokers).await?;
         }
         revoked?;
-        SavedPasswords::new(brokers).forget(user).await?;
+        SavedPasswords::new(brokers).forget_deleted(user).await?;
         log(brokers, user, "removed a user");
         Ok(())
     }

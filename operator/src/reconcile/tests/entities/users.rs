@@ -372,17 +372,41 @@ async fn create_cluster_again(fixture: &mut Fixture) {
     fixture.restart().await;
 }
 
+fn put_claim(fixture: &Fixture) {
+    let claim = json!({
+        "name": "data", "labels": names::labels("events"), "annotations": { names::CLUSTER_ID: CLUSTER_ID },
+    });
+    fixture
+        .server
+        .put("persistentvolumeclaims", json!({ "metadata": claim }));
+}
+
+#[tokio::test]
+async fn a_user_that_is_applied_later_than_its_cluster_keeps_its_password() {
+    let mut fixture = Fixture::start().await;
+    put_claim(&fixture);
+    fixture.apply("app", spec()).await;
+    let before = password(&fixture);
+    create_cluster_again(&mut fixture).await;
+    let ledger = |fixture: &Fixture| {
+        fixture
+            .server
+            .get("configmaps", SAVED)
+            .map(|it| it["data"].clone())
+    };
+    let with_user = ledger(&fixture);
+    fixture.settle().await;
+    assert_ne!(ledger(&fixture), with_user, "the user was removed");
+    fixture.apply("app", spec()).await;
+    assert_eq!(password(&fixture), before);
+}
+
 #[tokio::test]
 async fn generated_passwords_last_as_long_as_the_volumes() {
     let with_keystore = json!({ "authentication": { "type": "tls", "pkcs12": true } });
     for (spec, entry) in [(spec(), "password"), (with_keystore, "user.password")] {
         let mut fixture = Fixture::start().await;
-        let claim = json!({
-            "name": "data", "labels": names::labels("events"), "annotations": { names::CLUSTER_ID: CLUSTER_ID },
-        });
-        fixture
-            .server
-            .put("persistentvolumeclaims", json!({ "metadata": claim }));
+        put_claim(&fixture);
         put_authority(&fixture);
         fixture.apply("app", spec.clone()).await;
         // Release 0.2 has saved none.
