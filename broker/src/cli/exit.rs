@@ -54,7 +54,7 @@ impl From<serde_json::Error> for Failure {
 }
 
 impl Failure {
-    fn exit_code(&self) -> u8 {
+    pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::BrokenPipe => 0,
             Self::Usage(_) => USAGE,

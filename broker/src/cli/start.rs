@@ -10,6 +10,7 @@ use super::Failure;
 use super::args::parse_setting;
 use crate::config::environment;
 use crate::config::{self, NodeConfig};
+use crate::io::set_exit_deadline;
 use crate::logging::{self, LogFormat};
 use crate::node::NodeError;
 use crate::server;
@@ -99,10 +100,14 @@ pub(super) fn run(args: StartArgs) -> Result<(), Failure> {
     // The server has stopped in order. A thread that is still blocked is not worth waiting for.
     runtime.shutdown_background();
     logging::flush();
-    outcome.map_err(|why| match why {
-        NodeError::Refused(why) => Failure::Usage(why),
-        NodeError::Failed(why) => Failure::Failed(why),
-    })
+    let failure = match outcome {
+        Ok(()) => return Ok(()),
+        Err(NodeError::Refused(why)) => Failure::Usage(why),
+        Err(NodeError::Failed(why)) => Failure::Failed(why),
+    };
+    let code = failure.exit_code().into();
+    set_exit_deadline(move || std::process::exit(code));
+    Err(failure)
 }
 
 /// Ends the process at a panic of any thread. A panic is a defect, and other threads must not
@@ -110,6 +115,7 @@ pub(super) fn run(args: StartArgs) -> Result<(), Failure> {
 fn end_on_panic() {
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
+        set_exit_deadline(|| std::process::exit(1));
         print_panic(panic);
         std::process::exit(1);
     }));

@@ -4,6 +4,7 @@
 mod blocking;
 pub mod clock;
 pub mod disk;
+mod exit;
 pub mod flood;
 pub mod grpc;
 pub mod memory;
@@ -19,4 +20,5 @@ pub mod text;
 #[cfg(test)]
 pub(crate) use blocking::simulated;
 pub use blocking::{blocking, threads};
+pub use exit::set_exit_deadline;
 pub use tasks::propagate_panic;

@@ -217,6 +217,7 @@ pub enum WalRunMode {
 pub type OnFatal = Box<dyn Fn(&WalError) + Send + Sync>;
 
 fn end_process(error: &WalError) {
+    crate::io::set_exit_deadline(|| std::process::abort());
     tracing::error!(%error, "fatal WAL error: ending the process");
     // The log may be written asynchronously, and the process ends now.
     eprintln!("chronik: fatal: {error}");
