@@ -47,6 +47,7 @@ class Broker:
             "listener.name.short.connections.max.reauth.ms": SESSION_SECONDS * 1000,
             "sasl.oauthbearer.jwks.endpoint.url": self.jwks.url,
             "sasl.oauthbearer.jwks.endpoint.refresh.ms": 1000,
+            "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms": 1000,
             "sasl.oauthbearer.expected.issuer": ISSUER,
             "sasl.oauthbearer.expected.audience": AUDIENCE,
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

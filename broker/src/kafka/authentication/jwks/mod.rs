@@ -59,7 +59,8 @@ impl SigningKeys {
     }
 
     /// Downloads the keys whenever that is due. There is a back-off between any two downloads. It
-    /// doubles while they fail or bring nothing new, so that clients cannot flood the provider.
+    /// doubles while they fail, or logins ask for them and they bring nothing new, so that clients
+    /// cannot flood the provider.
     pub(super) async fn refresh<F>(
         &self,
         config: &JwksConfig,
@@ -81,11 +82,10 @@ impl SigningKeys {
             }
             sleep(backoff).await;
             let idle_since = tokio::time::Instant::now();
-            if succeeded {
-                let until_due = config.refresh_interval.saturating_sub(backoff);
-                let _ = timeout(until_due, self.wait_for_request()).await;
-            }
-            backoff = if idle_since.elapsed() >= config.max_backoff {
+            let until_due = config.refresh_interval.saturating_sub(backoff);
+            let is_periodic =
+                succeeded && timeout(until_due, self.wait_for_request()).await.is_err();
+            backoff = if is_periodic || idle_since.elapsed() >= config.max_backoff {
                 config.backoff
             } else {
                 backoff.saturating_mul(2).min(config.max_backoff)
@@ -158,9 +158,13 @@ mod tests {
         }
 
         async fn serve_during(&self, test: impl Future<Output = ()>) {
+            self.serve_every(Duration::from_hours(1), test).await;
+        }
+
+        async fn serve_every(&self, refresh_interval: Duration, test: impl Future<Output = ()>) {
             let config = JwksConfig {
                 endpoint: JwksEndpoint::File("unused".into()),
-                refresh_interval: Duration::from_hours(1),
+                refresh_interval,
                 backoff: Duration::from_millis(100),
                 max_backoff: Duration::from_secs(10),
             };
@@ -197,6 +201,19 @@ mod tests {
             assert_eq!(provider.known.current().as_deref(), Some(&second));
         };
         provider.serve_during(test).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_refresh_interval_does_not_make_logins_wait() {
+        let provider = Provider::default();
+        provider.rotate();
+        let test = async {
+            sleep(Duration::from_mins(1)).await;
+            let asked_at = Instant::now();
+            assert!(provider.known.request_download().await);
+            assert!(asked_at.elapsed() <= Duration::from_millis(100));
+        };
+        provider.serve_every(Duration::from_secs(1), test).await;
     }
 
     #[tokio::test(start_paused = true)]
