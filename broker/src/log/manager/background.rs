@@ -206,7 +206,13 @@ pub(super) fn postpone_if_full(outcome: Result<(), LogError>) -> Result<(), LogE
 /// Removes a file or a folder, which may be gone already.
 fn remove_file_or_folder(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.list(path) {
-        Ok(_) => disk.remove_dir_all(path),
+        Ok(entries) => {
+            // One by one, because a single operation that takes minutes looks like a stalled disk.
+            for file in entries.iter().filter(|entry| !entry.is_dir) {
+                remove_if_there(disk, &path.join(&file.name))?;
+            }
+            disk.remove_dir_all(path)
+        }
         Err(error) => match error.kind() {
             io::ErrorKind::NotADirectory => remove_if_there(disk, path),
             io::ErrorKind::NotFound => Ok(()),

@@ -23,8 +23,6 @@ pub(super) struct DiskHealth {
     /// The end of the last pause of the process. Operations age during a pause on any disk.
     awake_since: Duration,
     last_stalled: Option<Duration>,
-    /// When an operation was last seen to need half of the timeout.
-    last_trouble: Duration,
     relapses: u32,
 }
 
@@ -36,7 +34,6 @@ impl DiskHealth {
             last_check: now,
             awake_since: now,
             last_stalled: None,
-            last_trouble: now,
             relapses: 0,
         }
     }
@@ -69,9 +66,10 @@ impl DiskHealth {
         } else {
             waited >= self.timeout || age.min(awake) >= self.timeout * MAX_TIMEOUTS
         };
-        if is_stalled || waited >= self.timeout / 2 {
-            self.last_trouble = now;
-        }
+        // A long wait delays the end of the recovery, but does not start it again. Otherwise a disk
+        // that is too fast to stall could stay fenced for ever.
+        let recovered_at = self.last_stalled.unwrap_or_default() + self.recovery_time();
+        let has_recovered = now >= recovered_at && waited < self.timeout / 2;
         self.state = if is_stalled {
             let before = self.last_stalled.replace(now);
             if !was_stalled {
@@ -80,7 +78,7 @@ impl DiskHealth {
                 self.relapses = relapses.min(MAX_RELAPSES);
             }
             DiskState::Stalled
-        } else if self.state.keeps_fenced() && now < self.last_trouble + self.recovery_time() {
+        } else if self.state.keeps_fenced() && !has_recovered {
             DiskState::Recovering
         } else if without_progress >= self.slow_after() {
             DiskState::Slow
@@ -156,6 +154,21 @@ mod tests {
         let mut disk = Timeline::new();
         (0..100).for_each(|_| disk.wait(4_900));
         assert!(disk.changes.iter().all(|(_, state)| !state.keeps_fenced()));
+    }
+
+    #[test]
+    fn a_disk_that_is_only_slow_after_its_stalls_recovers() {
+        let mut disk = Timeline::new();
+        for _ in 0..4 {
+            disk.wait(6_000);
+            disk.idle(20_000);
+        }
+        assert_eq!(disk.health.state, Recovering);
+        for _ in 0..3 {
+            disk.wait(3_000);
+            disk.idle(20_000);
+        }
+        assert_eq!(disk.health.state, Working);
     }
 
     #[test]
