@@ -146,8 +146,10 @@ fn plan_by_addresses(
     controllers: &[Controller],
     machine: &dyn Machine,
 ) -> Plan {
+    let is_only_broker = variables.value("process.roles") == "broker";
     match controllers {
-        _ if variables.value("process.roles") == "broker" => Plan::Join,
+        [_] if is_only_broker => Plan::Impossible(ONE_CONTROLLER.to_owned()),
+        _ if is_only_broker => Plan::Join,
         [only] if is_own_address(variables, &only.address, machine) => Plan::Alone,
         [only] => Plan::Impossible(format!(
             "{:?} is not this node's controller listener, and {ONE_CONTROLLER}",
