@@ -64,7 +64,6 @@ impl<'a> BatchFilter<'a> {
         producers: &'a ProducerHistory<'a>,
         end: Offset,
         now_ms: i64,
-        purge_limit: Option<Offset>,
     ) -> Self {
         Self {
             config,
@@ -72,7 +71,7 @@ impl<'a> BatchFilter<'a> {
             producers,
             end,
             now_ms,
-            purge_limit,
+            purge_limit: None,
             purged_end: None,
             open_transactions: HashSet::new(),
             buffer: Vec::new(),
@@ -109,6 +108,11 @@ impl<'a> BatchFilter<'a> {
     /// `filter`.
     pub(super) fn ends_kept_transaction(&self, header: &BatchHeader) -> bool {
         header.is_control() && self.open_transactions.contains(&header.producer_id)
+    }
+
+    /// Keeps the tombstones and markers from this offset on, in the batches that follow.
+    pub(super) fn set_purge_limit(&mut self, limit: Option<Offset>) {
+        self.purge_limit = limit;
     }
 
     /// The end of the last batch that has lost a tombstone or a marker since the last call.

@@ -120,15 +120,7 @@ fn run(
     )?;
     let Some(end) = filled else { return Ok(false) };
     let segments = &plan.segments[..plan.segments.partition_point(|it| it.base() < end)];
-    let purge_limit = log.with_purge_state(|purge| purge.limit());
-    let mut filter = BatchFilter::new(
-        &config,
-        &newest_offsets,
-        &producers,
-        end,
-        now_ms,
-        purge_limit,
-    );
+    let mut filter = BatchFilter::new(&config, &newest_offsets, &producers, end, now_ms);
     for group in group_segments(segments, config.segment_bytes) {
         if !compact_group(log, maintenance, group, &mut filter, &mut throttle)? {
             return Ok(false);
@@ -198,6 +190,8 @@ fn compact_group(
     throttle: &mut Throttle<'_>,
 ) -> Result<bool, LogError> {
     let context = log.context();
+    let purge_limit = || log.with_purge_state(|purge| purge.limit());
+    filter.set_purge_limit(purge_limit());
     let mut output = CompactedFile::create(context, log.folder(), group[0].base())?;
     let compacted = match write_compacted(log, group, filter, &mut output, throttle) {
         Ok(Some(compacted)) => compacted,
@@ -209,6 +203,12 @@ fn compact_group(
     if !compacted.is_changed {
         output.discard()?;
         return Ok(true);
+    }
+    if purge_limit().is_some_and(|limit| Some(limit) < compacted.purged_end) {
+        // A follower has begun to copy meanwhile, and would have to start over. The next pass keeps
+        // what it needs.
+        output.discard()?;
+        return Ok(false);
     }
     let bytes = u64::from(compacted.segment.size());
     let replaced = output
@@ -394,6 +394,10 @@ fn finish_replacement(
     compacted.set_all_flushed();
     // Reads use the swap name until the file has its final name.
     let swap_file = log.open_segment_file(files::swap_path(folder, base, end), base);
+    // Opened now, because a read could not open it between the renaming and the next replacement.
+    if let Err(error) = swap_file.handle() {
+        tracing::warn!(%error, "reads of a compacted segment may fail until it has its final name");
+    }
     log.replace_segments(replaced, compacted.with_file(swap_file), purged_end);
     finish_swap(disk, folder, base, end, replaced)?;
     let file = log.open_segment_file(files::segment_path(folder, base), base);

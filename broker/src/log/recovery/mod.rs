@@ -124,11 +124,14 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    fn run(&mut self, content: FolderContent) -> Result<(LogState, MaintenanceState), LogError> {
+    fn run(
+        &mut self,
+        mut content: FolderContent,
+    ) -> Result<(LogState, MaintenanceState), LogError> {
         let log_start = self.checkpoint.map(|checkpoint| checkpoint.log_start);
-        let (mut unneeded, mut bases) = split_deleted(&content.segments, log_start);
-        let leftovers = self.leftover_segments(&bases)?;
-        bases.retain(|base| !leftovers.contains(base));
+        let leftovers = self.leftover_segments(&content.segments)?;
+        content.segments.retain(|base| !leftovers.contains(base));
+        let (mut unneeded, bases) = split_deleted(&content.segments, log_start);
         unneeded.extend(leftovers);
         self.load_producers()?;
         let mut is_intact = true;

@@ -334,9 +334,12 @@ fn an_emptied_segment_at_the_end_of_a_group_leaves_no_file() {
 #[test]
 fn an_empty_file_that_release_0_2_left_within_a_segment_costs_no_record() {
     use crate::io::disk::{Disk, OpenMode};
-    for is_clean in [true, false] {
+    for (is_clean, log_start) in [(true, 0), (false, 0), (true, 2)] {
         let node = Node::start(SimDisk::new());
-        let before = read_all(&log_with_emptied_segment(&node));
+        let log = log_with_emptied_segment(&node);
+        log.delete_records(offset(log_start)).expect("committed");
+        let before = read_all(&log);
+        drop(log);
         let leftover = crate::log::files::segment_path(folder(), offset(1));
         node.disk
             .open(&leftover, OpenMode::Create)
