@@ -94,6 +94,16 @@ impl Volume {
     }
 }
 
+impl DiskFault<'_> {
+    /// Ends several faults at the same moment.
+    pub fn end_together(faults: Vec<Self>) {
+        let dirs = faults.iter().map(|it| it.0.mount_point.path().to_str());
+        let dirs = dirs.map(|dir| dir.expect("temporary paths are UTF-8"));
+        let arguments: Vec<&str> = std::iter::once("resume").chain(dirs).collect();
+        run_script(&arguments).unwrap_or_else(|why| panic!("volume resume: {why}"));
+    }
+}
+
 impl Drop for DiskFault<'_> {
     fn drop(&mut self) {
         self.0.clean_up("resume");

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_tests::volume::Volume;
+use chronik_tests::volume::{DiskFault, Volume};
 use chronik_tests::write_load::{
     ACKS_BETWEEN_FAULTS, PARTITIONS, TOPIC, WriteLoad, WriteLoadOptions,
 };
@@ -175,7 +175,7 @@ async fn a_slow_disk_and_a_stall_of_all_disks_move_no_leader() {
     let hangs: Vec<_> = volumes.iter().map(Volume::hang).collect();
     load.run_for(time).await;
     wait_until_stall_is_reported(&cluster[cluster.partition_leader(0, TOPIC, 0)]);
-    drop(hangs);
+    DiskFault::end_together(hangs);
     cluster.nodes().for_each(wait_until_ready);
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     assert_eq!((leaders(), fencings()), before);
