@@ -140,6 +140,9 @@ async fn a_node_whose_disk_hangs_gives_up_after_sigterm() {
     wait_until("the end of the main thread", || {
         std::fs::read_to_string(&status).is_ok_and(|it| it.contains("(zombie)"))
     });
+    wait_until("the port for clients to close", || {
+        std::net::TcpStream::connect(cluster[1].bootstrap()).is_err()
+    });
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     drop(hang);
     assert_eq!(cluster[1].wait_for_exit().code(), Some(1));

@@ -292,6 +292,9 @@ impl<H: ApiRequestHandler> Connections<H> {
     }
 
     async fn close(mut self) {
+        if *self.withdrawn.borrow() {
+            self.abandon_all();
+        }
         self.context
             .close_signal
             .load()
@@ -304,6 +307,7 @@ impl<H: ApiRequestHandler> Connections<H> {
         let grace = self.context.limits.shutdown_grace;
         if tokio::time::timeout(grace, finished).await.is_err() {
             tracing::warn!("some requests did not finish before the shutdown timeout");
+            self.sockets.shut_down_all();
             self.tasks.shutdown().await;
         }
         self.threads.stop().await;

@@ -42,6 +42,11 @@ impl TaskGroup {
         }
     }
 
+    /// Cancelling this token stops all tasks.
+    pub(crate) fn stop_token(&self) -> CancellationToken {
+        self.stop.clone()
+    }
+
     /// Stops all tasks and waits for them.
     pub(crate) async fn stop(mut self) {
         self.stop.cancel();

@@ -40,6 +40,8 @@ pub use machine::ThisMachine;
 
 /// Maximum duration of an orderly shutdown. The next start recovers what was not finished.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
+/// The time for closing the sockets of clients when a shutdown is given up.
+const CLOSE_SOCKETS_TIME: Duration = Duration::from_secs(1);
 /// How long a start waits for a data folder that is in use, because the process that uses it may be
 /// stopping.
 const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(3);
@@ -80,6 +82,7 @@ pub async fn run(config: NodeConfig, log_level: LogLevelHandle) -> Result<(), No
 async fn stop(server: Server, signals: &mut StopSignals) -> Result<(), NodeError> {
     let disk = server.planes.disk.clone();
     let mut withdrawn = disk.withdrawn();
+    let stop_clients = server.kafka_tasks.stop_token();
     let mut stopping = Box::pin(server.stop());
     // Other nodes have taken over, so there is nothing to wait for.
     let is_replaced = |withdrawn: &bool| *withdrawn && disk.state() == DiskState::Stalled;
@@ -95,6 +98,12 @@ async fn stop(server: Server, signals: &mut StopSignals) -> Result<(), NodeError
             format!("received {signal} during the shutdown: stopped without finishing it")
         }
     };
+    if disk.problem().is_some() {
+        // A thread that waits for the disk keeps all sockets of an ended process open, and clients
+        // would wait at them.
+        stop_clients.cancel();
+        tokio::time::sleep(CLOSE_SOCKETS_TIME).await;
+    }
     // Dropping the WAL would wait for its threads, which may wait for the disk. The process ends now.
     std::mem::forget(stopping);
     Err(failed(match disk.problem() {
