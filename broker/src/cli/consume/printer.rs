@@ -182,7 +182,7 @@ impl Printer {
                 }
                 LineFormat::Json => write_json(&partition, record, &mut *text),
                 LineFormat::Text(format) => {
-                    format.write(&partition.0, partition.1, record, self.is_terminal, text)
+                    format.write(&partition.0, partition.1, record, self.is_terminal, text);
                 }
             }
             text.push(b'\n');

@@ -200,13 +200,14 @@ impl ResponseReservation {
         let Pools { main, short, .. } = &*self.memory.0;
         let short_bytes = bytes.min(SHORT_RESPONSE_BYTES);
         // Not in line for the main memory, because waiters close the connections that hold it.
-        let (permit, is_short) = match short.try_acquire(short_bytes) {
-            Some(permit) => (permit, true),
-            None => tokio::select! {
+        let (permit, is_short) = if let Some(permit) = short.try_acquire(short_bytes) {
+            (permit, true)
+        } else {
+            tokio::select! {
                 biased;
                 permit = main.acquire(bytes) => (permit, false),
                 permit = short.acquire(short_bytes) => (permit, true),
-            },
+            }
         };
         (self.permit, self.is_short) = (Some(permit), is_short);
     }

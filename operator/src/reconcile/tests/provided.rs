@@ -67,7 +67,7 @@ impl Fixture {
 
     async fn annotate(&self, name: &str, value: &str) {
         change(&self.server, "secrets", "own", |it| {
-            it["metadata"]["annotations"][name] = json!(value)
+            it["metadata"]["annotations"][name] = json!(value);
         });
         self.operator.settle().await;
     }
@@ -116,19 +116,19 @@ async fn a_bad_certificate_does_not_replace_the_last_good_one() {
         ),
         (
             pair(&INTERNAL_HOSTS, |it| {
-                it.not_after = date_time_ymd(2020, 1, 1)
+                it.not_after = date_time_ymd(2020, 1, 1);
             }),
             "expired at 2020-01-01",
         ),
         (
             pair(&INTERNAL_HOSTS, |it| {
-                it.not_before = date_time_ymd(3000, 1, 1)
+                it.not_before = date_time_ymd(3000, 1, 1);
             }),
             "not valid before 3000",
         ),
         (
             pair(&INTERNAL_HOSTS, |it| {
-                it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
+                it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
             }),
             "lacks serverAuth",
         ),
@@ -276,7 +276,7 @@ async fn authorities_that_are_trusted_already_stay_until_a_person_decides() {
     let mut files = secret_data(&fixture.server, "events-listeners");
     files.insert("clients_ca.crt".to_owned(), all.clone());
     change(&fixture.server, "secrets", "events-listeners", |it| {
-        it["data"] = encoded(&files)
+        it["data"] = encoded(&files);
     });
     fixture.operator.settle().await;
     fixture.assert_stalled(

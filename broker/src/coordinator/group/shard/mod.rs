@@ -330,7 +330,7 @@ impl CoordinatorShard for GroupCoordinatorShard {
             }
             GroupRequest::Metrics(reply) => respond(reply, self.metrics()),
             GroupRequest::OffsetMetrics(query, reply) => {
-                respond(reply, self.offset_metrics(&query))
+                respond(reply, self.offset_metrics(&query));
             }
         }
     }
