@@ -129,9 +129,14 @@ pub fn send_signal(pid: u32, signal: &str) {
 /// The `chronik` of the first release, which `CHRONIK_EARLIER_BIN` names. Without it the test counts as
 /// skipped.
 pub fn earlier_binary() -> Option<PathBuf> {
-    let binary = std::env::var_os("CHRONIK_EARLIER_BIN").map(PathBuf::from);
+    released_binary("CHRONIK_EARLIER_BIN")
+}
+
+/// The `chronik` of a release, which a variable names. Without it the test counts as skipped.
+pub fn released_binary(variable: &str) -> Option<PathBuf> {
+    let binary = std::env::var_os(variable).map(PathBuf::from);
     if binary.is_none() {
-        crate::skip("needs CHRONIK_EARLIER_BIN");
+        crate::skip(&format!("needs {variable}"));
     }
     binary
 }

@@ -1,4 +1,4 @@
-//! Upgrades from the first release, which only knows cluster version 1.
+//! Upgrades from release 0.1, which only knows cluster version 1, and from 0.2, which knows up to 3.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use chronik_tests::clients::{
     client_config, create_consumer, create_producer, create_topic, receive_records,
 };
 use chronik_tests::cluster::CLUSTER_ID;
-use chronik_tests::command::{ANY_PORTS, earlier_binary, remove_test_variables};
+use chronik_tests::command::{ANY_PORTS, earlier_binary, released_binary, remove_test_variables};
 use chronik_tests::raw_connection::{RawConnection, api_key};
 use chronik_tests::write_load::{ACKS_BETWEEN_FAULTS, TOPIC, WriteLoad};
 use chronik_tests::{Cluster, Node, NodeBuilder, WAIT_TIMEOUT, wait_until};
@@ -165,6 +165,43 @@ async fn a_rolling_upgrade_from_an_earlier_build_loses_no_record() {
     });
     assert_new_apis_work(&cluster).await;
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
+    let Some(released) = released_binary("CHRONIK_0_2_BIN") else {
+        return;
+    };
+    let mut cluster = start_cluster(&released, &[0, 1, 2]);
+    let load = WriteLoad::start(&cluster).await;
+    // Node 1 rolls back once, after all nodes have run the new release.
+    for (id, binary) in [
+        (0, None),
+        (1, None),
+        (2, None),
+        (1, Some(released)),
+        (1, None),
+    ] {
+        load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+        block_in_place(|| {
+            // Before the first step no node knows a newer version.
+            if binary.is_none() && id != 0 {
+                assert_upgrade_is_refused_for(&cluster, id);
+            }
+            replace(&mut cluster, id, binary);
+        });
+        let damage = cluster[id].log_lines_containing("damaged");
+        assert!(damage.is_empty(), "{damage:?}");
+    }
+    let raised = block_in_place(|| cluster.administer(&["upgrade"]).expect_success());
+    assert_eq!(raised, "raised the cluster version from 3 to 4\n");
+    // Each node reads its files in the new format.
+    for id in 0..3 {
+        load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+        block_in_place(|| replace(&mut cluster, id, None));
+    }
     load.stop_and_verify(&cluster).await;
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }
