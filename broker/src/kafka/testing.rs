@@ -23,6 +23,7 @@ use crate::ids::{NodeId, TopicId};
 use crate::io::clock::{Clock, SystemClock};
 use crate::io::net::real::RealNetwork;
 use crate::io::rng::Rng;
+use crate::metadata::controller::ProbeResult;
 use crate::metadata::testing::{InMemoryMetadata, TestMember};
 use crate::metadata::{ClusterVersion, Command, Image, MetadataPlane, Proposal, ProposeError};
 use crate::protocol::response_memory::ResponseMemory;
@@ -108,7 +109,7 @@ impl TestBroker {
             fetch_sessions: Arc::new(FetchSessionCache::new(10)),
             offload: OffloadPools::default(),
             response_memory,
-            fenced_brokers: FencedBrokers::default(),
+            fenced_brokers: FencedBrokers::probing_as(ProbeResult::Refused),
             throttler,
             clock,
         };

@@ -58,7 +58,7 @@ use crate::metadata::controller::{ControllerOptions, ControllerService};
 use crate::metadata::quorum::QuorumView;
 use crate::metadata::{Image, ListenerEndpoints, MetadataPlane};
 use crate::protocol::response_memory::ResponseMemory;
-use crate::raft::{LocalNode, RaftLimits, RaftNode, RaftRunMode};
+use crate::raft::{LocalNode, ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
 use crate::share::SharePartitions;
 use crate::stream::ReplicaManager;
 use crate::stream::links::LinkMetrics;
@@ -125,6 +125,8 @@ pub struct Planes {
     pub raft: Arc<RaftNode>,
     /// The state of the Raft group as its leader sees it.
     pub quorum: Arc<dyn QuorumView>,
+    /// Checks whether the process of another node is alive.
+    prober: Arc<ProbeDialler>,
     pub disk: Arc<DiskWatchdog>,
     pub wal: Arc<GroupCommitWal>,
     pub logs: Arc<LogManager>,
@@ -304,6 +306,7 @@ impl Planes {
             epoch,
             raft,
             quorum,
+            prober: Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone())),
             disk,
             wal,
             logs,
@@ -345,7 +348,7 @@ impl Planes {
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
             offload: OffloadPools::default(),
             response_memory: ResponseMemory::new(self.settings.config().response_memory_bytes),
-            fenced_brokers: FencedBrokers::default(),
+            fenced_brokers: FencedBrokers::new(self.prober.clone()),
             throttler: Throttler::new(&*self.raft, &config, self.clock.clone()),
             settings: self.settings.clone(),
             clock: self.clock.clone(),

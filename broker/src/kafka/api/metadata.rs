@@ -43,6 +43,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
     // Producers name their topics. librdkafka's admin client names none before it asks all brokers.
     let names_topics = request.topics.as_ref().is_some_and(|it| !it.is_empty());
     if names_topics && context.session.is_librdkafka.load(Ordering::Relaxed) {
+        context.broker.fenced_brokers.wait_for_probes(&image).await;
         let now = context.broker.clock.monotonic();
         let recent = context.broker.fenced_brokers.recently_alive(now);
         let is_listed = |node: &Node| node.fenced && recent.contains(&node.id);
@@ -544,7 +545,7 @@ mod tests {
         test.node.create("t", 1);
         let (broker, node) = (&test.broker, NodeId::FIRST);
         let image = broker.metadata.image();
-        broker.fenced_brokers.update(&image, Duration::ZERO);
+        broker.fenced_brokers.update(&image, Duration::ZERO).await;
         let epoch = image.node(node).expect("registered").epoch;
         test.node.command(Command::FenceNode { node, epoch });
         for (software, topics, is_listed) in [
