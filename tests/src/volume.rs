@@ -47,7 +47,7 @@ impl Volume {
         Some(volume)
     }
 
-    /// A data folder on this volume.
+    /// A data directory on this volume.
     pub fn data_dir(&self) -> PathBuf {
         self.mount_point.path().join("data")
     }

@@ -1,5 +1,5 @@
 //! Ends the process even if its last message can't be written. Standard error may be a file on a disk
-//! that hangs, or a pipe that nobody reads.
+//! that hangs, or a full pipe.
 
 use std::time::Duration;
 

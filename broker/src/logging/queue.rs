@@ -1,5 +1,5 @@
 //! Passes log lines to a thread that writes them. Standard error may be a file on a disk that hangs,
-//! or a pipe that nobody reads, and that must not stop the threads that log.
+//! or a full pipe, and that must not stop the threads that log.
 //!
 //! A thread waits until its line is written, so that no line is lost when the process ends. If that
 //! takes too long, no thread waits until the output has caught up.

@@ -10,7 +10,7 @@ use crate::security::acl::AclBinding;
 use crate::security::quota::{QuotaAlteration, QuotaValue};
 use crate::security::scram::ScramAlteration;
 
-/// Who asks for a change.
+/// The caller that requests a change.
 #[derive(Debug, Clone)]
 pub(crate) struct Requester {
     /// On the admin port: the identity in the caller's certificate.

@@ -59,7 +59,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Leaves the data folder and the addresses for clients and for Raft to these variables.
+    /// Leaves the data directory and the addresses for clients and for Raft to these variables.
     #[must_use]
     pub fn container(mut self, working_dir: &Path, variables: &[(&str, &str)]) -> Self {
         let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());

@@ -16,7 +16,7 @@ struct Hold {
     follower: NodeId,
     /// The follower has everything below, as this log had it when it was sent.
     offset: Offset,
-    /// False while the follower may still have a log that it was told to drop.
+    /// False until the follower has acknowledged that it dropped its old log.
     is_confirmed: bool,
     /// When the follower last made progress or was up to date, by the monotonic clock.
     active_at: Option<Duration>,

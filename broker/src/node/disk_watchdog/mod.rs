@@ -20,7 +20,7 @@ use crate::io::disk::watched::{DiskMonitor, RunningOperation};
 use crate::metadata::DiskState;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a stall that goes on is logged again.
+/// How often a continuing stall is logged again.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 const RECOVERING: &str = "the disk is recovering from a stall";
 

@@ -193,7 +193,7 @@ async fn the_certificate_of_another_node_is_not_used() {
     assert_eq!(network.identity(), node(1));
 }
 
-/// Whether each side accepts the other, whoever dials.
+/// Whether each side accepts the other, in both directions.
 async fn accept_each_other(one: &TlsNetwork, other: &TlsNetwork) -> [bool; 2] {
     [
         meet(one, other).await.0.is_ok(),

@@ -66,7 +66,7 @@ pub(super) struct ReadResult {
     /// The bytes read since the task last yielded to other connections.
     bytes_since_yield: usize,
     /// Whether a batch did not fit into the memory that was left. The other partitions are not read
-    /// then, because most of these reads would be in vain.
+    /// then, because most of these reads would be wasted.
     is_out_of_memory: bool,
     /// Whether there is something to report at once, such as an error or a diverging log.
     respond_now: bool,
