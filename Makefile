@@ -34,7 +34,7 @@ lint: ## format, clippy, stale generated files, dependency licences and bans, un
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy -j$(JOBS) --workspace --all-targets -- -D warnings
 	$(CARGO) run --quiet -j$(JOBS) -p chronik-operator -- crds print --into crds --check
-	tests/lint
+	.ci/lint
 
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
 	broker/fuzz/run $(FUZZ_SECONDS)
