@@ -25,7 +25,7 @@ config:
   default.replication.factor: "3"
   min.insync.replicas: "2"
 
-# Listeners for Kafka clients. At least one is Internal. docs/kubernetes-listeners.md explains TLS, authentication and access
+# Listeners for Kafka clients. At least one is Internal. docs/kubernetes/listeners.md explains TLS, authentication and access
 # from outside.
 listeners:
   - name: kafka

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Profiles one node under the loads of docs/performance.md, and prints a table with a column for each load.
+"""Profiles one node under the loads of docs/operate/performance.md, and prints a table with a column for each load.
 
     profile.py [LOAD...]
 

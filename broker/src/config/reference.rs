@@ -13,7 +13,7 @@ const HEAD: &str = "# Settings\n\n\
     (`--set name=value`). The environment overrides the file, and the command line overrides both. In the file, Kafka's \
     settings can also be in a map `config`. The name of the environment variable is `CHRONIK_` and the name of the \
     setting in capitals, with `_` instead of `.`: `CHRONIK_LOG_RETENTION_MS`. It does \
-    not repeat a leading `chronik.`: `CHRONIK_DURABILITY`. [Listeners](../listeners.md) explains the prefix \
+    not repeat a leading `chronik.`: `CHRONIK_DURABILITY`. [Listeners](../secure/listeners.md) explains the prefix \
     `listener.name.NAME.`, and when `KAFKA_` variables are read.\n\n\
     If a setting is unknown or contradicts another one, the node does not start: it prints an error that names the \
     setting, and exits with code 2. Some settings have two names, such as `data_dir` and `log.dirs`. It is an error to \

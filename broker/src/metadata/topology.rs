@@ -21,7 +21,7 @@ impl ClusterVersion {
     pub const COORDINATORS: Self = Self(2);
     /// Adds ACLs, SCRAM credentials, client quotas, and the addresses of named listeners.
     pub const SECURITY: Self = Self(3);
-    /// Adds what long outages and failing disks need. `docs/upgrade.md` has the list.
+    /// Adds what long outages and failing disks need. `docs/operate/upgrade.md` has the list.
     pub const OPERATIONS: Self = Self(4);
     /// The newest version that this software understands.
     pub const NEWEST: Self = Self::OPERATIONS;

@@ -9,7 +9,7 @@
 //! 3. Add the API to [`APIS`]. From then on `ApiVersions` advertises it, so every version of the
 //!    range must be complete. If older nodes can't take part in it, state its cluster version with
 //!    `Api::since`. The entry also states the operations that a client needs. Add them to
-//!    `docs/authorization.md`, and the response to a denial to `kafka/tests/authorization`.
+//!    `docs/secure/authorization.md`, and the response to a denial to `kafka/tests/authorization`.
 //! 4. Test the handler in its file. `kafka::testing` provides a broker, `kafka::test_controller`
 //!    only the metadata plane.
 //! 5. Remove the API from the missing ones in `docs/reference/compatibility.md`.
