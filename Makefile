@@ -39,8 +39,10 @@ lint: ## format, clippy, stale generated files, dependency licences and bans, un
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
 	broker/fuzz/run $(FUZZ_SECONDS)
 
-bench: build ## side by side with Apache Kafka; needs CHRONIK_PEER
-	tests/bench/run
+bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
+	$(if $(CHRONIK_BIN),,$(CARGO) build --release -j$(JOBS) -p chronik-broker)
+	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(ONLY),-only '$(ONLY)') \
+		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT))
 
 docs: ## regenerate the reference pages
 	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) -p chronik-broker -p chronik-operator --lib docs_

@@ -3,8 +3,8 @@
 
     profile.py [LOAD...]
 
-Needs perf, the rights of root, a release build (CHRONIK_BIN), and the load generator in CHRONIK_PEER. Each load runs
-several times, because each measurement would disturb the others.
+Needs perf, root, Go and a release build (CHRONIK_BIN). Each load runs several times, because each measurement would
+disturb the others.
 """
 
 import collections
@@ -128,7 +128,7 @@ def main():
     group = f"chronik_{os.getpid()}"
     with tempfile.TemporaryDirectory() as folder:
         work = Path(folder)
-        run("go", "build", "-C", os.environ["CHRONIK_PEER"], "-o", f"{work}/bin/", "./cmd/...")
+        run("go", "build", "-C", HERE / "peer", "-o", f"{work}/bin/", "./cmd/...")
         try:
             node = Node(work)
             binary = Path(f"/proc/{node.pid}/exe").resolve()

@@ -1,15 +1,34 @@
-//! Runs the programs in `tests/java`, which use Apache Kafka's own clients.
+//! Runs the programs in `tests/java`, which use Apache Kafka's own clients, and Kafka's tools.
 
 use std::process::{Child, Command, Stdio};
 
 use crate::{skip, wait_for};
 
 const RUN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java/run");
+const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bench/peer/kafka");
 
-/// Compiles the programs. Without `CHRONIK_PEER` it reports the test as skipped, and returns false.
+/// Whether a JDK and Maven are installed. Reports the test as skipped if not.
+pub fn is_installed_or_skip() -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    for program in ["javac", "mvn"] {
+        if !std::env::split_paths(&path).any(|directory| directory.join(program).is_file()) {
+            skip(&format!("its Java clients need {program}"));
+            return false;
+        }
+    }
+    true
+}
+
+/// The command that runs a tool of Apache Kafka, such as `kafka-transactions`.
+pub fn kafka_tool(name: &str) -> Command {
+    let mut command = Command::new(KAFKA);
+    command.args(["tool", name]);
+    command
+}
+
+/// Compiles the programs. Without a JDK and Maven it reports the test as skipped, and returns false.
 pub fn prepare_or_skip() -> bool {
-    if std::env::var_os("CHRONIK_PEER").is_none() {
-        skip("CHRONIK_PEER is not set");
+    if !is_installed_or_skip() {
         return false;
     }
     let status = Command::new(RUN).status().expect("the script starts");

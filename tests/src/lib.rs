@@ -59,14 +59,23 @@ pub fn env_number(variable: &str, default: u64) -> u64 {
     })
 }
 
-/// Reports that the current test can't run on this machine. Writes to standard error directly,
-/// because the output of a passing test is not shown. The test has to return afterwards.
+/// Reports that the current test can't run on this machine. The test has to return afterwards.
+///
+/// Writes to standard error directly, because the output of a passing test is not shown. If
+/// `CHRONIK_SKIPPED` names a file, the report is also appended to it, for the summary of `make test`.
 pub fn skip(reason: &str) {
     use std::io::Write;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-    static SKIPPED: AtomicUsize = AtomicUsize::new(0);
-    let count = SKIPPED.fetch_add(1, Ordering::Relaxed) + 1;
-    let test = std::thread::current().name().unwrap_or("a test").to_owned();
+    let thread = std::thread::current();
+    let line = format!("{}: {reason}\n", thread.name().unwrap_or("a test"));
     // If standard error is closed, there is no other place to report it.
-    let _ = writeln!(std::io::stderr(), "skipped ({count}): {test}: {reason}");
+    let _ = write!(std::io::stderr(), "skipped {line}");
+    if let Some(path) = std::env::var_os("CHRONIK_SKIPPED") {
+        // In one write, because tests run at the same time.
+        std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .and_then(|mut file| file.write_all(line.as_bytes()))
+            .expect("CHRONIK_SKIPPED names a file that can be written");
+    }
 }

@@ -1,7 +1,6 @@
 //! Transactions as an operator sees them: with `chronik` and with `kafka-transactions`.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::sync::mpsc;
 
 use chronik_broker::ids::{ProducerEpoch, ProducerId};
@@ -9,7 +8,7 @@ use chronik_broker::record::{BatchBuilder, Compression};
 use chronik_tests::clients::{client_config, create_producer, create_transactional_producer};
 use chronik_tests::raw_connection::{RawConnection, api_key};
 use chronik_tests::{
-    Cluster, CommandOutput, Node, WAIT_TIMEOUT, run_chronik, skip, wait_for, wait_until,
+    Cluster, CommandOutput, Node, WAIT_TIMEOUT, java, run_chronik, wait_for, wait_until,
 };
 use futures::FutureExt;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -256,9 +255,9 @@ fn a_hanging_transaction_is_found_and_aborted() {
 
 #[test]
 fn kafkas_tool_lists_describes_and_ends_transactions() {
-    let Ok(peer) = std::env::var("CHRONIK_PEER") else {
-        return skip("CHRONIK_PEER is not set");
-    };
+    if !java::is_installed_or_skip() {
+        return;
+    }
     let node = start_node(&[NO_VERIFICATION]);
     begin_hanging_transaction(&node);
     let producer = create_transactional_producer(&node, "app");
@@ -271,15 +270,9 @@ fn kafkas_tool_lists_describes_and_ends_transactions() {
         ("abort --topic t --partition 0 --start-offset 0", ""),
         ("forceTerminateTransaction --transactionalId app", ""),
     ] {
-        let output = Command::new(format!("{peer}/kafka"))
-            .args([
-                "tool",
-                "kafka-transactions",
-                "--bootstrap-server",
-                &node.bootstrap(),
-            ])
+        let output = java::kafka_tool("kafka-transactions")
+            .args(["--bootstrap-server", &node.bootstrap()])
             .args(line.split(' '))
-            .env("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1")
             .output()
             .expect("the tool starts");
         let is_expected = String::from_utf8_lossy(&output.stdout).contains(expected);

@@ -1,13 +1,15 @@
 """Apache Kafka's tools, and the admin client of librdkafka, manage users, ACLs and quotas."""
 
-import os
 import re
 import subprocess
+from pathlib import Path
 
 import pytest
 from confluent_kafka import admin as librdkafka
 
 from waiting import DEADLINE_SECONDS
+
+KAFKA = Path(__file__).resolve().parents[2] / "bench" / "peer" / "kafka"
 
 
 @pytest.fixture
@@ -18,10 +20,9 @@ def tool(broker):
 
     def run(arguments, listener="MTLS", properties=super_user):
         config = broker.write(f"ssl.truststore.type=PEM\nssl.truststore.location={broker.ca_file}\n{properties}\n")
-        command = [f"{os.environ['CHRONIK_PEER']}/kafka", "tool", *arguments.split()]
+        command = [KAFKA, "tool", *arguments.split()]
         command += ["--bootstrap-server", broker.address(listener), "--command-config", config]
-        quick_start = os.environ | {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
-        result = subprocess.run(command, env=quick_start, capture_output=True, text=True, timeout=2 * DEADLINE_SECONDS)
+        result = subprocess.run(command, capture_output=True, text=True, timeout=2 * DEADLINE_SECONDS)
         return result.returncode, result.stdout + result.stderr
 
     return run
