@@ -2,7 +2,7 @@
 //!
 //! A test installs the [`Operator`], creates a [`Cluster`], and changes it while a [`LoadPod`]
 //! writes to it. [`PodWatch`] checks that only one node at a time is down, and [`OperatorKiller`]
-//! kills the operator in the middle of an operation. `tests/e2e_load.rs` has short examples.
+//! kills the operator in the middle of an operation. `tests/e2e/load.rs` has short examples.
 
 pub mod api_server;
 pub mod broker_process;
