@@ -8,4 +8,4 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronik
 tools=$cache/bench
 
 # Builds the programs `bench` and `compare` into $tools.
-build_tools() { go build -buildvcs=false -C "$benchmarks/peer" -o "$tools/" ./cmd/...; }
+build_tools() { go build -C "$benchmarks/peer" -buildvcs=false -o "$tools/" ./cmd/...; }
