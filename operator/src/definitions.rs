@@ -1,10 +1,12 @@
 //! Applies the custom resource definitions to the API server.
+//!
+//! Its answers are read as untyped objects, because the decoders of a schema take long to compile.
 
 use std::time::Duration;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Api, Patch, PatchParams};
-use kube::runtime::wait::{await_condition, conditions};
+use kube::api::{Api, ApiResource, DynamicObject, Patch, PatchParams};
+use kube::runtime::wait::await_condition;
 use kube::{Client, ResourceExt};
 
 use crate::crd::yaml::{self, definitions};
@@ -26,7 +28,7 @@ pub async fn apply_all() -> Result<(), String> {
     Ok(())
 }
 
-/// Updates the definitions. If that fails, a task tries again, because the permission for a new definition
+/// Updates the definitions. If that fails, a task retries, because the permission for a new definition
 /// may be granted later. Meanwhile the operator uses the present definitions.
 pub async fn update() {
     if try_update().await {
@@ -67,23 +69,24 @@ async fn update_one(definition: &CustomResourceDefinition) -> Result<(), String>
     apply(&api, definition).await
 }
 
-async fn connect() -> Result<Api<CustomResourceDefinition>, String> {
+async fn connect() -> Result<Api<DynamicObject>, String> {
     let client = Client::try_default().await;
+    let resource = ApiResource::erase::<CustomResourceDefinition>(&());
     client
-        .map(Api::all)
+        .map(|client| Api::all_with(client, &resource))
         .map_err(|why| format!("cannot reach the API server: {why}"))
 }
 
 /// Applies a definition, and waits until the API server serves it.
 async fn apply(
-    api: &Api<CustomResourceDefinition>,
+    api: &Api<DynamicObject>,
     definition: &CustomResourceDefinition,
 ) -> Result<(), String> {
     let name = definition.name_any();
     let params = PatchParams::apply(names::MANAGER).force();
     let applied = api.patch(&name, &params, &Patch::Apply(definition)).await;
     applied.map_err(|why| format!("cannot apply the definition {name}: {why}"))?;
-    let established = await_condition(api.clone(), &name, conditions::is_crd_established());
+    let established = await_condition(api.clone(), &name, is_established);
     match tokio::time::timeout(TIMEOUT, established).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(why)) => Err(format!("cannot watch the definition {name}: {why}")),
@@ -94,21 +97,45 @@ async fn apply(
     }
 }
 
+fn is_established(definition: Option<&DynamicObject>) -> bool {
+    let conditions = definition.and_then(|it| it.data["status"]["conditions"].as_array());
+    let mut conditions = conditions.into_iter().flatten();
+    conditions.any(|it| it["type"] == "Established" && it["status"] == "True")
+}
+
 /// The version that a definition belongs to. `None` without the annotation, which is the case for the
 /// first versions.
-fn version(definition: &CustomResourceDefinition) -> Option<Version> {
+fn version(definition: &impl ResourceExt) -> Option<Version> {
     Version::parse(definition.annotations().get(yaml::VERSION)?)
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    #[test]
+    fn a_definition_is_served_once_it_is_established() {
+        let is_served = |status: Value| {
+            let resource = ApiResource::erase::<CustomResourceDefinition>(&());
+            let definition = DynamicObject::new("a", &resource).data(json!({ "status": status }));
+            is_established(Some(&definition))
+        };
+        let with = |established: &str| {
+            let accepted = json!({ "type": "NamesAccepted", "status": "True" });
+            json!({ "conditions": [accepted, { "type": "Established", "status": established }] })
+        };
+        assert!(is_served(with("True")));
+        assert!(!is_served(with("False")));
+        assert!(!is_served(json!({ "conditions": null })));
+        assert!(!is_established(None));
+    }
 
     #[test]
     fn a_definition_is_newer_if_its_version_is() {
         let of = |text: Option<&str>| {
-            let mut definition = definitions().remove(0);
-            definition.annotations_mut().clear();
+            let mut definition = CustomResourceDefinition::default();
             if let Some(text) = text {
                 let annotation = (yaml::VERSION.to_owned(), text.to_owned());
                 definition.annotations_mut().extend([annotation]);

@@ -12,8 +12,11 @@
 
 pub mod admin;
 pub mod build;
+#[cfg(test)]
+mod cases;
 pub mod certificates;
 pub mod crd;
+mod decode;
 pub mod definitions;
 pub mod http;
 pub mod leader;

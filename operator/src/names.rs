@@ -147,17 +147,17 @@ pub fn config_map(cluster: &str) -> String {
     format!("{cluster}-config")
 }
 
-/// The Secret with the cluster's certificate authority.
+/// The Secret with the cluster's CA.
 pub fn authority_secret(cluster: &str) -> String {
     format!("{cluster}-authority")
 }
 
-/// The Secret with the authority that issues the certificates of listeners.
+/// The Secret with the CA that issues the certificates of listeners.
 pub fn listeners_authority_secret(cluster: &str) -> String {
     format!("{cluster}-listeners-authority")
 }
 
-/// The Secret with the operator's own authority for the certificates of users.
+/// The Secret with the operator's own CA for the certificates of users.
 pub fn clients_authority_secret(cluster: &str) -> String {
     format!("{cluster}-clients-authority")
 }

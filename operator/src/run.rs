@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::{FusedFuture, join_all, join4};
+use futures::future::{BoxFuture, FusedFuture, join_all, join4};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use kube::Client;
 use kube::runtime::Controller;
@@ -54,9 +54,9 @@ pub struct Options {
     pub assigned_ids: bool,
 }
 
-/// Connects to the API server. The client repeats no request: kube would repeat a refused eviction for
+/// Connects to the API server. The client does not retry: kube would retry a refused eviction for
 /// minutes, although the decision for it is soon outdated, and a renewal until the lease has expired.
-/// Everything that uses this client tries again by itself.
+/// Everything that uses this client has its own retries.
 pub async fn connect() -> Result<Client, String> {
     let connected = async {
         let mut config = kube::Config::infer()
@@ -71,7 +71,12 @@ pub async fn connect() -> Result<Client, String> {
 }
 
 /// Runs the operator until it gets a termination signal. Losing the leadership is an error.
-pub async fn run(options: Options) -> Result<(), String> {
+pub fn run(options: Options) -> BoxFuture<'static, Result<(), String>> {
+    // An optimised build compiles a future's code in each crate that polls it, unless it is boxed.
+    run_until_stopped(options).boxed()
+}
+
+async fn run_until_stopped(options: Options) -> Result<(), String> {
     let client = connect().await?;
     let metrics = Arc::new(Metrics::default());
     let ready = Arc::new(AtomicBool::new(false));

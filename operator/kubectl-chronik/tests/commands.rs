@@ -47,7 +47,7 @@ impl Kubectl {
         self.0.path().join(name)
     }
 
-    /// Runs `kubectl chronik` in the folder of the stand-in.
+    /// Runs `kubectl chronik` in the directory of the stand-in.
     fn chronik(&self, arguments: &[&str]) -> Output {
         let path = std::env::var("PATH").expect("a search path");
         Command::new(env!("CARGO_BIN_EXE_kubectl-chronik"))

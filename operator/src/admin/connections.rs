@@ -24,11 +24,11 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Enough for a cluster of 1,000 nodes. Brokers truncate longer lists.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
-/// The operator's certificate, and the authorities that it trusts.
+/// The operator's certificate, and the CAs that it trusts.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     pub cluster_id: String,
-    /// The certificates of the authorities, PEM.
+    /// The certificates of the CAs, PEM.
     pub authorities: Vec<u8>,
     /// The operator's certificate, PEM.
     pub certificate: Vec<u8>,

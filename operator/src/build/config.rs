@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{DesiredCluster, Kind, Object};
 use crate::names;
 
-/// The folder where the configuration file is mounted.
+/// The directory where the configuration file is mounted.
 pub(super) const MOUNT_PATH: &str = "/etc/chronik/config";
 pub(super) const FILE_NAME: &str = "chronik.yaml";
 

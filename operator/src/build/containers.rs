@@ -26,7 +26,7 @@ const ANY_ADDRESS: &str = "[::]";
 /// All IPv4 addresses of the machine.
 pub(super) const ANY_IPV4: &str = "0.0.0.0";
 
-/// Where the data volume is mounted. The brokers' data folder is a folder in it, because file systems
+/// Where the data volume is mounted. The brokers' data directory is a subdirectory, because file systems
 /// create entries such as `lost+found` in their root.
 const VOLUME_PATH: &str = "/var/lib/chronik";
 const POD_INFO_PATH: &str = "/etc/chronik/pod";
@@ -45,7 +45,7 @@ fn pod_name_variable() -> Value {
     json!({ "name": "POD_NAME", "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": "metadata.name" } } })
 }
 
-/// A sidecar that copies this node's certificate and key from the pool's Secret to the folder that the
+/// A sidecar that copies this node's certificate and key from the pool's Secret to the directory that the
 /// broker reads, and updates them when they are renewed. The broker is exposed to the network, and
 /// this way it has no access to the keys of other nodes.
 pub(super) fn certificate(desired: &DesiredCluster, overrides: &PoolTemplate) -> Value {

@@ -126,7 +126,7 @@ impl ExistingObjects {
         self.kafka_ports().any(ListenerPort::has_tls)
     }
 
-    /// Whether brokers read the certificate of a listener, or with [`CLIENTS_CA`] the clients' authority.
+    /// Whether brokers read the certificate of a listener, or with [`CLIENTS_CA`] the clients CA.
     pub fn needs_certificate(&self, listener: &str) -> bool {
         self.kafka_ports().any(|port| match listener {
             CLIENTS_CA => port.needs_client_certificate(),

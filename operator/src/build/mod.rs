@@ -86,7 +86,7 @@ pub struct DesiredPool {
     /// The added nodes that partitions are moved to.
     pub fill: Option<Fill>,
     /// The volume size in the StatefulSet's claim template. The template of an existing StatefulSet
-    /// can't be changed, so that this may differ from the size in the spec.
+    /// can't be changed, so this may differ from the size in the spec.
     pub claim_size: String,
 }
 

@@ -30,7 +30,7 @@ pub(super) fn source_ranges(listener: &Listener) -> Option<Vec<String>> {
     Some(all)
 }
 
-/// A Service knows no exceptions, so a block is split around them. The error is the invalid text.
+/// A Service does not support exceptions, so a block is split around them. The error is the invalid text.
 fn ranges(block: &IPBlock) -> Result<Vec<String>, &str> {
     let mut ranges = vec![Cidr::parse(&block.cidr).ok_or(block.cidr.as_str())?];
     for text in block.except.iter().flatten() {

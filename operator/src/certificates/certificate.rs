@@ -20,7 +20,7 @@ use super::SecretData;
 /// them.
 const CLOCK_SKEW_SECONDS: i64 = 300;
 
-/// Certificates are valid for one year, except those of authorities.
+/// Certificates are valid for one year, except those of CAs.
 const LIFETIME_SECONDS: i64 = 365 * 24 * 3600;
 
 /// A certificate could not be issued.

@@ -1,4 +1,4 @@
-//! The clients' authority of a cluster, and the certificates that it issues to users. It is the
+//! The clients CA of a cluster, and the certificates that it issues to users. It is the
 //! operator's own CA, or the one in the Secret that `spec.clientsCa` names.
 
 use base64::Engine;
@@ -16,7 +16,7 @@ pub const USER_CERTIFICATE: &str = "user.crt";
 /// The entry of a user's Secret with the private key, as PKCS#8.
 pub const USER_KEY: &str = "user.key";
 
-/// Annotation of the Secret with a clients' authority, set by a person: listeners trust `all` its
+/// Annotation of the Secret with a clients CA, set by a person: listeners trust `all` its
 /// certificates, or only the `issuer`, which is the first one in `tls.crt`.
 pub const TRUST_ANNOTATION: &str = "chronik.io/trust";
 
@@ -47,7 +47,7 @@ pub enum ClientsCaError {
     Certificate(#[from] CertificateError),
 }
 
-/// The name of the Secret with a cluster's clients' authority. The operator creates its own once a
+/// The name of the Secret with a cluster's clients CA. The operator creates its own once a
 /// listener has authentication of type `Tls`. The Secret that the spec names lacks the operator's
 /// labels, so it is in no cache.
 pub fn secret_name(cluster: &str, spec: &ChronikClusterSpec) -> String {
@@ -57,7 +57,7 @@ pub fn secret_name(cluster: &str, spec: &ChronikClusterSpec) -> String {
     }
 }
 
-/// The authorities that listeners trust.
+/// The CAs that listeners trust.
 pub struct Trust {
     /// Their certificates, as PEM.
     pub(super) bundle: Vec<u8>,
@@ -66,9 +66,9 @@ pub struct Trust {
     pub(super) undecided: Vec<String>,
 }
 
-/// Chooses the authorities that listeners trust. `current` has those that they trust now.
+/// Chooses the CAs that listeners trust. `current` has those that they trust now.
 ///
-/// If `tls.crt` is an authority, only that one is trusted. cert-manager writes the authorities above it
+/// If `tls.crt` is a CA, only that one is trusted. cert-manager writes the CAs above it
 /// after it and into `ca.crt`, and these issue certificates for any name to others, too.
 pub(super) fn trust(secret: &ProvidedSecret, current: &[u8]) -> Result<Trust, ClientsCaError> {
     let everything = ClientsCa::read(&secret.data)?.certificates;
@@ -117,7 +117,7 @@ fn is_ca(pem: &[u8]) -> bool {
     certificate::parse(pem).is_some_and(|it| it.is_ca)
 }
 
-/// The authority of client certificates.
+/// The CA of client certificates.
 pub struct ClientsCa {
     /// The certificates of all CAs in its Secret, as PEM.
     certificates: Vec<u8>,

@@ -1,8 +1,8 @@
 //! The Secret with the files that listeners read: a certificate and a key for each listener with TLS,
-//! and the clients' authority.
+//! and the clients CA.
 //!
 //! What comes from a person's Secret is checked and copied. So brokers never see the key of the
-//! clients' authority, and they still start if that Secret is deleted or damaged. All nodes share a
+//! clients CA, and they still start if that Secret is deleted or damaged. All nodes share a
 //! listener's certificate, because clients trust them equally.
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use super::certificate::{self, CertificateError, CertifiedKey, Subject};
 use super::clients::{self, ClientsCaError};
 use super::provided::{CertificateProblem, ProvidedSecret, missing_names};
 
-/// Takes the place of a listener's name in the entries for the clients' authority. Names of listeners
+/// Takes the place of a listener's name in the entries for the clients CA. Names of listeners
 /// have no `_`.
 pub const CLIENTS_CA: &str = "clients_ca";
 
@@ -161,7 +161,7 @@ impl ListenerFiles {
         Err(CertificateProblem::MissingNames(missing).into())
     }
 
-    /// Copies the authorities that listeners trust from the Secret `name`. After an error the current ones
+    /// Copies the CAs that listeners trust from the Secret `name`. After an error the current ones
     /// stay. Returns the subjects of [those that a person must decide about](clients::Trust::undecided).
     pub fn copy_clients_ca(
         &mut self,

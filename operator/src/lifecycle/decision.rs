@@ -28,7 +28,7 @@ pub struct Decision {
     pub max_unavailable: i32,
 }
 
-/// One step of an operation. Each is safe to repeat. Steps on Kubernetes objects name the object
+/// One step of an operation. Each is safe to retry. Steps on Kubernetes objects name the object
 /// that the decision was based on, and fail if it has changed since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
@@ -47,7 +47,7 @@ pub enum Step {
     ReplaceDead(Vec<PodRef>),
     /// Asks the cluster for a stop grant for a node.
     PrepareStop(i32),
-    /// Returns a node's stop grant.
+    /// Cancels a node's stop grant.
     CancelStop(i32),
     /// Makes another voter lead the Raft group.
     TransferRaftLeadership,
@@ -76,7 +76,7 @@ pub enum Step {
     /// Changes dynamic settings of running brokers.
     SetConfigs {
         values: BTreeMap<String, String>,
-        /// Settings that get back the value that the brokers were started with.
+        /// Settings that are reset to the value that the brokers were started with.
         reset: BTreeSet<String>,
     },
     /// Raises the cluster version.

@@ -49,7 +49,7 @@ pub(super) fn pod_cannot_start(state: &ClusterState) -> Option<Problem> {
     })
 }
 
-/// Partitions that have no leader although no replica is down. No node that returns can end that.
+/// Partitions that have no leader although no replica is down. Waiting for a node does not help them.
 pub(super) fn lost_partitions(state: &ClusterState) -> Option<Problem> {
     let may_return = |id: &i32| state.member(*id).is_some_and(|it| !it.is_active());
     let is_lost = |partition: &&LeaderlessPartition| !partition.replicas.iter().any(may_return);

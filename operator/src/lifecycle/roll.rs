@@ -6,7 +6,7 @@
 //! 2. The pod is evicted.
 //! 3. The next node waits until this one is back in every ISR.
 //!
-//! If the spec changes back meanwhile, the grant is returned. [`replace_outdated_pods`] takes these
+//! If the spec changes back meanwhile, the grant is cancelled. [`replace_outdated_pods`] takes these
 //! steps. The two functions before it replace pods without a grant.
 
 use std::collections::BTreeSet;
@@ -136,7 +136,7 @@ pub(super) fn replace_outdated_pods(state: &ClusterState) -> Recommendation {
     } else if node.is_some() {
         cancel_unneeded_stop(state)
     } else {
-        // The operator can't stop a node that belongs to no pool. Brokers end an unused grant.
+        // The operator can't stop a node that belongs to no pool. An unused grant expires.
         let message = format!(
             "Waiting until the stop grant of node {id} expires, which takes at most five minutes"
         );
@@ -156,7 +156,7 @@ fn nodes_to_replace(state: &ClusterState) -> BTreeSet<i32> {
     nodes
 }
 
-/// Returns the stop grant of a node that needs no replacement any more, because the spec has
+/// Cancels the stop grant of a node that no longer needs a replacement, because the spec has
 /// changed since the stop was granted.
 pub(super) fn cancel_unneeded_stop(state: &ClusterState) -> Recommendation {
     let grant = state

@@ -23,11 +23,11 @@ pub(super) fn update(state: &ClusterState) -> Recommendation {
     Recommendation::step_unless_refused(state, CONFIGURE, message, step)
 }
 
-/// Changes settings while a roll waits. The wait may end only by that: if a disk is full, its replicas
+/// Changes settings while a roll waits. That may be the only way to end the wait: if a disk is full, its replicas
 /// lag until the retention is lowered.
 ///
-/// The new version of the brokers may accept a setting that the former one refuses. So a refusal is no
-/// problem before the roll has ended, and only the operation mentions it.
+/// The new version of the brokers may accept a setting that the former one refuses. A refusal therefore does not count
+/// as a problem before the roll has ended, and only the operation mentions it.
 pub(super) fn update_during_wait(state: &ClusterState, decision: &mut Decision) {
     let (None, Some(waiting)) = (&decision.step, &mut decision.operation) else {
         return;

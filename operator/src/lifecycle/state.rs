@@ -440,7 +440,7 @@ impl ClusterState {
         self.down().iter().all(|id| self.has_lost_volume(*id))
     }
 
-    /// Whether a node can be removed: it holds no replica, is no voter, and does not lead the Raft
+    /// Whether a node can be removed: it holds no replica, is not a voter, and does not lead the Raft
     /// group. Unknown, and therefore false, without a Raft leader.
     pub fn is_released(&self, id: i32) -> bool {
         let Some(metadata) = &self.metadata else {

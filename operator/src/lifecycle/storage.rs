@@ -66,7 +66,7 @@ pub(super) fn change_storage_classes(state: &ClusterState) -> Recommendation {
     })
 }
 
-/// Replaces pods that can't start for want of a volume, once something has changed: their claim is gone,
+/// Replaces pods that can't start because they have no volume, once something has changed: their claim is gone,
 /// or comes from a former claim template. The StatefulSet creates both pod and claim again.
 pub(super) fn replace_pending_claims(state: &ClusterState) -> Recommendation {
     let waits = |node: &&NodeState| {
@@ -137,7 +137,7 @@ fn grow_pool(state: &ClusterState, pool: &PoolState) -> Recommendation {
     }
     let template_size = pool.template_size.as_deref().unwrap_or(&pool.volume_size);
     if compare(template_size) == Some(Ordering::Greater) {
-        // A claim that a person has enlarged is no reason, because then the template has the size of the
+        // A claim that a person has enlarged does not count, because then the template has the size of the
         // spec.
         let has_grown = |claim: &&ClaimState| {
             claim.phase != ClaimPhase::Pending && compare(&claim.size) == Some(Ordering::Greater)

@@ -1,54 +1,30 @@
-//! Reconciles a cluster with its `ChronikCluster` resource, in phases:
+//! Reconciles a cluster with its `ChronikCluster` resource. Objects that are as they should be are not
+//! written, so a settled cluster causes no writes.
 //!
-//! 1. [`dereference`] reads all objects once.
-//! 2. [`identity`] and [`validate`] check that the cluster can be created or changed.
-//! 3. The brokers are asked about themselves and the cluster ([`crate::admin`]).
-//! 4. [`crate::lifecycle`] decides what to do next, and [`crate::build`] which objects should
-//!    exist.
-//! 5. [`apply`] writes objects that differ, [`orphans`] deletes objects that should not exist, and
-//!    [`next_step`] takes the one step of the decision.
-//! 6. [`report`] writes the status and publishes events.
+//! Reading order: start with [`phases`], which calls these phases. Each imports only from those before
+//! it, and from [`common`].
 //!
-//! Objects that are as they should be are not written, so a settled cluster causes no writes.
+//! 1. [`observe`] reads the objects, and asks the brokers.
+//! 2. [`validate`] checks that the cluster can be created or changed.
+//! 3. [`decide`] prepares the inputs of [`crate::lifecycle`] and [`crate::build`].
+//! 4. [`secrets`] decides which certificates should exist.
+//! 5. [`apply`] writes the objects that differ, and deletes those that should not exist.
+//! 6. [`step`] takes the one step of the decision.
+//! 7. [`status`] writes the status, and publishes events.
+//!
+//! [`pause`] and [`unreadable`] replace the phases for a resource that is paused or can't be read.
 //! [`entities`] reconciles the users and topics of a cluster.
 
-mod addresses;
-mod advertised;
 mod apply;
-mod claims;
-mod cluster_state;
-mod compare;
-mod conditions;
-mod context;
-mod deadline;
-mod dereference;
+mod common;
+mod decide;
 mod entities;
-mod error;
-mod events;
-mod failure;
-mod grace_period;
-mod identity;
-mod in_sync;
-mod listener_secrets;
-mod listener_status;
-mod machines;
-mod next_step;
-mod nodes;
-mod orphans;
-mod patch;
+mod observe;
 mod pause;
 mod phases;
-mod pod_problems;
-mod pods;
-mod rack_watch;
-mod racks;
-mod report;
-mod restart;
 mod secrets;
-mod settings;
 mod status;
 mod step;
-mod stores;
 #[cfg(test)]
 mod tests;
 mod unreadable;
@@ -60,12 +36,12 @@ use kube::runtime::controller::Action;
 
 use crate::crd::ClusterObject;
 
-pub use claims::label_all as label_claims;
-pub use context::{Context, Settings};
+pub use apply::claim_metadata::label_all as label_claims;
+pub use apply::rack_watch::annotate_scheduled_pods;
+pub use common::context::{Context, Settings};
+pub use common::error::ReconcileError;
+pub use common::stores::{Scope, Stores};
 pub use entities::{EntityTrigger, entity_controllers};
-pub use error::ReconcileError;
-pub use rack_watch::annotate_scheduled_pods;
-pub use stores::{Scope, Stores};
 
 /// Brings a cluster one step closer to what its resource says. A resource that can't be read is
 /// only reported.

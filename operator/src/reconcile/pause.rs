@@ -6,11 +6,10 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::controller::Action;
 use serde_json::json;
 
-use super::ReconcileError;
-use super::conditions::NewCondition;
-use super::context::Context;
-use super::error::{Attempt, is_conflict};
-use crate::crd::{ChronikCluster, RECONCILING};
+use super::common::context::Context;
+use super::common::error::{Attempt, ReconcileError, is_conflict};
+use super::status::conditions::NewCondition;
+use crate::crd::{ChronikCluster, ClusterObject, RECONCILING};
 use crate::names;
 
 /// Annotation of a `ChronikCluster`, set by a person: the operator leaves the cluster as it is.
@@ -43,7 +42,7 @@ pub(super) async fn report(
         "metadata": { "resourceVersion": cluster.metadata.resource_version },
         "status": { "conditions": conditions },
     });
-    let api: Api<ChronikCluster> = Api::namespaced(context.client.clone(), &namespace);
+    let api: Api<ClusterObject> = Api::namespaced(context.client.clone(), &namespace);
     let params = PatchParams {
         field_manager: Some(names::MANAGER.to_owned()),
         ..PatchParams::default()

@@ -1,6 +1,6 @@
 //! The phases of a reconciliation, in their order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,21 +9,33 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 
-use super::addresses::Addresses;
-use super::conditions::first_conditions;
-use super::context::{ClusterMemory, Context};
-use super::dereference::{ObservedObjects, dereference, is_owned};
-use super::identity::{self, ClusterIdentity};
-use super::report::{report, write_status};
-use super::status::ReconcileResults;
-use super::{
-    ReconcileError, addresses, advertised, apply, claims, cluster_state, failure, in_sync,
-    listener_secrets, listener_status, machines, next_step, orphans, racks, restart, secrets,
-    settings, validate,
+use super::apply::objects::apply_all;
+use super::apply::{
+    advertised, claim_metadata, in_sync, orphans, rack_annotations, renewal, restart,
 };
-use crate::admin::{AdminResponses, BrokerConnections, Credentials};
-use crate::build::config::config_file;
-use crate::build::{self, DesiredCluster, DesiredPool, ExistingObjects};
+use super::common::context::Context;
+use super::common::error::ReconcileError;
+use super::common::memory::ClusterMemory;
+use super::decide::desired::desired_cluster;
+use super::decide::{cluster_state, settings};
+use super::observe::addresses::{self, Addresses};
+use super::observe::brokers::{ask_brokers, config_error};
+use super::observe::dereference::{ObservedObjects, dereference};
+use super::observe::{claims, machines};
+use super::secrets::internal::{
+    ClusterCertificates, cluster_certificates, desired_pods, pool_secrets,
+};
+use super::secrets::listeners::{listener_secrets, missing_certificates};
+use super::secrets::stored::present_credentials;
+use super::status::conditions::first_conditions;
+use super::status::lasting_error;
+use super::status::listeners::listener_report;
+use super::status::publish::{publish_results, write_status};
+use super::status::results::ReconcileResults;
+use super::step::gate;
+use super::validate::checks;
+use super::validate::identity::{self, ClusterIdentity, present_image};
+use crate::build::{self, DesiredCluster};
 use crate::crd::{ChronikCluster, ChronikClusterStatus};
 use crate::lifecycle::{self, Decision, Problem};
 
@@ -53,7 +65,7 @@ pub(super) async fn reconcile(
     }
     let result = run_phases(&context, Arc::clone(&cluster), &mut memory).await;
     if let Err(error) = &result {
-        failure::report(&context, &cluster, error, memory.failures).await;
+        lasting_error::report(&context, &cluster, error, memory.failures).await;
     }
     let action = result?;
     memory.failures = 0;
@@ -86,7 +98,7 @@ async fn run_phases(
     let now = Timestamp::now();
     let observed = dereference(context, cluster).await?;
     // A broker reads its rack only when it starts, so nothing may delay this.
-    let rack_problem = racks::annotate(context, &observed, memory).await;
+    let rack_problem = rack_annotations::annotate(context, &observed, memory).await;
     machines::find_lost(context, &observed, memory).await;
     let default_image = present_image(&observed).unwrap_or(&context.settings.default_image);
     let identity = match identity::determine(&observed, default_image) {
@@ -99,19 +111,17 @@ async fn run_phases(
                 },
                 ..ReconcileResults::default()
             };
-            return report(context, &observed, results, memory, now).await;
+            return publish_results(context, &observed, results, memory, now).await;
         }
     };
-    let mut problems = validate::problems(&observed, &identity);
+    let mut problems = checks::problems(&observed, &identity);
     if problems.is_empty() {
-        problems = validate::unlabelled_volumes(context, &observed).await?;
+        problems = checks::unlabelled_volumes(context, &observed).await?;
     }
-    let undecided = desired(context, &observed, &identity, &Decision::default());
+    let undecided = desired_cluster(context, &observed, &identity, &Decision::default());
     if problems.is_empty() {
         let addresses = addresses::find(context, &observed, &undecided, memory).await;
-        problems =
-            listener_secrets::missing_certificates(context, &observed, &undecided, &addresses, now)
-                .await?;
+        problems = missing_certificates(context, &observed, &undecided, &addresses, now).await?;
     }
     if !problems.is_empty() {
         problems.extend(rack_problem);
@@ -121,12 +131,12 @@ async fn run_phases(
         return Ok(Action::requeue(Duration::ZERO));
     }
 
-    let certificates = secrets::cluster_certificates(context, &observed, &undecided, now).await?;
+    let certificates = cluster_certificates(context, &observed, &undecided, now).await?;
     let credentials = Some(certificates.credentials.clone());
     let mut responses = ask_brokers(context, &observed, memory, credentials).await?;
     responses.config_error = config_error(&undecided, &responses, memory).await?;
     let growth_obstacles = claims::growth_obstacles(context, &observed, memory, now).await;
-    next_step::forget_refusals(memory, now);
+    memory.refused_steps.expire(now);
     let mut state = cluster_state::cluster_state(
         &observed,
         &identity,
@@ -143,11 +153,11 @@ async fn run_phases(
     // Before the budget that selects the label is written for the first time.
     let label_problem = in_sync::label_pods(context, &observed, &state).await;
 
-    let mut desired = desired(context, &observed, &identity, &decision);
+    let mut desired = desired_cluster(context, &observed, &identity, &decision);
     let owned = settings::owned(&observed, &identity.cluster_id);
     desired.owned_settings =
         settings::to_record(&desired.spec.config, &owned, state.config_changes.as_ref());
-    let settings_problem = claims::record_notes(context, &observed, &desired).await;
+    let settings_problem = claim_metadata::record_notes(context, &observed, &desired).await;
     // Pods read the configuration file whenever they start. While the brokers refuse a setting in the spec, they
     // keep the present file. If no broker answers, nothing new is known.
     if !responses.nodes.is_empty() {
@@ -167,8 +177,8 @@ async fn run_phases(
     let address_problem =
         advertised::annotate(context, &observed, &desired, &addresses, now).await?;
     let policy_problem =
-        claims::apply_deletion_policy(context, &observed, &identity.cluster_id).await;
-    next_step::take(
+        claim_metadata::apply_deletion_policy(context, &observed, &identity.cluster_id).await;
+    gate::take_if_allowed(
         context,
         &observed,
         memory,
@@ -180,7 +190,7 @@ async fn run_phases(
     .await;
     // These problems come first, because they keep the operator from solving the others.
     decision.problems.splice(0..0, problems);
-    let listeners = listener_status::report(&observed, &desired, &addresses, &decision.problems);
+    let listeners = listener_report(&observed, &desired, &addresses, &decision.problems);
     let other_problems = [
         settings_problem,
         policy_problem,
@@ -201,7 +211,7 @@ async fn run_phases(
         listeners: Some(listeners),
         ..ReconcileResults::default()
     };
-    report(context, &observed, results, memory, now).await
+    publish_results(context, &observed, results, memory, now).await
 }
 
 /// Applies the objects that differ, and deletes those that are no longer needed. Returns the problems that
@@ -210,18 +220,17 @@ async fn write_objects(
     context: &Context,
     observed: &ObservedObjects,
     desired: &DesiredCluster,
-    certificates: secrets::ClusterCertificates,
+    certificates: ClusterCertificates,
     addresses: &Addresses,
     memory: &ClusterMemory,
     now: Timestamp,
 ) -> Result<Vec<Problem>, ReconcileError> {
     let mut objects = certificates.secrets;
     let authorities = &certificates.authorities;
-    let pods = secrets::desired_pods(desired);
-    objects
-        .extend(secrets::pool_secrets(context, observed, desired, &pods, authorities, now).await?);
+    let pods = desired_pods(desired);
+    objects.extend(pool_secrets(context, observed, desired, &pods, authorities, now).await?);
     let (of_listeners, certificate_problems) =
-        listener_secrets::listener_secrets(context, observed, desired, addresses, now).await?;
+        listener_secrets(context, observed, desired, addresses, now).await?;
     objects.extend(of_listeners);
     objects.extend(build::build(desired));
     let is_kept = |it: &build::Object| {
@@ -229,7 +238,7 @@ async fn write_objects(
         memory.keeps_config && it.kind == build::Kind::ConfigMap && is_present
     };
     let to_apply: Vec<&build::Object> = objects.iter().filter(|it| !is_kept(it)).collect();
-    let mut problems = apply::apply_all(context, observed, to_apply).await?;
+    let mut problems = apply_all(context, observed, to_apply).await?;
     problems.extend(orphans::delete_orphans(context, observed, &objects).await?);
     problems.extend(certificate_problems);
     Ok(problems)
@@ -245,7 +254,7 @@ async fn report_problems(
     memory: &mut ClusterMemory,
     now: Timestamp,
 ) -> Result<Action, ReconcileError> {
-    let mut desired = desired(context, observed, &identity, &Decision::default());
+    let mut desired = desired_cluster(context, observed, &identity, &Decision::default());
     // The StatefulSets keep their sizes.
     for pool in &mut desired.pools {
         let set = observed.stateful_sets.get(&pool.pool.name);
@@ -253,9 +262,9 @@ async fn report_problems(
         pool.replicas = replicas.unwrap_or(0);
     }
     let addresses = addresses::find(context, observed, &desired, memory).await;
-    problems.extend(secrets::renew(context, observed, &desired, &addresses, now).await?);
+    problems.extend(renewal::renew(context, observed, &desired, &addresses, now).await?);
     problems.extend(advertised::annotate(context, observed, &desired, &addresses, now).await?);
-    let credentials = secrets::present_credentials(observed, &identity.cluster_id);
+    let credentials = present_credentials(observed, &identity.cluster_id);
     let responses = ask_brokers(context, observed, memory, credentials).await?;
     let (hashes, growth_obstacles) = (BTreeMap::new(), BTreeMap::new());
     let state = cluster_state::cluster_state(
@@ -274,22 +283,20 @@ async fn report_problems(
         .objects
         .contains_key(&(budgets[0].kind, budgets[0].name.clone()))
     {
-        problems.extend(apply::apply_all(context, observed, &budgets).await?);
+        problems.extend(apply_all(context, observed, &budgets).await?);
     }
     let results = ReconcileResults {
         identity: Some(identity),
         state: Some(state),
         responses,
-        listeners: Some(listener_status::report(
-            observed, &desired, &addresses, &problems,
-        )),
+        listeners: Some(listener_report(observed, &desired, &addresses, &problems)),
         decision: Decision {
             problems,
             ..Decision::default()
         },
         ..ReconcileResults::default()
     };
-    report(context, observed, results, memory, now).await
+    publish_results(context, observed, results, memory, now).await
 }
 
 /// Writes the cluster's identity to the status, unless it is already there. This happens before
@@ -321,107 +328,4 @@ async fn save_identity(
     };
     write_status(context, &observed.cluster, &status).await?;
     Ok(true)
-}
-
-/// The image of a new resource's StatefulSets, which exist if it was restored from a backup or deleted
-/// with `--cascade=orphan`. The nodes keep it, although the status that named it is lost.
-fn present_image(observed: &ObservedObjects) -> Option<&String> {
-    let status = observed.cluster.status.as_ref();
-    if status.is_some_and(|status| status.cluster_id.is_some()) {
-        return None;
-    }
-    observed.stateful_sets.values().find_map(|set| {
-        let pod = set.spec.as_ref()?.template.spec.as_ref()?;
-        build::broker_container(pod)?.image.as_ref()
-    })
-}
-
-pub(super) fn desired(
-    context: &Context,
-    observed: &ObservedObjects,
-    identity: &ClusterIdentity,
-    decision: &Decision,
-) -> DesiredCluster {
-    let spec = observed.cluster.spec.clone();
-    let image = spec.image.clone().or_else(|| identity.image.clone());
-    let pools = cluster_state::all_pools(observed)
-        .into_iter()
-        .map(|(pool, replicas)| DesiredPool {
-            replicas: decision
-                .replicas
-                .get(&pool.name)
-                .copied()
-                .unwrap_or(replicas),
-            former_size: decision.former_sizes.get(&pool.name).copied(),
-            surplus_from: decision.surplus_from.get(&pool.name).copied(),
-            fill: decision.fill.get(&pool.name).copied(),
-            claim_size: observed
-                .template_size(&pool.name)
-                .unwrap_or_else(|| pool.storage.size.clone()),
-            pool,
-        });
-    let status = observed.cluster.status.as_ref();
-    let mut objects = observed.objects.iter();
-    let policy = objects.find(|((kind, _), it)| {
-        *kind == build::Kind::NetworkPolicy && is_owned(it.as_ref(), &observed.uid)
-    });
-    DesiredCluster {
-        cluster_version: status.and_then(|it| Some(it.metadata.as_ref()?.cluster_version)),
-        pools: pools.collect(),
-        name: observed.name.clone(),
-        namespace: observed.namespace.clone(),
-        uid: observed.uid.clone(),
-        image: image.unwrap_or_default(),
-        cluster_id: identity.cluster_id.clone(),
-        initial_voters: identity::initial_voters(observed, &identity.initial_voters),
-        owned_settings: BTreeSet::new(),
-        max_unavailable: decision.max_unavailable,
-        assigned_ids: context.settings.assigned_ids,
-        existing: ExistingObjects::new(
-            &observed.name,
-            observed.objects.keys(),
-            observed.stateful_sets.values(),
-            &observed.pods,
-        )
-        .with_network_policy(policy.map(|(_, it)| &it.data)),
-        spec,
-    }
-}
-
-/// Asks a broker whether it would start with the configuration file that follows from the spec. Returns why
-/// not. Any broker will do, because all have the same version, or the answer does not count.
-async fn config_error(
-    desired: &DesiredCluster,
-    responses: &AdminResponses,
-    memory: &ClusterMemory,
-) -> Result<Option<String>, ReconcileError> {
-    let (Some(connections), Some(node)) = (&memory.connections, responses.nodes.keys().next())
-    else {
-        return Ok(None);
-    };
-    // Without an answer the file must not be written: a node that stops would not start again.
-    connections
-        .check_config_file(*node, config_file(desired))
-        .await
-        .map_err(|status| ReconcileError::CheckConfig(Box::new(status)))
-}
-
-/// Asks the running brokers about themselves and the cluster. Without credentials there are no
-/// answers.
-async fn ask_brokers(
-    context: &Context,
-    observed: &ObservedObjects,
-    memory: &mut ClusterMemory,
-    credentials: Option<Credentials>,
-) -> Result<AdminResponses, ReconcileError> {
-    let Some(credentials) = credentials else {
-        return Ok(AdminResponses::default());
-    };
-    let connections = memory.connections.get_or_insert_with(|| {
-        BrokerConnections::new(credentials.clone(), context.settings.admin_port)
-    });
-    connections
-        .update(credentials, &cluster_state::broker_addresses(observed))
-        .map_err(|status| ReconcileError::Connect(Box::new(status)))?;
-    Ok(connections.describe().await)
 }

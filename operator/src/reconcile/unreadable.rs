@@ -13,15 +13,18 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use super::addresses::Addresses;
-use super::conditions::failed_conditions;
-use super::context::{ClusterMemory, Context};
-use super::dereference::dereference;
-use super::error::{Attempt, is_conflict};
-use super::identity::ClusterIdentity;
-use super::secrets::{self, present_cluster_id};
-use super::{ReconcileError, events, phases};
+use super::apply::renewal;
+use super::common::context::Context;
+use super::common::error::{Attempt, ReconcileError, is_conflict};
+use super::common::events;
+use super::common::memory::ClusterMemory;
+use super::decide::desired::desired_cluster;
+use super::observe::addresses::Addresses;
+use super::observe::dereference::dereference;
+use super::status::conditions::failed_conditions;
+use super::validate::identity::{ClusterIdentity, present_cluster_id};
 use crate::crd::{ChronikCluster, ChronikClusterStatus, ClusterObject, UnreadableCluster};
+use crate::decode::decode;
 use crate::lifecycle::Decision;
 use crate::names;
 
@@ -74,7 +77,7 @@ async fn renew_certificates(
     context: &Context,
 ) -> Result<(), ReconcileError> {
     context.stores.ready().await?;
-    let spec = serde_json::from_value(json!({ "pools": [] })).expect("a spec without pools");
+    let spec = decode(&json!({ "pools": [] })).expect("a spec without pools");
     let cluster = ChronikCluster {
         metadata: cluster.metadata.clone(),
         spec,
@@ -89,9 +92,9 @@ async fn renew_certificates(
         image: None,
         initial_voters: Vec::new(),
     };
-    let desired = phases::desired(context, &observed, &identity, &Decision::default());
+    let desired = desired_cluster(context, &observed, &identity, &Decision::default());
     let (addresses, now) = (Addresses::new(), Timestamp::now());
-    for problem in secrets::renew(context, &observed, &desired, &addresses, now).await? {
+    for problem in renewal::renew(context, &observed, &desired, &addresses, now).await? {
         tracing::warn!(
             cluster = observed.name,
             namespace = observed.namespace,

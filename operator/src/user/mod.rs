@@ -1,11 +1,11 @@
 //! What a `ChronikUser` means for the brokers and for the user's Secret, without I/O.
 //!
-//! Reading order: [`rights`] (ACLs and quotas), [`credentials`] (passwords and certificates),
+//! Reading order: [`permissions`] (ACLs and quotas), [`credentials`] (passwords and certificates),
 //! [`secret`] (the Secret that holds them), [`keystore`] (PKCS#12).
 
 pub mod credentials;
 mod keystore;
-pub mod rights;
+pub mod permissions;
 pub mod secret;
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::credentials::{self, JAAS_CONFIG, KEYSTORE, KEYSTORE_PASSWORD};
 use super::secret::{self, Ownership};
-use super::{name, rights};
+use super::{name, permissions};
 use crate::certificates::clients::{ClientsCa, USER_CERTIFICATE, USER_KEY};
 use crate::certificates::{CaPurpose, ClusterCa, SecretData};
 use crate::crd::ChronikUser;
@@ -45,7 +45,7 @@ fn each_operation_of_a_rule_is_an_acl() {
         { "resource": { "type": "cluster" }, "operations": ["All"], "type": "deny", "host": "::1" },
     ]);
     let rules: Vec<_> = serde_json::from_value(rules).expect("rules");
-    let request = rights::acls_request("CN=app", &rules, 7);
+    let request = permissions::acls_request("CN=app", &rules, 7);
     let acls = request.create.into_iter().map(|it| {
         let resource = [it.resource_type, it.pattern_type, it.name].join(" ");
         [

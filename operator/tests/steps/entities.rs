@@ -21,7 +21,7 @@ use crate::fixture::pods::tls_identity;
 use crate::fixture::programs::Programs;
 use crate::fixture::test_namespace;
 
-/// Each part of the test causes at least so many different writes.
+/// Each part of the test causes at least this many different writes.
 const MIN_WRITES: usize = 4;
 
 struct EntityTest {
@@ -52,7 +52,7 @@ async fn users_and_topics_follow_their_resources() {
         topics,
     };
     // The brokers refuse this topic until all three have joined, and the status says so until the
-    // operator has tried again.
+    // operator has retried.
     let is_ready = async || ready_condition(&entities.topics, "kept").await["status"] == "True";
     entities.test.until("kept is ready", is_ready).await;
     entities.with_kills("create", entities.create()).await;

@@ -198,7 +198,7 @@ impl CrashTest {
         }
     }
 
-    /// Fails with the status of the cluster and the folder with the logs.
+    /// Fails with the status of the cluster and the directory with the logs.
     async fn fail(&self, what: &str) -> ! {
         let resource = self.namespace.get::<ChronikCluster>(CLUSTER_NAME).await;
         let status = serde_json::to_string_pretty(&resource.status).expect("JSON");

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::cases::cases;
 
 fn plain() -> Value {
     json!({ "name": "kafka", "port": 9092 })
@@ -31,9 +32,8 @@ fn running(
     pods: &[&DesiredCluster],
 ) -> DesiredCluster {
     let set = object(applied, Kind::StatefulSet, "events-main");
-    let set = serde_json::from_value(set).expect("a StatefulSet");
-    let pod =
-        |it: &&DesiredCluster| Arc::new(serde_json::from_value(template_of(it)).expect("a pod"));
+    let set = decode(&set).expect("a StatefulSet");
+    let pod = |it: &&DesiredCluster| Arc::new(decode(&template_of(it)).expect("a pod"));
     let pods: Vec<_> = pods.iter().map(pod).collect();
     let policy = object(applied, Kind::NetworkPolicy, "events-nodes");
     DesiredCluster {
@@ -261,7 +261,7 @@ fn any_listeners() -> impl Strategy<Value = Vec<Value>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(cases(6, 48))]
 
     /// The template depends on the pods. That must not make a roll endless.
     #[test]

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::decode::decode;
 
 fn pool(spec: Value, replicas: i32) -> DesiredPool {
-    let pool: Pool = serde_json::from_value(spec).expect("a pool");
+    let pool: Pool = decode(&spec).expect("a pool");
     DesiredPool {
         claim_size: pool.storage.size.clone(),
         replicas,
@@ -28,7 +29,7 @@ fn main_pool() -> Value {
 }
 
 fn desired(spec: Value) -> DesiredCluster {
-    let spec: ChronikClusterSpec = serde_json::from_value(spec).expect("a spec");
+    let spec: ChronikClusterSpec = decode(&spec).expect("a spec");
     DesiredCluster {
         name: "events".to_owned(),
         namespace: "prod".to_owned(),

@@ -24,7 +24,7 @@ fn existing(hash: &str, port: i32) -> ExistingObjects {
             "ports": [{ "name": "kafka", "containerPort": port }, { "name": "grpc", "containerPort": 9391 }],
         }] },
     });
-    let pod = Arc::new(serde_json::from_value(pod).expect("a pod"));
+    let pod = Arc::new(decode(&pod).expect("a pod"));
     ExistingObjects::new("events", objects.iter(), [].iter(), &[pod])
 }
 

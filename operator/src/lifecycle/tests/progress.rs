@@ -11,6 +11,7 @@ use crate::admin::proto::{
     DescribeClusterResponse, IsSafeToStopResponse, Node, RaftGroup, RaftMember, RaftRole, StopGrant,
 };
 use crate::admin::{AdminResponses, cluster_metadata};
+use crate::cases::cases;
 use crate::lifecycle::{ClusterState, Decision, Step, decide};
 
 /// Brokers end an unused stop grant after this many reconciliations.
@@ -143,7 +144,7 @@ prop_compose! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(cases(200, 1000))]
 
     #[test]
     fn every_roll_ends_also_when_the_spec_changes_in_the_middle(

@@ -4,6 +4,7 @@
 use proptest::prelude::*;
 
 use super::fixture::*;
+use crate::cases::cases;
 use crate::lifecycle::{
     ClusterMember, ClusterState, Fill, NodeState, PoolState, Problem, Step, StopGrant, decide,
 };
@@ -120,7 +121,7 @@ fn serves(state: &ClusterState, id: i32) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(4000))]
+    #![proptest_config(cases(800, 4000))]
 
     #[test]
     fn never_two_nodes_down_by_the_operators_hand(state in any_situation()) {

@@ -6,11 +6,12 @@
 use proptest::prelude::*;
 
 use super::simulation::{Crash, Event, Round, Simulation};
+use crate::cases::cases;
 use crate::lifecycle::Decision;
 
 /// A cluster must be as its spec says after this many reconciliations without events.
 const MAX_ROUNDS: usize = 200;
-/// An operation that shows no progress for so long is reported as stalled.
+/// An operation that shows no progress for this many reconciliations is reported as stalled.
 const DEADLINE: usize = 40;
 
 const CALM: Round = Round {
@@ -99,7 +100,7 @@ fn a_drain_is_cancelled_though_its_note_is_seen_late() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(cases(100, 300))]
 
     #[test]
     fn a_cluster_becomes_what_its_spec_says_once_its_machines_are_back(history in any_history()) {
@@ -132,6 +133,10 @@ proptest! {
         simulation.happen(Event::Suspend(false));
         prop_assert!(settles(&mut simulation), "{:?}", simulation.differences());
     }
+}
+
+proptest! {
+    #![proptest_config(cases(40, 300))]
 
     /// Whatever stays broken, the status says so: by a problem, or by an operation without progress.
     #[test]

@@ -121,7 +121,7 @@ fn a_surplus_voter_without_pod_and_volume_is_reported_while_others_are_down() {
         problem.message.contains("chronik cluster remove 3"),
         "{problem:?}"
     );
-    // A node that is no voter is removed by the operator.
+    // A node that is not a voter is removed by the operator.
     state.member_mut(1).fenced = false;
     let lost = state.member_mut(3);
     (lost.votes, lost.wants_vote) = (false, false);

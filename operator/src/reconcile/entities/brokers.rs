@@ -12,7 +12,7 @@ use super::outcome::Outcome;
 use crate::admin::proto::admin_client::AdminClient;
 use crate::admin::{root_cause, write};
 use crate::crd::ChronikCluster;
-use crate::reconcile::Context;
+use crate::reconcile::common::context::Context;
 
 pub(in crate::reconcile) struct Brokers<'a> {
     pub(super) context: &'a Context,

@@ -34,7 +34,7 @@ impl<E: Entity> Stored<E> {
         Arc::new(Self {
             name: object.name_any(),
             cluster,
-            resource: serde_path_to_error::deserialize(resource).map_err(|why| why.to_string()),
+            resource: serde_path_to_error::deserialize(&resource).map_err(|why| why.to_string()),
             status: object.data["status"].clone(),
             metadata: object.metadata,
         })

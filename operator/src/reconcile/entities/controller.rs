@@ -19,7 +19,8 @@ use super::cache::Cache;
 use super::phases::{Memory, Reconciliation};
 use super::{ClusterName, Entity};
 use crate::crd::{ChronikTopic, ChronikUser, ClusterObject};
-use crate::reconcile::{Context, Scope};
+use crate::reconcile::common::context::Context;
+use crate::reconcile::common::stores::Scope;
 
 /// Changes within this time cause one reconciliation.
 const DEBOUNCE: Duration = Duration::from_millis(100);

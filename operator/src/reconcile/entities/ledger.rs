@@ -15,9 +15,11 @@ use super::plan::Ledger;
 use super::{ClusterName, Entity};
 use crate::build::Kind;
 use crate::names;
-use crate::reconcile::apply::FOREIGN_OBJECT;
-use crate::reconcile::error::Attempt;
-use crate::reconcile::{Context, claims, stores};
+use crate::reconcile::common::context::Context;
+use crate::reconcile::common::error::Attempt;
+use crate::reconcile::common::reasons::FOREIGN_OBJECT;
+use crate::reconcile::common::stores;
+use crate::reconcile::observe::claims;
 
 /// The ConfigMap's entry with the ledger, as JSON.
 const ENTRIES: &str = "ledger.json";

@@ -34,7 +34,7 @@ use kube::core::NamespaceResourceScope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Context;
+use super::common::context::Context;
 use brokers::Brokers;
 pub use controller::{EntityTrigger, entity_controllers};
 use outcome::{Findings, Outcome};
@@ -74,7 +74,7 @@ pub(super) trait Entity:
     fn input_versions(&self, context: &Context, cluster: &ClusterName) -> Vec<Option<String>>;
 
     /// Makes the entity what the resource says, and notes that in the record. It changes nothing if
-    /// the entity is so already. What it finds different is added to `findings`, also after an error.
+    /// the entity already matches. What it finds different is added to `findings`, also after an error.
     fn apply(
         &self,
         record: &mut Self::Record,

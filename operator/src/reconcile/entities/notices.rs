@@ -6,7 +6,8 @@ use kube::runtime::events::EventType;
 use super::Entity;
 use super::cache::Stored;
 use super::outcome::{Findings, Outcome};
-use crate::reconcile::{Context, events};
+use crate::reconcile::common::context::Context;
+use crate::reconcile::common::events;
 
 /// Publishes a warning about a resource.
 pub(super) async fn warn<E: Entity>(

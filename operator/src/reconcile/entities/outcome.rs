@@ -9,16 +9,15 @@ use serde_json::{Value, json};
 
 use crate::build::SECURITY_VERSION;
 use crate::crd::{ChronikCluster, ClusterObject, READY};
-use crate::reconcile::ReconcileError;
-use crate::reconcile::error::is_refusal;
+use crate::reconcile::common::error::{ReconcileError, is_refusal};
 use crate::reconcile::pause::is_paused;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::reconcile) enum Readiness {
     Ready,
-    /// Ready, but a person has to act so that it stays so.
+    /// Ready, but a person has to act to keep it ready.
     AtRisk,
-    /// The obstacle says nothing about the entity. So a resource that is ready stays so, until its spec
+    /// The obstacle says nothing about the entity. A resource that is ready stays ready until its spec
     /// changes.
     Waiting,
     /// A person has to act.

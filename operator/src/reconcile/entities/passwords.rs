@@ -13,8 +13,8 @@ use super::brokers::Brokers;
 use super::outcome::Outcome;
 use super::user_secrets::UserSecrets;
 use crate::crd::ChronikUser;
-use crate::reconcile::apply::FOREIGN_OBJECT;
-use crate::reconcile::claims;
+use crate::reconcile::common::reasons::FOREIGN_OBJECT;
+use crate::reconcile::observe::claims;
 use crate::user::secret::ROTATE;
 use crate::{build, names, user};
 

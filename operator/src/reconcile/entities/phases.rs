@@ -24,8 +24,9 @@ use super::plan::{Ledger, Plan, plan};
 use super::schedule::{CHECK_INTERVAL, RETRY_INTERVAL, Schedule, Versions};
 use super::{ClusterName, Entity, notices};
 use crate::crd::ClusterObject;
-use crate::reconcile::error::{Attempt, is_conflict};
-use crate::reconcile::{Context, ReconcileError, events};
+use crate::reconcile::common::context::Context;
+use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
+use crate::reconcile::common::events;
 
 /// After this time a reconciliation begins no further request to the brokers, so that a new change
 /// does not wait for the checks of thousands of other resources.
@@ -66,7 +67,7 @@ struct Task<E> {
 type Outcomes<E> = Vec<(Arc<Stored<E>>, Outcome)>;
 
 impl<E: Entity> Reconciliation<'_, E> {
-    /// Returns when the next reconciliation is due. `None` if only a change needs one.
+    /// Returns the time at which the next reconciliation is due. `None` if only a change needs one.
     pub(in crate::reconcile) async fn run(mut self) -> Option<Instant> {
         self.context.stores.ready().await.ok()?;
         let is_unused = self.resources.is_empty() && self.memory.deleted.is_empty();

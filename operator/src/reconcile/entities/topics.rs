@@ -6,7 +6,7 @@ use super::brokers::Brokers;
 use super::outcome::{Findings, Outcome};
 use super::{ClusterName, Entity};
 use crate::crd::ChronikTopic;
-use crate::reconcile::Context;
+use crate::reconcile::common::context::Context;
 use crate::text::count;
 use crate::topic::{self, TopicRecord};
 

@@ -14,10 +14,12 @@ use crate::build::Kind;
 use crate::certificates::SecretData;
 use crate::certificates::clients::{self, ClientsCa, ClientsCaError};
 use crate::crd::{ChronikCluster, ChronikUser, SecretKeyRef};
+use crate::decode::decode;
 use crate::names;
-use crate::reconcile::apply::FOREIGN_OBJECT;
-use crate::reconcile::error::{Attempt, is_conflict};
-use crate::reconcile::{Context, ReconcileError, stores};
+use crate::reconcile::common::context::Context;
+use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
+use crate::reconcile::common::reasons::FOREIGN_OBJECT;
+use crate::reconcile::common::stores;
 use crate::user::credentials::{PASSWORD, read_password};
 use crate::user::secret::{self, Ownership};
 
@@ -53,9 +55,7 @@ impl<'a> UserSecrets<'a> {
     }
 
     pub(super) fn read_cached(&self, name: &str) -> Result<Option<Secret>, ReconcileError> {
-        let decode =
-            |object: Arc<DynamicObject>| serde_json::from_value(serde_json::to_value(&*object)?);
-        let decoded = cached(self.context, self.namespace, name).map(decode);
+        let decoded = cached(self.context, self.namespace, name).map(|it| decode(it.as_ref()));
         decoded
             .transpose()
             .map_err(|source| ReconcileError::Unreadable {
@@ -75,8 +75,8 @@ impl<'a> UserSecrets<'a> {
 
     /// The password in a person's Secret, and a warning if that Secret needs its label.
     ///
-    /// The password is copied to the user's Secret, so without the label the right to create users would be
-    /// the right to read all Secrets. Users from before that rule keep the password that was copied already.
+    /// The password is copied to the user's Secret, so without the label the permission to create users would be
+    /// the permission to read all Secrets. Users from before that rule keep the password that was copied already.
     /// Nothing is copied from a Secret with the user's own name.
     pub(super) async fn password(
         &self,

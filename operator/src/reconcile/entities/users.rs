@@ -15,8 +15,8 @@ use crate::admin::proto::SetUserPasswordRequest;
 use crate::certificates::SecretData;
 use crate::crd::{AclRule, ChronikUser, SecretKeyRef, UserAuthenticationType, UserQuotas};
 use crate::names;
-use crate::reconcile::Context;
-use crate::user::{self, credentials, rights, secret};
+use crate::reconcile::common::context::Context;
+use crate::user::{self, credentials, permissions, secret};
 
 const MECHANISM: &str = "SCRAM-SHA-512";
 
@@ -61,8 +61,8 @@ impl Entity for ChronikUser {
         let authorization = self.spec.authorization.as_ref();
         let rules = authorization.map_or(&[][..], |it| &it.acls);
         let quotas = self.spec.quotas.clone().unwrap_or_default();
-        // A problem with the credentials must not keep a right from being revoked, nor the reverse.
-        let is_enforced = set_rights(&name, rules, &quotas, findings, brokers).await;
+        // A problem with the credentials must not keep a permission from being revoked, nor the reverse.
+        let is_enforced = set_permissions(&name, rules, &quotas, findings, brokers).await;
         let warning = apply_credentials(self, record, findings, brokers).await;
         let (is_enforced, warning) = (is_enforced?, warning?);
         let outcome = if let Some(warning) = warning {
@@ -80,9 +80,9 @@ impl Entity for ChronikUser {
     }
 
     async fn remove(user: &str, record: &UserRecord, brokers: &Brokers<'_>) -> Result<(), Outcome> {
-        // The rights go first, because that stops the user's open connections, too.
+        // The permissions go first, because that stops the user's open connections, too.
         let (quotas, mut findings) = (UserQuotas::default(), Findings::default());
-        let revoked = set_rights(user, &[], &quotas, &mut findings, brokers).await;
+        let revoked = set_permissions(user, &[], &quotas, &mut findings, brokers).await;
         if record.password {
             set_password(user, None, brokers).await?;
         }
@@ -238,7 +238,7 @@ async fn set_password(
 }
 
 /// Returns whether the brokers enforce ACLs.
-async fn set_rights(
+async fn set_permissions(
     user: &str,
     rules: &[AclRule],
     quotas: &UserQuotas,
@@ -246,7 +246,7 @@ async fn set_rights(
     brokers: &Brokers<'_>,
 ) -> Result<bool, Outcome> {
     let mut client = brokers.client();
-    let request = rights::acls_request(user, rules, brokers.epoch());
+    let request = permissions::acls_request(user, rules, brokers.epoch());
     let acls = brokers
         .write("the ACLs", client.alter_acls(request))
         .await?;
@@ -254,7 +254,7 @@ async fn set_rights(
         log(brokers, user, "changed the ACLs of a user");
         findings.changed.push("the ACLs");
     }
-    let request = rights::quotas_request(user, quotas, brokers.epoch());
+    let request = permissions::quotas_request(user, quotas, brokers.epoch());
     let response = brokers.write("the quotas", client.set_user_quotas(request));
     if response.await?.changed {
         log(brokers, user, "changed the quotas of a user");

@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 use super::nodes::observed;
 use super::{ApiServer, Operator, await_object, await_stalled, cluster, create_pods};
 use crate::crd::ChronikCluster;
+use crate::decode::decode;
 use crate::lifecycle::Problem;
 use crate::names;
-use crate::reconcile::dereference::ObservedObjects;
-use crate::reconcile::identity::{self, ClusterIdentity, determine};
+use crate::reconcile::observe::dereference::ObservedObjects;
+use crate::reconcile::validate::identity::{self, ClusterIdentity, determine};
 
 /// The initial voters of a new cluster. `pools`: name and pod template. Each pool has two nodes.
 fn initial_voters(pools: &[(&str, Value)]) -> Vec<i32> {
@@ -22,7 +23,7 @@ fn initial_voters(pools: &[(&str, Value)]) -> Vec<i32> {
         })
     });
     let cluster = cluster("events", &json!({ "pools": pools.collect::<Vec<_>>() }));
-    let cluster: ChronikCluster = serde_json::from_value(cluster).expect("a cluster");
+    let cluster: ChronikCluster = decode(&cluster).expect("a cluster");
     let mut observed = observed(&[], &[], &[]);
     observed.cluster = Arc::new(cluster);
     let identity = determine(&observed, "chronik:1").expect("a new cluster");

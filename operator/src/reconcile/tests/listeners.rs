@@ -9,8 +9,9 @@ use super::reconciler::{Reconciler, condition};
 use super::{ApiServer, change_spec, cluster, create_pods};
 use crate::certificates::listeners::{ListenerFiles, Source};
 use crate::certificates::{CaPurpose, ClusterCa, SecretData};
+use crate::decode::decode;
 use crate::names;
-use crate::reconcile::advertised::awaits_addresses;
+use crate::reconcile::observe::addresses::awaits_addresses;
 
 pub(super) fn internal() -> Value {
     json!({ "name": "kafka", "port": 9092 })
@@ -148,7 +149,7 @@ async fn addresses_of_load_balancers_reach_the_pods_without_a_restart() {
     );
     let awaits_addresses = || {
         let pod = server.get("pods", "events-main-1").expect("the pod");
-        awaits_addresses(&serde_json::from_value(pod).expect("a pod"))
+        awaits_addresses(&decode(&pod).expect("a pod"))
     };
     assert!(awaits_addresses());
     let set = server.get("statefulsets", "events-main");

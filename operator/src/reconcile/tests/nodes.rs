@@ -10,13 +10,15 @@ use proto::{DescribeClusterResponse, NodesConfig, RaftGroup, RaftMember};
 use serde_json::{Value, json};
 
 use crate::admin::{AdminResponses, proto};
+use crate::cases::cases;
 use crate::crd::ChronikCluster;
+use crate::decode::decode;
 use crate::lifecycle::{ClaimPhase, ClusterState, decide};
-use crate::reconcile::cluster_state::cluster_state;
-use crate::reconcile::context::ClusterMemory;
-use crate::reconcile::dereference::ObservedObjects;
-use crate::reconcile::identity::ClusterIdentity;
-use crate::reconcile::pods::claim_phase;
+use crate::reconcile::common::memory::ClusterMemory;
+use crate::reconcile::decide::cluster_state::cluster_state;
+use crate::reconcile::observe::dereference::ObservedObjects;
+use crate::reconcile::observe::pods::claim_phase;
+use crate::reconcile::validate::identity::ClusterIdentity;
 
 /// The objects of the cluster `events`.
 ///
@@ -41,7 +43,7 @@ pub(super) fn observed(
         let set = json!({ "metadata": {}, "spec": {
             "replicas": replicas, "selector": {}, "template": {}, "serviceName": "events-nodes",
         } });
-        let set: StatefulSet = serde_json::from_value(set).expect("a StatefulSet");
+        let set: StatefulSet = decode(&set).expect("a StatefulSet");
         ((*pool).to_owned(), set)
     });
     let claim = |(pod, first): &(&str, i32)| {
@@ -50,11 +52,11 @@ pub(super) fn observed(
             "name": format!("data-events-{pod}"), "labels": { "chronik.io/pool": pool },
             "annotations": { "chronik.io/cluster-id": "c", "chronik.io/first-node-id": first.to_string() },
         } });
-        let claim: PersistentVolumeClaim = serde_json::from_value(claim).expect("a claim");
+        let claim: PersistentVolumeClaim = decode(&claim).expect("a claim");
         Arc::new(claim)
     };
     ObservedObjects {
-        cluster: Arc::new(serde_json::from_value(cluster).expect("a cluster")),
+        cluster: Arc::new(decode(&cluster).expect("a cluster")),
         name: "events".to_owned(),
         namespace: "default".to_owned(),
         uid: "uid".to_owned(),
@@ -175,7 +177,7 @@ fn pod(created: &str) -> Pod {
         },
         "spec": { "containers": [{ "name": "chronik", "image": "chronik:1" }] },
     });
-    serde_json::from_value(pod).expect("a pod")
+    decode(&pod).expect("a pod")
 }
 
 #[test]
@@ -253,7 +255,7 @@ fn a_setting_with_which_brokers_would_not_start_is_found_before_a_node_is_stoppe
 fn a_claim_holds_nothing_only_if_nothing_can_be_restored_to_it() {
     let phase = |phase: &str, spec: Value| {
         let claim = json!({ "metadata": {}, "spec": spec, "status": { "phase": phase } });
-        claim_phase(&serde_json::from_value(claim).expect("a claim"))
+        claim_phase(&decode(&claim).expect("a claim"))
     };
     assert_eq!(phase("Pending", json!({})), ClaimPhase::Pending);
     let snapshot = json!({ "dataSource": { "kind": "VolumeSnapshot", "name": "monday" } });
@@ -289,7 +291,7 @@ fn any_nodes() -> impl Strategy<Value = Nodes> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(cases(200, 1000))]
 
     #[test]
     fn no_pool_is_inflated_and_no_node_id_is_used_twice(

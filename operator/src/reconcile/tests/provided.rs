@@ -1,4 +1,4 @@
-//! What brokers get from a person's Secrets: only good certificates, and only the intended authorities.
+//! What brokers get from a person's Secrets: only good certificates, and only the intended CAs.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -216,7 +216,7 @@ async fn pods_get_no_listener_whose_certificate_was_refused() {
     assert_eq!(fixture.server.list("statefulsets"), before);
 }
 
-/// The certificates of a root, of an authority below it, and of one below that. Also the last one's Secret, as
+/// The certificates of a root, of a CA below it, and of one below that. Also the last one's Secret, as
 /// cert-manager writes it.
 fn company() -> ([String; 3], SecretData) {
     let (mut above, mut last_key) = (None::<Issuer<'_, KeyPair>>, String::new());

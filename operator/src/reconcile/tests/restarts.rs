@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::reconciler::Reconciler;
 use super::{ApiServer, cluster, create_pods};
-use crate::reconcile::restart::{RESTART, RESTARTED_AT};
+use crate::reconcile::apply::restart::{RESTART, RESTARTED_AT};
 
 async fn start() -> (ApiServer, Reconciler) {
     let server = ApiServer::new();

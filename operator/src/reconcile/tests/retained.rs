@@ -1,4 +1,4 @@
-//! The authorities that applications depend on last as long as the cluster's data.
+//! The CAs that applications depend on last as long as the cluster's data.
 
 use serde_json::{Value, json};
 

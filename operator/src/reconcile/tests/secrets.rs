@@ -16,7 +16,7 @@ async fn start() -> (ApiServer, Reconciler) {
     (server, operator)
 }
 
-/// Asks for a new authority, as a person does.
+/// Asks for a new CA, as a person does.
 fn rotate_authority(server: &ApiServer) {
     let mut secret = server
         .get("secrets", "events-authority")
@@ -25,7 +25,7 @@ fn rotate_authority(server: &ApiServer) {
     server.put("secrets", secret);
 }
 
-/// Whether all certificates are accompanied by the next authority.
+/// Whether all certificates are accompanied by the next CA.
 fn trusts_next_authority(server: &ApiServer) -> bool {
     let data = |name: &str| server.get("secrets", name).expect("it exists")["data"].clone();
     let next = data("events-authority")["next.crt"].clone();

@@ -4,9 +4,11 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use crate::crd::{ChronikCluster, DeletionPolicy, RECONCILING};
+use crate::decode::decode;
 use crate::lifecycle::{ClusterMetadata, ClusterState, Decision, Operation, Problem};
-use crate::reconcile::identity::ClusterIdentity;
-use crate::reconcile::status::{ReconcileResults, StatusInputs, status};
+use crate::reconcile::status::compute::{StatusInputs, cluster_status};
+use crate::reconcile::status::results::ReconcileResults;
+use crate::reconcile::validate::identity::ClusterIdentity;
 
 /// `status.image` of a cluster that was created with the image `1`.
 fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<String> {
@@ -51,8 +53,8 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         },
         ..ReconcileResults::default()
     };
-    status(&StatusInputs {
-        cluster: &serde_json::from_value(cluster).expect("a cluster"),
+    cluster_status(&StatusInputs {
+        cluster: &decode(&cluster).expect("a cluster"),
         results: &results,
         unavoidable: vec![],
         default_image: "1",
@@ -76,7 +78,7 @@ fn an_image_from_the_spec_is_kept_once_all_nodes_run_it() {
 #[test]
 fn reconciling_names_an_operation_that_is_stalled() {
     let cluster = json!({ "metadata": { "name": "events" }, "spec": { "pools": [] } });
-    let cluster: ChronikCluster = serde_json::from_value(cluster).expect("a cluster");
+    let cluster: ChronikCluster = decode(&cluster).expect("a cluster");
     let problem = Problem {
         reason: "ProgressDeadlineExceeded",
         message: "No progress for 10 minutes".to_owned(),
@@ -101,7 +103,7 @@ fn reconciling_names_an_operation_that_is_stalled() {
         default_image: "",
         now: Timestamp::UNIX_EPOCH,
     };
-    let conditions = status(&inputs).conditions;
+    let conditions = cluster_status(&inputs).conditions;
     let reconciling = conditions.iter().find(|it| it.type_ == RECONCILING);
     let reconciling = reconciling.expect("the condition exists");
     assert_eq!(

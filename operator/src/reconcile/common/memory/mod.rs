@@ -1,0 +1,54 @@
+//! What the operator remembers of a cluster between reconciliations.
+//!
+//! - [`deadline`]: when an operation has last made progress
+//! - [`grace_period`]: since when transient problems exist
+//! - [`refused_steps`]: the steps that are not retried for a while
+
+pub(crate) mod deadline;
+pub(crate) mod grace_period;
+pub(crate) mod refused_steps;
+
+use std::collections::{BTreeSet, HashMap};
+
+use jiff::Timestamp;
+
+use crate::admin::BrokerConnections;
+use deadline::Progress;
+use grace_period::SeenProblems;
+use refused_steps::RefusedSteps;
+
+/// All of it is dispensable: a restarted operator finds it out again.
+#[derive(Default)]
+pub(crate) struct ClusterMemory {
+    /// The UID of the resource. A resource that is created again under the same name is another
+    /// cluster.
+    pub(crate) uid: String,
+    pub(crate) connections: Option<BrokerConnections>,
+    /// The UID of an unreadable resource, and the error that was reported for it.
+    pub(crate) unreadable: Option<(String, String)>,
+    /// Consecutive failed reconciliations.
+    pub(crate) failures: u32,
+    /// Nodes whose partition moves were planned, until the annotations of their StatefulSets say
+    /// so.
+    pub(crate) filled: BTreeSet<i32>,
+    /// The last progress of the operation that is under way.
+    pub(crate) progress: Option<Progress>,
+    /// Transient problems.
+    pub(crate) seen_problems: SeenProblems,
+    /// Whether the brokers don't know a setting in the spec, so that the configuration file stays.
+    pub(crate) keeps_config: bool,
+    /// Steps that are not retried for a while.
+    pub(crate) refused_steps: RefusedSteps,
+    /// Why the pods of StatefulSets were not created, and when that was read, by pool.
+    pub(crate) failed_creations: HashMap<String, (Timestamp, Vec<String>)>,
+    /// The rack annotations for the pods of Kubernetes nodes, and when the nodes were read.
+    pub(crate) racks: HashMap<String, (Timestamp, String)>,
+    /// The addresses of Kubernetes nodes, and when they were read.
+    pub(crate) machine_addresses: HashMap<String, (Timestamp, String)>,
+    /// Kubernetes nodes that are gone for good, as far as a volume waits for that.
+    pub(crate) lost_machines: BTreeSet<String>,
+    /// Whether the volumes of a storage class can grow, and when that was read.
+    pub(crate) expandable: HashMap<String, (Timestamp, bool)>,
+    /// Why the API server refused larger volumes, and when, by pool.
+    pub(crate) refused_growth: HashMap<String, (Timestamp, String)>,
+}

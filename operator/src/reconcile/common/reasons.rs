@@ -1,0 +1,20 @@
+//! The reasons of problems that one phase reports and another one acts on.
+
+/// The reason of the problem that a pod can't be scheduled. Kubernetes' events have the same one.
+pub(crate) const FAILED_SCHEDULING: &str = "FailedScheduling";
+
+/// The reason of the problem that a pod can't be created, for example because of a quota or a policy.
+/// Kubernetes' events have the same one.
+pub(crate) const FAILED_CREATE: &str = "FailedCreate";
+
+/// The reason of the problem that an object of an earlier resource still exists.
+pub(crate) const FORMER_OBJECT: &str = "FormerObject";
+
+/// The reason of the problem that an object with a needed name belongs to somebody else.
+pub(crate) const FOREIGN_OBJECT: &str = "ForeignObject";
+
+/// The reason of the problem that the API server refuses to write or delete an object.
+pub(crate) const OBJECT_REFUSED: &str = "ObjectRefused";
+
+/// The reason of the problem that a Secret in the spec can't be used.
+pub(crate) const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";

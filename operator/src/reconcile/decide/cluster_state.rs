@@ -1,0 +1,155 @@
+//! Puts together the state that the lifecycle decides on, from Kubernetes objects and the brokers'
+//! answers.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+
+use super::nodes::{PoolNodes, assign_nodes};
+use super::settings;
+use crate::admin::{self, AdminResponses};
+use crate::build::{broker_container, config};
+use crate::crd::Rebalance;
+use crate::lifecycle::{ClusterState, OnlyCopies, PoolState};
+use crate::names;
+use crate::reconcile::common::memory::ClusterMemory;
+use crate::reconcile::observe::dereference::{ObservedObjects, all_pools};
+use crate::reconcile::validate::identity::ClusterIdentity;
+
+/// `template_hashes` and `growth_obstacles` are by pool.
+pub(crate) fn cluster_state(
+    observed: &ObservedObjects,
+    identity: &ClusterIdentity,
+    responses: &AdminResponses,
+    template_hashes: &BTreeMap<String, String>,
+    growth_obstacles: &BTreeMap<String, String>,
+    memory: &ClusterMemory,
+) -> ClusterState {
+    let spec = &observed.cluster.spec;
+    let owned_settings = settings::owned(observed, &identity.cluster_id);
+    let config_changes = responses
+        .settings
+        .as_ref()
+        .map(|current| settings::changes(&spec.config, &owned_settings, current));
+    let annotation = |pool: &str, name: &str| {
+        let stateful_set = observed.stateful_sets.get(pool)?;
+        stateful_set.annotations().get(name)
+    };
+    // Another version may know other settings.
+    let template_obstacle = (!image_changes(observed, identity))
+        .then(|| {
+            responses
+                .config_error
+                .clone()
+                .or_else(|| unknown_settings(observed, responses))
+        })
+        .flatten();
+    let pools: Vec<PoolState> = all_pools(observed)
+        .into_iter()
+        .map(|(pool, desired_replicas)| PoolState {
+            desired_replicas,
+            current_replicas: observed.replicas(&pool.name),
+            stopped: observed.former_size(&pool.name).is_some(),
+            first_node_id: pool.first_node_id,
+            surplus_from: annotation(&pool.name, names::SURPLUS_FROM)
+                .and_then(|from| from.parse().ok()),
+            fill: annotation(&pool.name, names::FILL_FROM).and_then(|fill| fill.parse().ok()),
+            template_hash: template_hashes.get(&pool.name).cloned().unwrap_or_default(),
+            volume_size: pool.storage.size.clone(),
+            template_size: observed.template_size(&pool.name),
+            growth_obstacle: growth_obstacles.get(&pool.name).cloned(),
+            storage_class: spec
+                .pools
+                .iter()
+                .find(|it| it.name == pool.name)
+                .and_then(|it| it.storage.storage_class_name.clone()),
+            template_storage_class: pool.storage.storage_class_name,
+            template_obstacle: template_obstacle.clone(),
+            name: pool.name,
+        })
+        .collect();
+    let metadata = responses
+        .cluster
+        .as_ref()
+        .filter(|cluster| cluster.cluster_id == identity.cluster_id)
+        .and_then(|_| admin::cluster_metadata(responses));
+    let PoolNodes {
+        nodes,
+        other_claims,
+    } = assign_nodes(observed, &pools, identity, responses, &memory.lost_machines);
+    ClusterState {
+        cluster_id: identity.cluster_id.clone(),
+        pools,
+        nodes,
+        other_claims,
+        metadata,
+        config_changes,
+        refused_steps: memory.refused_steps.problems(),
+        desired_voters: usize::try_from(spec.metadata_voters).unwrap_or(1),
+        deletion_policy: spec.deletion_policy,
+        rebalances: spec.rebalance == Rebalance::OnScale,
+        filled: memory.filled.clone(),
+        formed: observed
+            .cluster
+            .status
+            .as_ref()
+            .is_some_and(|status| status.metadata.is_some()),
+        suspended: spec.suspend,
+    }
+}
+
+/// Asks the brokers which partitions would be lost with the volumes that a person has marked.
+pub(crate) async fn add_only_copies(
+    state: &mut ClusterState,
+    responses: &AdminResponses,
+    memory: &ClusterMemory,
+) {
+    let (Some(metadata), Some(connections)) = (&mut state.metadata, &memory.connections) else {
+        return;
+    };
+    for (id, _) in state.nodes.iter().filter(|(_, node)| node.is_marked()) {
+        let answer = connections.can_stop(*id).await;
+        let mut copies = admin::only_copies(answer.as_ref());
+        // The node may have been fenced since `responses`, which also gives an empty answer.
+        if copies == OnlyCopies::Nothing {
+            let after = connections.describe_cluster(&responses.nodes).await;
+            if !admin::stayed_active(*id, responses.cluster.as_ref(), after.as_ref()) {
+                copies = OnlyCopies::Unknown;
+            }
+        }
+        metadata.only_copies.insert(*id, copies);
+    }
+}
+
+/// Whether pods get another image.
+fn image_changes(observed: &ObservedObjects, identity: &ClusterIdentity) -> bool {
+    let image = observed
+        .cluster
+        .spec
+        .image
+        .as_ref()
+        .or(identity.image.as_ref());
+    observed.pods.iter().any(|pod| broker_image(pod) != image)
+}
+
+/// Static settings in the spec that the brokers don't know. A node does not start with such a setting.
+/// Brokers that can check a whole configuration file have told it already.
+fn unknown_settings(observed: &ObservedObjects, responses: &AdminResponses) -> Option<String> {
+    let known = responses.settings.as_ref()?;
+    let spec = &observed.cluster.spec;
+    // Chronik's own settings have no dots or this prefix. The brokers list only Kafka's settings.
+    let is_kafka = |name: &&String| name.contains('.') && !name.starts_with("chronik.");
+    let settings = config::static_settings(&spec.config);
+    let unknown: Vec<&str> = settings
+        .keys()
+        .filter(is_kafka)
+        .filter(|name| !known.iter().any(|it| it.name == **name))
+        .map(String::as_str)
+        .collect();
+    (!unknown.is_empty()).then(|| format!("the brokers know no setting {}", unknown.join(", ")))
+}
+
+fn broker_image(pod: &Pod) -> Option<&String> {
+    broker_container(pod.spec.as_ref()?)?.image.as_ref()
+}

@@ -1,0 +1,18 @@
+//! Reads the state of a cluster from Kubernetes and from the brokers. It changes nothing.
+//!
+//! Reading order:
+//! - [`dereference`]: the objects of the cluster, read once from the caches
+//! - [`claims`]: what volume claims say
+//! - [`racks`]: the zones of Kubernetes nodes
+//! - [`addresses`]: the addresses of external listeners
+//! - [`pods`]: pods and volume claims in the terms of the lifecycle
+//! - [`machines`]: Kubernetes nodes that are gone for good
+//! - [`brokers`]: the answers of the brokers
+
+pub(super) mod addresses;
+pub(super) mod brokers;
+pub(super) mod claims;
+pub(super) mod dereference;
+pub(super) mod machines;
+pub(super) mod pods;
+pub(super) mod racks;

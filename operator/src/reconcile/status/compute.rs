@@ -1,0 +1,180 @@
+//! Builds the status of a `ChronikCluster`: pure.
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::conditions::conditions;
+use super::results::ReconcileResults;
+use crate::admin::{self, AdminResponses};
+use crate::crd::{
+    ChronikCluster, ChronikClusterStatus, MetadataStatus, NodeStatus, OperationStatus,
+};
+use crate::lifecycle::ClusterState;
+use crate::reconcile::validate::identity::ClusterIdentity;
+use crate::{names, versions};
+
+pub(crate) struct StatusInputs<'a> {
+    pub(crate) cluster: &'a ChronikCluster,
+    pub(crate) results: &'a ReconcileResults,
+    /// Partitions that become unavailable whatever the order of stops.
+    pub(crate) unavoidable: Vec<String>,
+    /// The image that this operator chooses for new clusters.
+    pub(crate) default_image: &'a str,
+    pub(crate) now: Timestamp,
+}
+
+pub(crate) fn cluster_status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus {
+    let ReconcileResults {
+        identity,
+        state,
+        responses,
+        decision,
+        listeners,
+        ..
+    } = inputs.results;
+    let before = inputs.cluster.status.clone().unwrap_or_default();
+    let spec = &inputs.cluster.spec;
+    let desired = spec.total_replicas();
+    let nodes = state
+        .as_ref()
+        .map_or_else(Vec::new, |state| node_statuses(state, responses));
+    let is_desired = |id| state.as_ref().is_some_and(|state| state.is_desired(id));
+    let ready = nodes
+        .iter()
+        .filter(|node| node.ready && is_desired(node.node_id))
+        .count();
+    let conditions = conditions(inputs.results, ready, usize::try_from(desired).unwrap_or(0));
+    let version = versions::lowest(&nodes).or_else(|| before.version.clone());
+    let scalable = spec.scalable_pool();
+    // An image in the spec is the user's choice, for which no upgrade is offered.
+    let chosen_image = identity
+        .as_ref()
+        .and_then(|identity| identity.image.as_deref())
+        .filter(|_| spec.image.is_none());
+    ChronikClusterStatus {
+        observed_generation: inputs.cluster.metadata.generation,
+        conditions: conditions
+            .into_iter()
+            .map(|condition| condition.with_transition_time(&before, inputs.now))
+            .collect(),
+        ready: Some(format!("{ready}/{desired}")),
+        replicas: scalable.and_then(|pool| match state {
+            Some(state) => Some(pod_count(state, &pool.name)),
+            None => before.replicas,
+        }),
+        selector: scalable.map(|pool| selector(inputs.cluster, &pool.name)),
+        bootstrap_servers: listeners
+            .as_ref()
+            .map_or(before.bootstrap_servers, |it| it.bootstrap_servers.clone()),
+        listeners: listeners
+            .as_ref()
+            .map_or(before.listeners, |it| it.listeners.clone()),
+        // Without an answer the last known metadata stay. Their presence means that the cluster was
+        // formed.
+        metadata: metadata_status(responses).or_else(|| {
+            before.metadata.map(|metadata| MetadataStatus {
+                leader: None,
+                ..metadata
+            })
+        }),
+        nodes,
+        operation: decision
+            .operation
+            .as_ref()
+            .map(|operation| OperationStatus {
+                kind: operation.kind.to_owned(),
+                step: operation.step.clone(),
+                progress: operation.progress_text(),
+                unavoidable: inputs.unavoidable.clone(),
+            }),
+        upgrade_available: chosen_image
+            .filter(|image| versions::is_upgrade(inputs.default_image, image, version.as_deref()))
+            .map(|_| inputs.default_image.to_owned()),
+        version,
+        cluster_id: identity
+            .as_ref()
+            .map(|it| it.cluster_id.clone())
+            .or(before.cluster_id),
+        image: identity
+            .as_ref()
+            .map_or(before.image, |it| kept_image(inputs, it)),
+        initial_voters: identity
+            .as_ref()
+            .map_or(before.initial_voters, |it| it.initial_voters.clone()),
+    }
+}
+
+fn pod_count(state: &ClusterState, pool: &str) -> i32 {
+    let own = state.nodes.values().filter(|node| node.pool == pool);
+    let count = own.filter(|node| node.pod.is_some()).count();
+    i32::try_from(count).unwrap_or(i32::MAX)
+}
+
+/// The labels of a pool's pods, as autoscalers read them.
+fn selector(cluster: &ChronikCluster, pool: &str) -> String {
+    let labels = names::pool_selector(&cluster.name_any(), pool).into_iter();
+    let terms: Vec<String> = labels
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
+    terms.join(",")
+}
+
+/// The image that the cluster keeps while the spec names none. An image from the spec is kept once all
+/// nodes run it, because former versions may not read newer metadata. It is not kept earlier, so that
+/// nodes get the former image back if a bad one is removed from the spec.
+fn kept_image(inputs: &StatusInputs<'_>, identity: &ClusterIdentity) -> Option<String> {
+    let ReconcileResults {
+        state,
+        decision,
+        recent_problem,
+        ..
+    } = inputs.results;
+    let has_leader = state.as_ref().is_some_and(|it| it.metadata.is_some());
+    let has_problem = recent_problem.is_some() || !decision.problems.is_empty();
+    let is_settled = has_leader && decision.operation.is_none() && !has_problem;
+    let image = inputs.cluster.spec.image.clone();
+    image
+        .filter(|_| is_settled)
+        .or_else(|| identity.image.clone())
+}
+
+fn node_statuses(state: &ClusterState, responses: &AdminResponses) -> Vec<NodeStatus> {
+    let described = |id: i32| {
+        let cluster = responses.cluster.as_ref()?;
+        cluster.nodes.iter().find(|node| node.id == id)
+    };
+    let nodes = state.nodes.iter().filter_map(|(id, node)| {
+        let pod = node.pod.as_ref()?;
+        let described = described(*id);
+        Some(NodeStatus {
+            node_id: *id,
+            pod: pod.name.clone(),
+            ready: pod.ready && !pod.terminating,
+            voter: state.member(*id).is_some_and(|member| member.votes),
+            version: responses
+                .nodes
+                .get(id)
+                .map(|node| node.version.clone())
+                .or(described.map(|node| node.version.clone())),
+            leaders: described.map_or(0, |node| node.leaders as i32),
+            under_replicated: described.map_or(0, |node| node.out_of_sync as i32),
+        })
+    });
+    nodes.collect()
+}
+
+fn metadata_status(responses: &AdminResponses) -> Option<MetadataStatus> {
+    let raft = responses.cluster.as_ref()?.raft.as_ref()?;
+    let metadata = admin::cluster_metadata(responses)?;
+    Some(MetadataStatus {
+        leader: Some(metadata.leader),
+        term: raft.term as i64,
+        voters: metadata
+            .members
+            .iter()
+            .filter(|(_, member)| member.votes)
+            .map(|(id, _)| *id)
+            .collect(),
+        cluster_version: metadata.cluster_version as i32,
+    })
+}

@@ -1,0 +1,18 @@
+//! Tells people and tools what state a cluster is in.
+//!
+//! Reading order:
+//! - [`listeners`]: the part about listeners
+//! - [`pod_problems`]: why Kubernetes can't create or schedule pods
+//! - [`results`]: what a reconciliation found out and decided
+//! - [`conditions`]: the conditions
+//! - [`compute`]: the whole status, without I/O
+//! - [`publish`]: writes it and the events at the end of a reconciliation
+//! - [`lasting_error`]: writes the conditions if reconciliations keep failing
+
+pub(super) mod compute;
+pub(super) mod conditions;
+pub(super) mod lasting_error;
+pub(super) mod listeners;
+mod pod_problems;
+pub(super) mod publish;
+pub(super) mod results;

@@ -1,0 +1,8 @@
+//! Checks that a cluster can be created or changed.
+//!
+//! Reading order:
+//! - [`identity`]: its id, its image and its first voters
+//! - [`checks`]: what the resource's schema can't check
+
+pub(super) mod checks;
+pub(super) mod identity;
