@@ -1,7 +1,6 @@
 # shellcheck shell=bash disable=SC2034
 # What the scripts that build images, packages and releases share. To be sourced; changes to the repository's root.
 set -euo pipefail
-shopt -s inherit_errexit
 
 fail() {
   echo "error: $1" >&2
@@ -12,6 +11,7 @@ fail() {
 needs() { command -v "$1" >/dev/null || fail "$1 was not found: $2"; }
 
 [[ $(uname -s) = Linux ]] || fail "this needs Linux. On other systems, build images with deploy/images/Containerfile"
+shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 target_dir=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -36,6 +36,14 @@ cpu_of() {
 # tool_for ARCHITECTURE TOOL: the name of gcc or strip for binaries of that architecture.
 tool_for() {
   if [[ $1 = "$host_architecture" ]]; then echo "${2/gcc/cc}"; else echo "$(cpu_of "$1")-linux-gnu-$2"; fi
+}
+
+# Runs buildah with a storage in the caller's temporary directory, so that nothing is left in the user's own.
+in_storage() { buildah --root "${work:?}/root" --runroot "$work/run" --storage-driver vfs "$@"; }
+
+# Removes that directory. Files of an image's user belong to another id, which only buildah's namespace may delete.
+remove_work() {
+  if ((EUID != 0)) && [[ -d $work/root ]]; then buildah unshare rm -rf "$work"; else rm -rf "$work"; fi
 }
 
 is_dynamic() { [[ $(LC_ALL=C readelf --program-headers "$1") = *INTERP* ]]; }
