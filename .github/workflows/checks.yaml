@@ -1,0 +1,60 @@
+name: Checks
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: checks-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  lint:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: ./.github/actions/rust
+        with: {packages: libfuse3-dev pkg-config shellcheck}
+      - run: make lint JOBS=4
+
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: ./.github/actions/rust
+        with: {packages: e2fsprogs fuse3 iproute2 kcat libfuse3-dev pkg-config xfsprogs}
+      # As root, because the tests with network namespaces, cgroups and failing disks are skipped otherwise.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test JOBS=4
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target "$HOME/.cargo"
+
+  e2e:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: ./.github/actions/rust
+        with: {packages: buildah}
+      - uses: helm/kind-action@v1
+        with: {cluster_name: kind}
+      - run: KUBECONFIG="$HOME/.kube/config" CHRONIK_E2E_LOAD=tests/k8s/load-kind make e2e
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: ./.github/actions/rust
+      - run: cargo check --locked --workspace --exclude chronik-tests --exclude chronik-k8s-tests
+      - run: cargo test --locked --workspace --exclude chronik-tests --exclude chronik-k8s-tests --lib --bins
