@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test sim lint bench fuzz docs charts package package-test images e2e e2e-long crds
+.PHONY: help run build test sim lint bench fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 10
@@ -51,13 +51,24 @@ charts: ## regenerate deploy/operator and the charts' snapshots from charts/; ne
 	INSTA_UPDATE=always UPDATE_CHARTS=1 $(CARGO) test -j$(JOBS) -p chronik-k8s-tests --test charts
 
 package: ## build a .tar.gz and a .deb of the broker into target/package; FORMATS=tar.gz builds only the first
-	PROFILE=$(PROFILE) deploy/package/build $(FORMATS)
+	JOBS=$(JOBS) PROFILE=$(PROFILE) deploy/package/build $(FORMATS)
 
 package-test: ## build the packages without optimisations, install each one, and send a record through it
 	tests/package/run
 
 images: ## build the images of broker and operator into target/images; needs buildah or docker
-	deploy/images/build
+	JOBS=$(JOBS) deploy/images/build $(PROFILE)
+
+release: ## push images and charts to REGISTRY=HOST/PATH, and write packages, install.yaml, plugin and SBOM to target/release-VERSION
+	deploy/release/check
+	JOBS=$(JOBS) PROFILE=$(PROFILE) deploy/release/build
+	deploy/release/push
+
+release-test: ## release to a registry on 127.0.0.1 and check it, also in the empty cluster that KUBECONFIG names; needs docker-registry
+	tests/release/run
+
+advisories: ## check the dependencies against the RustSec database, which is downloaded; needs cargo-deny
+	$(CARGO) deny --all-features check advisories
 
 e2e: ## the Kubernetes tests against the cluster that KUBECONFIG names; needs kubectl, helm, buildah or docker
 	tests/k8s/run

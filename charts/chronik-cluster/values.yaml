@@ -10,6 +10,9 @@ pools:
     firstNodeId: 0
     storage:
       size: 10Gi
+    # For a private registry: Secrets in the cluster's namespace.
+    # template:
+    #   imagePullSecrets: [registry]
 
 # Number of nodes of the pool that has no replicas of its own. `kubectl scale` and autoscalers change it.
 replicas: null

@@ -10,7 +10,8 @@ brokerImage:
   repository: chronik
   tag: ""
 
-# Secrets for pulling the operator's image.
+# Secrets for pulling the operator's image, such as [{name: registry}]. They don't reach the brokers, which run in other
+# namespaces: a ChronikCluster names its own in spec.pools[].template.imagePullSecrets.
 imagePullSecrets: []
 
 # Namespaces to watch for ChronikCluster resources. The operator gets a Role in each of them. If the list is empty, it watches
