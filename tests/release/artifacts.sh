@@ -83,12 +83,21 @@ packages() { # ARCHITECTURE
     ls "$tree"/{deb/usr,archive}/share/man/man1/chronik-topic-create.1.gz
 }
 
-plugin() { # ARCHITECTURE
-  local name=kubectl-chronik-$version-linux-$1.tar.gz tree=$work/plugin-$1
-  mkdir "$tree" && tar -xzf "$out/$name" -C "$tree" && [[ -s $tree/LICENSE ]] &&
-    "$(emulator_for "$1")" "$tree/kubectl-chronik" --help | grep bundle &&
-    grep -A 2 -F "{os: linux, arch: $1}" "$out/krew-chronik.yaml" | tail -n 2 | awk '{ print $2 }' |
+# unpack_plugin OS ARCHITECTURE DIRECTORY: also checks the archive's entry in the krew manifest.
+unpack_plugin() {
+  local name=kubectl-chronik-$version-$1-$2.tar.gz
+  mkdir "$3" && tar -xzf "$out/$name" -C "$3" && [[ -s $3/LICENSE && -x $3/kubectl-chronik ]] &&
+    grep -A 2 -F "{os: $1, arch: $2}" "$out/krew-chronik.yaml" | tail -n 2 | awk '{ print $2 }' |
     diff - <(printf '%s\n"%s"\n' "$DOWNLOAD_URL/$name" "$(sha256sum <"$out/$name" | cut -d ' ' -f 1)")
+}
+
+plugin() { # ARCHITECTURE
+  unpack_plugin linux "$1" "$work/plugin-$1" &&
+    "$(emulator_for "$1")" "$work/plugin-$1/kubectl-chronik" --help | grep bundle
+}
+
+extra_plugin() {
+  unpack_plugin darwin arm64 "$work/plugin-darwin" && cmp README.md "$work/plugin-darwin/kubectl-chronik"
 }
 
 binaries_are_static() { # ARCHITECTURE
