@@ -1,12 +1,11 @@
+# shellcheck shell=bash
 # Functions of the client tests: start a broker on a free port, run and count steps, print a summary. To be sourced.
 set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
 side=$root/tests/bench/side
 export CHRONIK_BIN=${CHRONIK_BIN:-${CARGO_TARGET_DIR:-$root/target}/debug/chronik}
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronik
 work=$(mktemp -d)
-passed=0 failed=0 skipped=0
 
 # Prints a port that is free together with the port 50 above it, which the broker uses for HTTP.
 free_port() {
@@ -22,35 +21,60 @@ free_port() {
 start_broker() {
   base_port=$(free_port)
   "$side" up --dir "$work/broker" --base-port "$base_port" >"$work/up" || { cat "$work/up"; exit 1; }
+  # shellcheck disable=SC2034 # The scripts use it.
   bootstrap=$(sed -n 's/^bootstrap //p' "$work/up")
 }
 
 finish() {
+  local group
+  # With SIGINT, pytest stops the brokers that it has started.
+  for group in $(jobs -p); do kill -INT -- "-$group" 2>/dev/null; done
+  wait
   [[ -e $work/broker ]] && "$side" down --dir "$work/broker" --wipe
   rm -rf "$work"
 }
 trap finish EXIT
+: >"$work/results"
 
-# step NAME COMMAND...: runs the command as a step, which passes if the exit code is 0.
+# in_background COMMAND...: runs the command in a process group of its own, which `finish` can end as a whole.
+in_background() {
+  set -m
+  "$@" </dev/null &
+  set +m
+}
+
+# step NAME COMMAND...: runs the command as a step, which passes if the exit code is 0. Steps may run at the same time.
 step() {
-  local name=$1
-  shift
-  if "$@" >"$work/step.log" 2>&1; then
-    passed=$((passed + 1))
-    echo "pass $name"
+  local name=$1 log=$work/step-$BASHPID.log started=$SECONDS
+  if "${@:2}" >"$log" 2>&1; then
+    echo pass >>"$work/results"
+    echo "pass $name ($((SECONDS - started)) s)"
   else
-    failed=$((failed + 1))
-    echo "FAIL $name"
-    tail -30 "$work/step.log"
+    echo fail >>"$work/results"
+    printf 'FAIL %s\n%s\n' "$name" "$(tail -200 "$log")"
+    return 1
   fi
 }
 
 skip() { # NAME REASON
-  skipped=$((skipped + 1))
+  echo skip >>"$work/results"
   echo "skip $1: $2"
+  if [[ ${CHRONIK_SKIPPED:-} ]]; then echo "tests/clients, $1: $2" >>"$CHRONIK_SKIPPED"; fi
 }
 
+# needs NAME PROGRAM...: whether all programs are installed. Reports NAME as skipped if not.
+needs() {
+  local program
+  for program in "${@:2}"; do
+    command -v "$program" >/dev/null || { skip "$1" "$program is not installed"; return 1; }
+  done
+}
+
+count() { grep -cx "$1" "$work/results"; }
+
+# Waits for the steps in the background. Fails if a step has failed.
 print_summary() {
-  echo "$passed passed, $failed failed, $skipped skipped"
-  ((failed == 0))
+  wait
+  echo "$(count pass) passed, $(count fail) failed, $(count skip) skipped"
+  (($(count fail) == 0))
 }

@@ -38,7 +38,7 @@ def build_driver(library, folder):
         subprocess.run([run], check=True)
         return [run, "SecurityDriver"]
     if library == "franz-go":
-        subprocess.run(["go", "build", "-o", folder / "driver"], cwd=HERE / "franz-go", check=True)
+        subprocess.run(["go", "build", "-buildvcs=false", "-o", folder / "driver"], cwd=HERE / "franz-go", check=True)
         return [folder / "driver"]
     return [sys.executable, HERE / "python_driver.py", library]
 
