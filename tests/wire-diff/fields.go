@@ -33,7 +33,7 @@ var chosenByBroker = strings.Fields(`MemberID ProducerID SessionID LogAppendTime
 
 // elementNames are the fields that identify an element of a list, the best first. So the order is not compared.
 var elementNames = strings.Fields(`ApiKey Topic TopicID Partition Group GroupID TransactionalID Name Key ResourceName
-	User ConfigName SubtopologyID Feature Type`)
+	User ConfigName SubtopologyID Feature Type CurrentTxnStartOffset`)
 
 // installationSettings differ between any two brokers.
 var installationSettings = strings.Fields(`listeners advertised.listeners log.dirs log.dir controller.quorum.voters
