@@ -96,6 +96,14 @@ fn each_port_accepts_only_the_certificate_of_the_node_that_the_caller_claims_to_
     let namespace = operator.cluster_namespace();
     let ours = Cluster::start(&namespace, "ours", &cluster_spec(3));
     let theirs = Cluster::start(&namespace, "theirs", &cluster_spec(1));
+    // A network that enforces the cluster's NetworkPolicy would keep the probes from the ports.
+    let open_ports = json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": { "name": "probes" },
+        "spec": { "podSelector": {}, "ingress": [{}] },
+    });
+    namespace.apply(&open_ports.to_string());
     let cluster_id = ours.resource()["status"]["clusterId"]
         .as_str()
         .expect("the cluster has an id")
@@ -197,7 +205,7 @@ fn each_port_accepts_only_the_certificate_of_the_node_that_the_caller_claims_to_
 #[ignore = "needs Kubernetes, and ten minutes: make e2e-long"]
 fn the_certificate_authority_can_be_replaced_under_load() {
     if std::env::var_os("CHRONIK_E2E_LONG").is_none() {
-        eprintln!("skipped: it takes ten minutes (make e2e-long)");
+        chronik_tests::skip("it takes ten minutes (make e2e-long)");
         return;
     }
     let operator = Operator::install();
