@@ -34,6 +34,7 @@ pub mod network;
 pub mod node;
 pub mod raw_connection;
 pub mod seeded_rng;
+mod skip;
 pub mod small_disk;
 pub mod volume;
 pub mod wait;
@@ -45,6 +46,7 @@ pub use command::{
 };
 pub use node::{Node, NodeBuilder};
 pub use seeded_rng::SeededRng;
+pub use skip::skip;
 pub use wait::{WAIT_TIMEOUT, wait_for, wait_until};
 
 /// Broker setting with which a consumer group assigns partitions as soon as its first member joins.
@@ -57,25 +59,4 @@ pub fn env_number(variable: &str, default: u64) -> u64 {
         text.parse()
             .unwrap_or_else(|why| panic!("{variable}={text}: {why}"))
     })
-}
-
-/// Reports that the current test can't run on this machine. The test has to return afterwards.
-///
-/// Writes to standard error directly, because the output of a passing test is not shown. If
-/// `CHRONIK_SKIPPED` names a file, the report is also appended to it, for the summary of `make test`.
-pub fn skip(reason: &str) {
-    use std::io::Write;
-    let thread = std::thread::current();
-    let line = format!("{}: {reason}\n", thread.name().unwrap_or("a test"));
-    // If standard error is closed, there is no other place to report it.
-    let _ = write!(std::io::stderr(), "skipped {line}");
-    if let Some(path) = std::env::var_os("CHRONIK_SKIPPED") {
-        // In one write, because tests run at the same time.
-        std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(path)
-            .and_then(|mut file| file.write_all(line.as_bytes()))
-            .expect("CHRONIK_SKIPPED names a file that can be written");
-    }
 }

@@ -1,5 +1,9 @@
 //! The requests, the credentials and the Secret of a user.
 
+#[expect(unreachable_pub, reason = "the crate `chronik-tests` exports it")]
+#[path = "../../../tests/src/skip.rs"]
+mod skip;
+
 use std::process::Command;
 
 use jiff::{SignedDuration, Timestamp};
@@ -102,10 +106,8 @@ fn openssl_and_java_read_the_keystore() {
         let mut command = Command::new(words.next()?);
         command.args(words).current_dir(folder.path());
         let Ok(output) = command.env("PASSWORD", text(KEYSTORE_PASSWORD)).output() else {
-            eprintln!(
-                "skipped: {} is not installed",
-                command.get_program().display()
-            );
+            let program = command.get_program().display();
+            skip::skip(&format!("{program} is not installed"));
             return None;
         };
         assert!(output.status.success(), "{output:?}");

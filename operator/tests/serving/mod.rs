@@ -12,6 +12,7 @@ use kube::ResourceExt;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
+use super::fixture::skip::skip;
 use super::fixture::{TestNamespace, cluster, test_namespace};
 
 const CLUSTERS: usize = 20;
@@ -25,7 +26,7 @@ async fn an_operator_with_twenty_settled_clusters_idles() {
         return;
     };
     let Some(program) = std::env::var_os("CHRONIK_OPERATOR") else {
-        eprintln!("skipped: CHRONIK_OPERATOR does not name an optimized build to measure");
+        skip("CHRONIK_OPERATOR does not name an optimized build to measure");
         return namespace.delete().await;
     };
     let (_kubelet, admin_port) = namespace.start_kubelet();

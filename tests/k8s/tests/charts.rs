@@ -2,12 +2,13 @@
 //! snapshots are updated by `make charts`.
 
 use chronik_k8s_tests::tool::{ToolOutput, is_installed, path, run};
+use chronik_tests::skip;
 
 /// Whether helm is installed. Reports that the test is skipped if not.
 fn has_helm() -> bool {
     let is_installed = is_installed("helm");
     if !is_installed {
-        eprintln!("skipped 1 test: helm is not installed");
+        skip("helm is not installed");
     }
     is_installed
 }
@@ -260,7 +261,7 @@ fn the_kustomization_equals_the_rendered_chart() {
 #[test]
 fn the_kustomization_can_be_built() {
     if !is_installed("kubectl") {
-        eprintln!("skipped 1 test: kubectl is not installed");
+        skip("kubectl is not installed");
         return;
     }
     let built =

@@ -185,7 +185,7 @@ fn killed_brokers_come_back() {
         for (_, pod_uid) in cluster.pod_uids() {
             let find_broker = || broker_process::find(&pod_uid, "/chronik", "start");
             let Some(killed) = find_broker() else {
-                eprintln!("skipped: the brokers run on another machine");
+                chronik_tests::skip("the brokers run on another machine");
                 return;
             };
             broker_process::kill(killed);
