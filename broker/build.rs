@@ -1,20 +1,12 @@
-//! Compiles the protobuf definitions without an installed `protoc`.
+//! Compiles the protobuf definitions of the metadata plane without an installed `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = protox::compile(
-        [
-            "admin.proto",
-            "coordinators.proto",
-            "metadata.proto",
-            "peers.proto",
-            "raft.proto",
-        ],
-        ["proto"],
-    )?;
-    println!("cargo:rerun-if-changed=proto");
+    let names = ["metadata.proto", "peers.proto", "raft.proto"];
+    for name in names {
+        println!("cargo:rerun-if-changed=proto/{name}");
+    }
     tonic_prost_build::configure()
         .bytes(".")
-        .skip_debug([".chronik.admin.v1.SetUserPasswordRequest"])
-        .compile_fds(files)?;
+        .compile_fds(protox::compile(names, ["proto"])?)?;
     Ok(())
 }

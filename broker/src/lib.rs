@@ -1,35 +1,15 @@
-//! The Chronik broker: a Kafka-compatible server with two planes. Metadata is replicated by Raft,
-//! messages by WAL streaming.
+//! The two planes of the broker, which share nothing but the process.
 //!
-//! The modules form layers, from `cli` at the top to `io` and `ids` at the bottom. A module uses only
-//! modules below it. `layers.rs` lists them in this order, and a test there checks the rule.
-//! `docs/overview.md` describes what each module does.
+//! The data plane stores messages and streams them between nodes: [`stream`] has the replicas, [`log`]
+//! their segments, and [`wal`] makes appends durable. The metadata plane decides what the nodes must
+//! agree on: [`metadata`] is the state machine, and [`raft`] replicates it.
+//!
+//! `docs/overview.md` shows the crates above and below this one.
 
-pub mod admin;
-pub mod cli;
-pub mod client;
-pub mod config;
-pub mod coordinator;
-pub mod datadir;
-pub mod http;
-pub mod ids;
-pub mod io;
-pub mod kafka;
-#[cfg(test)]
-mod layers;
 pub mod log;
-pub mod logging;
 pub mod metadata;
-pub mod node;
-#[cfg(test)]
-mod planted_bugs;
-pub mod protocol;
+#[cfg(any(test, feature = "testing"))]
+pub mod planted_bugs;
 pub mod raft;
-pub mod record;
-pub mod security;
-pub mod server;
-pub mod share;
-#[cfg(test)]
-mod sim;
 pub mod stream;
 pub mod wal;

@@ -8,7 +8,7 @@ use crate::metadata::testing::WIPED_ELECTABLE;
 use crate::metadata::{Outcome, Proposal, ProposeError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PlantedBug {
+pub enum PlantedBug {
     /// A follower acknowledges an append before it is flushed.
     AckBeforeFlush,
     /// A follower does not truncate records that its leader does not have.
@@ -46,7 +46,7 @@ pub(crate) enum PlantedBug {
 }
 
 impl PlantedBug {
-    pub(crate) const OF_REPLICATION: [Self; 7] = [
+    pub const OF_REPLICATION: [Self; 7] = [
         Self::AckBeforeFlush,
         Self::NoTruncation,
         Self::CommittedIsrOnly,
@@ -56,7 +56,7 @@ impl PlantedBug {
         Self::CompactionAboveHighWatermark,
     ];
 
-    pub(crate) const OF_COORDINATORS: [Self; 7] = [
+    pub const OF_COORDINATORS: [Self; 7] = [
         Self::MarkerBeforePrepare,
         Self::GuardSurvivesMarker,
         Self::LoadAboveHighWatermark,
@@ -66,7 +66,7 @@ impl PlantedBug {
         Self::AcceptedRecordForgotten,
     ];
 
-    pub(crate) const OF_SHARE_GROUPS: [Self; 2] =
+    pub const OF_SHARE_GROUPS: [Self; 2] =
         [Self::ConfirmedBeforeStored, Self::StartPassesHeldRecords];
 }
 
@@ -76,12 +76,12 @@ thread_local! {
 }
 
 /// Whether this thread runs with this bug.
-pub(crate) fn is_planted(bug: PlantedBug) -> bool {
+pub fn is_planted(bug: PlantedBug) -> bool {
     PLANTED.get() == Some(bug)
 }
 
 /// Makes this thread run with a bug, or without any (`None`).
-pub(crate) fn plant(bug: Option<PlantedBug>) {
+pub fn plant(bug: Option<PlantedBug>) {
     PLANTED.set(bug);
     // The metadata plane must not use this module, so it has a switch of its own.
     WIPED_ELECTABLE.set(bug == Some(PlantedBug::WipedElectable));
@@ -89,13 +89,13 @@ pub(crate) fn plant(bug: Option<PlantedBug>) {
 
 /// Makes this thread lose replies to proposals. `timeout` is called for each proposal. If it returns
 /// a time, the reply is lost unless it comes within this time.
-pub(crate) fn lose_replies(timeout: fn() -> Option<Duration>) {
+pub fn lose_replies(timeout: fn() -> Option<Duration>) {
     LOST_REPLY_TIMEOUT.set(timeout);
 }
 
 /// Waits for the reply to a proposal. If the reply is lost, this is a timeout, but the command may
 /// have been committed.
-pub(crate) async fn with_lost_replies(proposal: Proposal<'_>) -> Result<Outcome, ProposeError> {
+pub async fn with_lost_replies(proposal: Proposal<'_>) -> Result<Outcome, ProposeError> {
     match LOST_REPLY_TIMEOUT.get()() {
         None => proposal.await,
         Some(timeout) => tokio::time::timeout(timeout, proposal)

@@ -6,19 +6,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_broker::ids::{BrokerEpoch, NodeId, TopicId};
-use chronik_broker::io::clock::SystemClock;
-use chronik_broker::io::disk::real::RealDisk;
-use chronik_broker::io::grpc;
-use chronik_broker::io::net::Network as _;
-use chronik_broker::io::net::real::RealNetwork;
-use chronik_broker::io::rng::Rng;
-use chronik_broker::metadata::controller::drain_planner::next_drain_moves;
-use chronik_broker::metadata::{
+use chronik_base::ids::{BrokerEpoch, NodeId, TopicId};
+use chronik_base::io::clock::SystemClock;
+use chronik_base::io::disk::real::RealDisk;
+use chronik_base::io::grpc;
+use chronik_base::io::net::Network as _;
+use chronik_base::io::net::real::RealNetwork;
+use chronik_base::io::rng::Rng;
+use chronik_core::metadata::controller::drain_planner::next_drain_moves;
+use chronik_core::metadata::{
     ClusterVersion, Command, FullDisks, Image, Membership as _, MetadataPlane, NewTopic, Node,
     Outcome, State, is_safe_to_stop, snapshot,
 };
-use chronik_broker::raft::{
+use chronik_core::raft::{
     BootstrapAction, BootstrapPeers, LocalNode, PeersService, RaftLimits, RaftNode, RaftOptions,
     RaftRunMode, bootstrap,
 };

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_broker::io::pem;
+use chronik_base::io::pem;
 use chronik_tests::certificates::{CertificateAuthority, replace_file};
 use chronik_tests::cluster::free_ports;
 use chronik_tests::command::run_chronik_with_input;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_broker::client::NetworkClient;
-use chronik_broker::client::consumer::Consumer;
-use chronik_broker::client::offsets::OffsetSpec;
-use chronik_broker::client::producer::{DeliveryCallback, Producer, ProducerOptions};
-use chronik_broker::client::records::ProducerRecord;
+use chronik_client::NetworkClient;
+use chronik_client::consumer::Consumer;
+use chronik_client::offsets::OffsetSpec;
+use chronik_client::producer::{DeliveryCallback, Producer, ProducerOptions};
+use chronik_client::records::ProducerRecord;
 use chronik_tests::{Node, env_number};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::mpsc;
 
-use chronik_broker::ids::{ProducerEpoch, ProducerId};
-use chronik_broker::record::{BatchBuilder, Compression};
+use chronik_base::ids::{ProducerEpoch, ProducerId};
+use chronik_base::record::{BatchBuilder, Compression};
 use chronik_tests::clients::{client_config, create_producer, create_transactional_producer};
 use chronik_tests::raw_connection::{RawConnection, api_key};
 use chronik_tests::{

@@ -1,8 +1,8 @@
 //! The fuzz target for certificates, their PEM files, and the rules that map their subjects.
 
-use chronik_broker::io::pem;
-use chronik_broker::security::distinguished_name;
-use chronik_broker::security::principal_mapper::SslPrincipalMapper;
+use chronik_base::io::pem;
+use chronik_base::security::distinguished_name;
+use chronik_base::security::principal_mapper::SslPrincipalMapper;
 
 use super::seeds::Seed;
 

@@ -16,23 +16,23 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use chronik_broker::io::disk::sim::SimDisk;
-use chronik_broker::io::disk::{Disk, OpenMode};
-use chronik_broker::kafka::api;
-use chronik_broker::log::checkpoint;
-use chronik_broker::log::producer_state::ProducerStateManager;
-use chronik_broker::log::segment::index::{SegmentIndex, read_all};
-use chronik_broker::log::segment::scan::BatchScanner;
-use chronik_broker::log::validation::{ValidationRules, validate};
-use chronik_broker::log::{AppendOrigin, CleanupPolicy, LogConfig, Offloadable, TopicCompression};
-use chronik_broker::metadata::{codec as metadata_codec, snapshot};
-use chronik_broker::protocol::RequestHeader;
-use chronik_broker::raft::storage::record;
-use chronik_broker::raft::storage::{RaftLimits, RaftWalStorage};
-use chronik_broker::record::records::Records;
-use chronik_broker::record::{Compression, CompressionLevels, TimestampType};
-use chronik_broker::stream::links::codec;
-use chronik_broker::wal::journal::{self, Entry};
+use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::record::records::Records;
+use chronik_base::record::{Compression, CompressionLevels, TimestampType};
+use chronik_core::log::checkpoint;
+use chronik_core::log::producer_state::ProducerStateManager;
+use chronik_core::log::segment::index::{SegmentIndex, read_all};
+use chronik_core::log::segment::scan::BatchScanner;
+use chronik_core::log::validation::{ValidationRules, validate};
+use chronik_core::log::{AppendOrigin, CleanupPolicy, LogConfig, Offloadable, TopicCompression};
+use chronik_core::metadata::{codec as metadata_codec, snapshot};
+use chronik_core::raft::storage::record;
+use chronik_core::raft::storage::{RaftLimits, RaftWalStorage};
+use chronik_core::stream::links::codec;
+use chronik_core::wal::journal::{self, Entry};
+use chronik_kafka::api;
+use chronik_protocol::RequestHeader;
 
 /// A request of any API and version: its header and body, without the size before them.
 pub fn request(data: &[u8]) {

@@ -4,11 +4,9 @@ use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use chronik_broker::security::jwt::{Jwt, JwtRules, KeySet};
-use chronik_broker::security::sasl::{Exchange, SaslContext, SaslMechanism, Step};
-use chronik_broker::security::scram::{
-    ScramAlteration, ScramCredential, ScramMechanism, ScramUsers,
-};
+use chronik_base::security::jwt::{Jwt, JwtRules, KeySet};
+use chronik_base::security::sasl::{Exchange, SaslContext, SaslMechanism, Step};
+use chronik_base::security::scram::{ScramAlteration, ScramCredential, ScramMechanism, ScramUsers};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 

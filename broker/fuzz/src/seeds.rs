@@ -1,7 +1,7 @@
 //! Seed inputs: one of every kind, so that mutations of them pass the first checks.
 
-use chronik_broker::kafka::api::APIS;
-use chronik_broker::record::{BatchBuilder, Compression};
+use chronik_base::record::{BatchBuilder, Compression};
+use chronik_kafka::api::APIS;
 
 /// An input that fuzzing begins with.
 pub struct Seed {

@@ -6,10 +6,9 @@ use std::collections::HashMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
+use chronik_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_base::io::disk::{Disk, OpenMode};
 use parking_lot::{Mutex, MutexGuard};
-
-use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use crate::io::disk::{Disk, OpenMode};
 
 use super::codec::{Reader, Writer};
 use super::error::LogError;
@@ -394,9 +393,10 @@ impl CheckpointFile {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::io::disk::sim::SimDisk;
+    use chronik_base::io::disk::sim::SimDisk;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn example() -> Checkpoint {
         let id = TopicPartition {

@@ -1,6 +1,6 @@
 //! Settings of logs. Names and meanings are Kafka's.
 
-use crate::record::{Compression, CompressionLevels, TimestampType};
+use chronik_base::record::{Compression, CompressionLevels, TimestampType};
 
 /// `cleanup.policy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

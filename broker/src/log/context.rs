@@ -4,16 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use chronik_base::io::clock::Clock;
+use chronik_base::io::disk::Disk;
 use parking_lot::Mutex;
-
-use crate::io::clock::Clock;
-use crate::io::disk::Disk;
-use crate::wal::{GroupCommitWal, WalError};
 
 use super::broker_topic_stats::BrokerTopicStats;
 use super::checkpoint::CheckpointFile;
 use super::error::LogError;
 use super::shutdown::ShutdownSignal;
+use crate::wal::{GroupCommitWal, WalError};
 
 /// The disk, the WAL and the bookkeeping that all logs of a node share.
 pub(super) struct LogContext {

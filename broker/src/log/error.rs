@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::ids::{Offset, ProducerId};
-use crate::io::disk::{is_full_error, is_out_of_descriptors};
-use crate::record::RecordError;
+use chronik_base::ids::{Offset, ProducerId};
+use chronik_base::io::disk::{is_full_error, is_out_of_descriptors};
+use chronik_base::record::RecordError;
+
 use crate::wal::WalError;
 
 /// Why an append was refused. Nothing of it was stored.

@@ -3,10 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use chronik_base::ids::{Offset, TopicId};
+use chronik_base::io::disk::{Disk, OpenMode};
 use serde::{Deserialize, Serialize};
-
-use crate::ids::{Offset, TopicId};
-use crate::io::disk::{Disk, OpenMode};
 
 use super::error::LogError;
 

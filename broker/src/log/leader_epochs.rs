@@ -1,6 +1,6 @@
 //! The leader epochs of a log's records (KIP-101).
 
-use crate::ids::{LeaderEpoch, Offset};
+use chronik_base::ids::{LeaderEpoch, Offset};
 
 /// A leader epoch and its first offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Requests to a log, and what it answers: offsets, appends, reads and look-ups.
 
 use bytes::Bytes;
+use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use chronik_base::io::disk::FileRegion;
+use chronik_base::record::TransactionVersion;
 
-use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use crate::io::disk::FileRegion;
-use crate::record::TransactionVersion;
 use crate::wal::Admission;
 
 /// Where the batches of an append come from.

@@ -4,15 +4,16 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use chronik_base::security::acl::AclBinding;
+use chronik_base::security::quota::{QuotaAlteration, QuotaValue};
+use chronik_base::security::scram::ScramAlteration;
+
 use super::propose::{CommandError, propose};
 use super::{Command, MetadataPlane, Outcome};
-use crate::security::acl::AclBinding;
-use crate::security::quota::{QuotaAlteration, QuotaValue};
-use crate::security::scram::ScramAlteration;
 
 /// The caller that requests a change.
 #[derive(Debug, Clone)]
-pub(crate) struct Requester {
+pub struct Requester {
     /// On the admin port: the identity in the caller's certificate.
     pub principal: String,
     pub host: Option<IpAddr>,
@@ -21,7 +22,7 @@ pub(crate) struct Requester {
 }
 
 /// Like [`propose`], with the lines of the audit log.
-pub(crate) async fn propose_audited(
+pub async fn propose_audited(
     metadata: &dyn MetadataPlane,
     requester: &Requester,
     command: Command,
@@ -155,15 +156,14 @@ impl AuditLines<'_> {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use chronik_base::logging::testing::CapturedLog;
+    use chronik_base::security::quota::{EntityName, QuotaEntity};
+    use chronik_base::security::scram::{MockSaltKey, ScramCredential, ScramMechanism};
     use futures::FutureExt;
     use serde_json::json;
 
     use super::*;
-    use crate::kafka::testing::TestBroker;
-    use crate::logging::testing::CapturedLog;
-    use crate::metadata::testing::InMemoryMetadata;
-    use crate::security::quota::{EntityName, QuotaEntity};
-    use crate::security::scram::{MockSaltKey, ScramCredential, ScramMechanism};
+    use crate::metadata::testing::{InMemoryMetadata, LeaderlessMetadata};
 
     fn alice() -> Requester {
         Requester {
@@ -218,8 +218,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_change_is_logged_if_its_request_is_cancelled_or_times_out() {
-        let (log, test) = (CapturedLog::json(), TestBroker::without_metadata_leader());
-        let (metadata, alice) = (&*test.broker.metadata, alice());
+        let (log, alice) = (CapturedLog::json(), alice());
+        let metadata = &LeaderlessMetadata(InMemoryMetadata::new());
         let cancelled = propose_audited(metadata, &alice, quota()).now_or_never();
         assert_eq!(cancelled, None);
         assert!(propose_audited(metadata, &alice, quota()).await.is_err());

@@ -2,17 +2,17 @@
 //!
 //! The rules that comments here cite by their number are those in `docs/internals/replication.md`.
 
+use chronik_base::ids::{
+    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+};
+use chronik_base::security::acl::{AclBinding, AclBindingFilter};
+use chronik_base::security::quota::QuotaAlteration;
+use chronik_base::security::scram::{MockSaltKey, ScramAlteration};
 use uuid::Uuid;
 
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
 use super::topology::{ClusterVersion, ConfigResource, Node};
-use crate::ids::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
-};
-use crate::security::acl::{AclBinding, AclBindingFilter};
-use crate::security::quota::QuotaAlteration;
-use crate::security::scram::{MockSaltKey, ScramAlteration};
 
 /// A topic to create. The proposer places the replicas; `apply` checks the placement.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 //!
 //! Each function changes one registration. The caller increments `partition_epoch`.
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
+
 use super::outcome::Refused;
 use super::topology::PartitionRegistration;
-use crate::ids::{BrokerEpoch, NodeId};
 
 /// A node that is not fenced, as a candidate for elections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,8 +48,8 @@ pub(super) fn initial_registration(
         elr: Vec::new(),
         leader: Some(leader),
         leader_broker_epoch: alive(leader).map(|candidate| candidate.epoch),
-        leader_epoch: crate::ids::LeaderEpoch::FIRST,
-        partition_epoch: crate::ids::PartitionEpoch::FIRST,
+        leader_epoch: chronik_base::ids::LeaderEpoch::FIRST,
+        partition_epoch: chronik_base::ids::PartitionEpoch::FIRST,
         last_leader: Some(leader),
         lost_leader: None,
         reassignment: None,
@@ -233,8 +234,9 @@ pub(super) fn clear_elr_if_unneeded(partition: &mut PartitionRegistration, minim
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::LeaderEpoch;
+
     use super::*;
-    use crate::ids::LeaderEpoch;
     use crate::metadata::topology::Reassignment;
 
     fn nodes(ids: &[i32]) -> Vec<NodeId> {

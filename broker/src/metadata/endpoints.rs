@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::ids::NodeId;
+
 use super::image::Image;
 use super::topology::Node;
-use crate::ids::NodeId;
 
 /// The advertised address of each listener of a node, by the listener's name.
 pub type ListenerEndpoints = BTreeMap<Arc<str>, super::Endpoint>;

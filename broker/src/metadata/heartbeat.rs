@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::pin::Pin;
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
 use uuid::Uuid;
-
-use crate::ids::{BrokerEpoch, NodeId};
 
 /// The message by which a node shows the controller that it is alive.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, ProducerId, TopicId, TopicPartition};
+use chronik_base::security::acl::Acls;
+use chronik_base::security::quota::ClientQuotas;
+use chronik_base::security::scram::ScramUsers;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet, Vector};
 
@@ -19,10 +23,6 @@ use super::topology::{
     ClusterVersion, ConfigResource, Drain, Node, OperatorLease, PartitionRegistration, StopGrant,
     Topic,
 };
-use crate::ids::{BrokerEpoch, NodeId, ProducerId, TopicId, TopicPartition};
-use crate::security::acl::Acls;
-use crate::security::quota::ClientQuotas;
-use crate::security::scram::ScramUsers;
 
 /// The dynamic settings of one resource, by name.
 pub(super) type Settings = Arc<BTreeMap<String, String>>;

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
 use tokio::sync::{broadcast, watch};
 use uuid::Uuid;
 
@@ -16,7 +17,6 @@ use super::MetadataPlane;
 use super::image::Image;
 use super::outcome::{Outcome, Refused};
 use super::topology::ClusterVersion;
-use crate::ids::NodeId;
 
 /// The role that a member is meant to have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -341,10 +341,10 @@ impl Image {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Members {
     /// Whether all these nodes are voters.
-    pub(crate) fn all_vote(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+    pub fn all_vote(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
         let votes = |node| self.voters.iter().any(|member| member.node == node);
         nodes.into_iter().all(votes)
     }

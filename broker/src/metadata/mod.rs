@@ -23,9 +23,9 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use crate::ids::NodeId;
+use chronik_base::ids::NodeId;
 
-pub(crate) mod audit;
+pub mod audit;
 pub mod codec;
 pub mod command;
 pub mod controller;
@@ -39,15 +39,15 @@ pub mod membership;
 pub mod outcome;
 pub mod partitions;
 pub mod placement;
-pub(crate) mod propose;
+pub mod propose;
 mod proto;
 pub mod quorum;
 pub mod replication_quota;
 pub mod safety;
 pub mod snapshot;
 pub mod state;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod topic_names;

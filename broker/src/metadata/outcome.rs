@@ -1,7 +1,7 @@
 //! The results of commands.
 
-use crate::ids::{BrokerEpoch, ProducerId};
-use crate::security::acl::AclBinding;
+use chronik_base::ids::{BrokerEpoch, ProducerId};
+use chronik_base::security::acl::AclBinding;
 
 /// The result of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]

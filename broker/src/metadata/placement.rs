@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::ids::NodeId;
+
 use super::heartbeat::FullDisks;
 use super::image::Image;
 use super::topology::Node;
-use crate::ids::NodeId;
 
 /// The most partitions that one request can create.
 pub const MAX_NEW_PARTITIONS: i64 = 10_000;

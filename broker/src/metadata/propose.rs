@@ -5,7 +5,7 @@ use super::{Command, MetadataPlane, Outcome, ProposeError, Refused};
 
 /// Why a command was not carried out.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum CommandError {
+pub enum CommandError {
     /// The command was not committed. After `ProposeError::TimedOut` it may still be.
     NotCommitted(ProposeError),
     /// The command was committed, and refused because of the state of the cluster.
@@ -13,7 +13,7 @@ pub(crate) enum CommandError {
 }
 
 /// Proposes a command and waits until it has been applied.
-pub(crate) async fn propose(
+pub async fn propose(
     metadata: &dyn MetadataPlane,
     command: Command,
 ) -> Result<Outcome, CommandError> {
@@ -29,7 +29,7 @@ pub(crate) async fn propose(
 
 /// Proposes a command on many partitions. Returns one outcome for each partition, in the order of
 /// the command. A command without partitions is not proposed.
-pub(crate) async fn propose_each(
+pub async fn propose_each(
     metadata: &dyn MetadataPlane,
     command: Command,
 ) -> Result<Vec<Result<(), Refused>>, CommandError> {

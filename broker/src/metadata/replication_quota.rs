@@ -4,8 +4,9 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use chronik_base::ids::{NodeId, TopicId, TopicPartition};
+
 use super::{ConfigResource, Image};
-use crate::ids::{NodeId, TopicId, TopicPartition};
 
 /// The rate at which a leader sends to throttled followers, bytes per second.
 pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -161,8 +162,9 @@ fn leaders_that_fill(image: &Image, follower: NodeId) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::PartitionIndex;
+
     use super::*;
-    use crate::ids::PartitionIndex;
     use crate::metadata::testing::node;
     use crate::metadata::{Command, Move, NewTopic, State};
 

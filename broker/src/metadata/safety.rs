@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_base::ids::{NodeId, TopicPartition};
+
 use super::election;
 use super::image::Image;
 use super::membership::{TargetRole, VotingRole};
 use super::topology::{Node, PartitionRegistration, Topic};
-use crate::ids::{NodeId, TopicPartition};
 
 /// The effect of a stop on the quorum of the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,8 +158,9 @@ fn quorum_without(image: &Image, node: NodeId) -> QuorumSafety {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::PartitionIndex;
+
     use super::*;
-    use crate::ids::PartitionIndex;
     use crate::metadata::testing::{Cluster, node};
     use crate::metadata::{Command, Endpoint};
 

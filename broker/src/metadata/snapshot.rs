@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::ids::{BrokerEpoch, NodeId};
 use prost::Message as _;
 use uuid::Uuid;
 
@@ -20,7 +21,6 @@ use super::proto;
 use super::topology::{
     ClusterVersion, Drain, OperatorLease, PartitionRegistration, Reassignment, StopGrant, Topic,
 };
-use crate::ids::{BrokerEpoch, NodeId};
 
 /// Encodes an image. Equal images have equal bytes.
 pub fn encode(image: &Image) -> Vec<u8> {

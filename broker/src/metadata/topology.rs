@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use chronik_base::ids::{
+    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+};
 use uuid::Uuid;
 
 use super::partitions::Partitions;
-use crate::ids::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
-};
 
 /// The version of the formats that nodes use between each other and in the metadata log. An
 /// operator raises it once every node runs software that understands it.

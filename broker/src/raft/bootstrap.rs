@@ -10,15 +10,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::net::Network;
+use chronik_base::io::rng::Rng;
 use futures::future::{join, join_all};
 use tokio::time::Instant;
 
 use super::discovery::{DiscoveryClient, JoinAnswer, ProbeAnswer, RequestFailure};
 use super::node::RaftNode;
 use super::peers::{LocalNode, MemberId};
-use crate::ids::NodeId;
-use crate::io::net::Network;
-use crate::io::rng::Rng;
 use crate::metadata::{
     ClusterVersion, Command, Image, Member, MetadataPlane as _, Outcome, ProposeError,
 };

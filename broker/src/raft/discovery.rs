@@ -5,6 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::grpc;
+use chronik_base::io::net::Network;
 use futures::future::join_all;
 
 use super::member_list::MemberList;
@@ -14,10 +18,6 @@ use super::peers::{
     JoinRequest, LocalNode, MemberId, Peer, PeerRefusal, ProbeRequest, join_response,
     newest_version_from,
 };
-use crate::ids::NodeId;
-use crate::io::flood::RateLimitedLog;
-use crate::io::grpc;
-use crate::io::net::Network;
 use crate::metadata::{ClusterVersion, Member, TargetRole};
 
 /// A waiting node probes all addresses several times a second.

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::clock::Clock;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -16,8 +18,6 @@ use super::core::{CoreOutput, RaftCore, SnapshotJob, TICK};
 use super::driver_input::{DriverInput, DriverInputSender, ProposalWaiter};
 use super::error::RaftError;
 use super::transport::Transport;
-use crate::ids::NodeId;
-use crate::io::clock::Clock;
 use crate::metadata::{Image, ProposeError, RaftStatus};
 
 /// Inputs that are handled in one round.

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
 use raft::eraftpb::Message;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::core::SnapshotWritten;
 use super::error::RaftError;
 use super::proposals::ProposalId;
-use crate::ids::NodeId;
 use crate::metadata::{Outcome, ProposeError};
 
 /// The channel itself is unbounded. Inputs that can be numerous hold permits of a bounded budget.

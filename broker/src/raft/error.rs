@@ -4,9 +4,10 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::disk::{is_full_error, is_out_of_descriptors};
+
 use super::message_check::InvalidMessage;
-use crate::ids::NodeId;
-use crate::io::disk::{is_full_error, is_out_of_descriptors};
 use crate::metadata::codec::DecodeError;
 
 #[derive(Debug, thiserror::Error)]

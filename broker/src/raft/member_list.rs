@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::NodeId;
+use chronik_base::ids::NodeId;
+
 use crate::metadata::{Image, Member};
 
 /// The members of the metadata plane after the entry at `index`.

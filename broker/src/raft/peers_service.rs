@@ -5,6 +5,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::ids::NodeId;
+use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::grpc::Link;
+use chronik_base::io::net::PeerIdentity;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -20,10 +24,6 @@ use super::peers::{
 };
 use super::proposals::ProposalId;
 use super::raft_id::RaftId;
-use crate::ids::NodeId;
-use crate::io::flood::RateLimitedLog;
-use crate::io::grpc::Link;
-use crate::io::net::PeerIdentity;
 use crate::metadata::{ClusterVersion, MetadataPlane as _, Refused, codec};
 
 static OLD_NODES: RateLimitedLog = RateLimitedLog::new("nodes that are too old to join");

@@ -4,10 +4,11 @@
 use std::io;
 use std::sync::Arc;
 
+use chronik_base::io::grpc;
+use chronik_base::io::net::Network;
+
 use super::peers::peers_client::PeersClient;
 use super::peers::{LocalNode, MemberId, ProbeRequest};
-use crate::io::grpc;
-use crate::io::net::Network;
 use crate::metadata::Node;
 use crate::metadata::controller::{NodeProber, ProbeFuture, ProbeResult};
 

@@ -1,8 +1,8 @@
 //! Node ids as raft-rs counts them.
 
+use chronik_base::ids::NodeId;
 use raft::eraftpb::ConfState;
 
-use crate::ids::NodeId;
 use crate::metadata::VotingRole;
 
 /// A node's id in raft-rs: the node id plus one, because raft-rs uses 0 for "no node". It is never

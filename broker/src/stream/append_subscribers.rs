@@ -8,13 +8,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::ids::{NodeId, Offset};
+use chronik_base::record::batch::BatchHeader;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
-use crate::ids::{NodeId, Offset};
 use crate::log::AppendObserver;
-use crate::record::batch::BatchHeader;
 
 /// The followers that receive the new records of one leader epoch.
 pub(super) struct AppendSubscribers {
@@ -159,8 +159,9 @@ pub(super) fn split_batches(
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
+
     use super::*;
-    use crate::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
     use crate::stream::testing::{SentRecords, batch};
 
     const FOLLOWER: NodeId = NodeId::new(1);
@@ -184,7 +185,11 @@ mod tests {
 
     fn append(subscribers: &AppendSubscribers, base: i64, records: usize) {
         let mut bytes = batch(records).to_vec();
-        crate::record::batch::set_offset_and_epoch(&mut bytes, at(base), LeaderEpoch::new(1));
+        chronik_base::record::batch::set_offset_and_epoch(
+            &mut bytes,
+            at(base),
+            LeaderEpoch::new(1),
+        );
         subscribers.appended(at(base), bytes.into());
     }
 

@@ -3,8 +3,9 @@
 
 use std::sync::Weak;
 
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
+
 use super::replication::{AckSink, RejectReason, SessionId};
-use crate::ids::{LeaderEpoch, NodeId, Offset};
 
 /// The leader of a partition by this node's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,8 +128,9 @@ impl FollowerSession {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::TopicPartition;
+
     use super::*;
-    use crate::ids::TopicPartition;
     use crate::stream::replication::FollowerOffsets;
 
     const LEADER: NodeId = NodeId::new(1);

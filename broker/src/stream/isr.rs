@@ -4,9 +4,8 @@
 //! The input is what the followers acknowledged and what the controller committed. The minimum is
 //! that of KIP-966.
 
+use chronik_base::ids::{NodeId, Offset};
 use smallvec::SmallVec;
-
-use crate::ids::{NodeId, Offset};
 
 /// What the leader knows of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,7 +175,7 @@ impl Isr {
             return None;
         }
         let counts = |replica: &&Replica| replica.is_member || replica.is_joining;
-        #[cfg(test)]
+        #[cfg(any(test, feature = "testing"))]
         let counts = |replica: &&Replica| {
             counts(replica)
                 && (replica.is_member

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::io::clock::Clock;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use super::{Partition, ReplicaManager};
-use crate::io::clock::Clock;
 use crate::metadata::{AlterPartition, Command, MetadataPlane, Outcome, ProposeError};
 
 /// Open proposals at a time. The others follow as these end.
@@ -75,7 +75,7 @@ async fn complete_proposal(
 ) {
     while partition.is_open(&proposal) {
         let reply = plane.propose(Command::AlterPartition(proposal.clone()));
-        #[cfg(test)]
+        #[cfg(any(test, feature = "testing"))]
         let reply = crate::planted_bugs::with_lost_replies(reply);
         let reply = tokio::time::timeout(REPLY_TIMEOUT, reply).await;
         match reply.unwrap_or(Err(ProposeError::TimedOut)) {
@@ -91,7 +91,7 @@ async fn complete_proposal(
                 return;
             }
             Err(ProposeError::Stopping) => return,
-            #[cfg(test)]
+            #[cfg(any(test, feature = "testing"))]
             Err(_)
                 if crate::planted_bugs::is_planted(
                     crate::planted_bugs::PlantedBug::LostReplyIsRefusal,
@@ -124,11 +124,11 @@ impl ReplicaManager {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::{NodeId, TopicId};
+    use chronik_base::io::clock::SystemClock;
     use tokio::sync::watch;
 
     use super::*;
-    use crate::ids::{NodeId, TopicId};
-    use crate::io::clock::SystemClock;
     use crate::metadata::testing::node;
     use crate::metadata::{Image, NewTopic};
     use crate::stream::replication::{FollowerOffsets, LeaderReplicas, LedPartition};
@@ -204,7 +204,7 @@ mod tests {
         let plane = node_0.plane.clone();
         let epoch = plane.image().node(FOLLOWER).expect("registered").epoch;
         for led in &led {
-            let offsets = FollowerOffsets::flushed_to(crate::ids::Offset::FIRST);
+            let offsets = FollowerOffsets::flushed_to(chronik_base::ids::Offset::FIRST);
             node_0.partitions.acked(*led, FOLLOWER, epoch, offsets);
         }
         let start = tokio::time::Instant::now();
@@ -242,7 +242,7 @@ mod tests {
                     led,
                     FOLLOWER,
                     epoch,
-                    FollowerOffsets::flushed_to(crate::ids::Offset::FIRST),
+                    FollowerOffsets::flushed_to(chronik_base::ids::Offset::FIRST),
                 );
                 until(&*plane, || isr(&*plane, led) == [0, 1]).await;
             };

@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset, PartitionEpoch};
 use smallvec::SmallVec;
 
 use super::isr::Isr;
-use crate::ids::{BrokerEpoch, NodeId, Offset, PartitionEpoch};
 
 /// The members of an ISR that a leader proposes, each with the broker epoch in which it qualified.
 pub(super) type ProposedIsr = Vec<(NodeId, BrokerEpoch)>;

@@ -22,21 +22,21 @@ mod replica_manager;
 pub mod replication;
 mod resume_point;
 mod signals;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod waiters;
 
 use std::sync::Arc;
 
+use chronik_base::ids::{LeaderEpoch, PartitionIndex};
 pub use error::PartitionError;
 pub use isr_maintenance::maintain_isrs;
 pub use partition::{Acks, AppendReceipt, AppendRequest, Partition, ReadRequest};
 pub use replica_manager::{ReplicaManager, resign_offline_replicas};
 pub use waiters::{AckWaiter, DataWaiter};
 
-use crate::ids::{LeaderEpoch, PartitionIndex};
 use crate::log::LogConfig;
 use crate::metadata::Image;
 

@@ -5,10 +5,10 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition};
 use crate::log::EpochEntry;
 use crate::wal::Admission;
 
@@ -98,8 +98,8 @@ impl FollowerOffsets {
     }
 
     /// The offsets of a log that starts at offset 0.
-    #[cfg(test)]
-    pub(crate) fn flushed_to(flushed_end: Offset) -> Self {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn flushed_to(flushed_end: Offset) -> Self {
         Self {
             log_start: Offset::FIRST,
             flushed_end,

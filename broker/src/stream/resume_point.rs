@@ -3,8 +3,9 @@
 //!
 //! Both logs are compared by their leader-epoch histories (rule 3; KIP-101, KIP-279).
 
+use chronik_base::ids::Offset;
+
 use super::replication::{FollowerState, ResumePoint};
-use crate::ids::Offset;
 use crate::log::LeaderEpochCache;
 
 /// The leader's log as far as it is on disk.
@@ -50,7 +51,7 @@ pub(super) fn resume_point(
 /// The end of the newest epoch that both logs have, or offset 0 if they share no epoch.
 fn common_end(leader: &LeaderLog, follower: &FollowerState) -> Offset {
     let mut end = follower.flushed_end;
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::NoTruncation) {
         return end.min(leader.flushed_end);
     }
@@ -74,10 +75,10 @@ fn common_end(leader: &LeaderLog, follower: &FollowerState) -> Offset {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::LeaderEpoch;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ids::LeaderEpoch;
     use crate::log::EpochEntry;
 
     fn entries(epochs: &[(i32, i64)]) -> Vec<EpochEntry> {

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-
-use crate::ids::TopicPartition;
 
 /// Partitions signal here, also in a commit round. The WAL senders and the ISR maintenance wait
 /// here.

@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
+use chronik_base::io::clock::SystemClock;
+use chronik_base::io::disk::sim::{Operation, SimDisk};
+use chronik_base::io::disk::{Disk as _, OpenMode};
+use chronik_base::record::{BatchBuilder, Compression};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -14,10 +19,6 @@ use super::{
     AckWaiter, Acks, AppendReceipt, AppendRequest, DataWaiter, Partition, PartitionError,
     ReadRequest, ReplicaManager, TopicSettings,
 };
-use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
-use crate::io::clock::SystemClock;
-use crate::io::disk::sim::{Operation, SimDisk};
-use crate::io::disk::{Disk as _, OpenMode};
 use crate::log::{
     AppendOrigin, LogConfig, LogManager, LogManagerOptions, Offloadable, ReadBatches,
 };
@@ -26,16 +27,15 @@ use crate::metadata::{
     Command, ConfigResource, Image, MetadataPlane, NewTopic, PartitionRegistration, Proposal,
     ProposeError,
 };
-use crate::record::{BatchBuilder, Compression};
 use crate::wal::{Admission, Durability, GroupCommitWal, Stepper, WalOptions};
 
 /// The node under test.
-pub(crate) const NODE: NodeId = NodeId::new(0);
+pub const NODE: NodeId = NodeId::new(0);
 
 /// The same settings for every topic, except that a topic may override `min.insync.replicas`.
-pub(crate) struct FixedSettings {
-    pub(crate) log: Mutex<Arc<LogConfig>>,
-    pub(crate) min_insync: AtomicUsize,
+pub struct FixedSettings {
+    pub log: Mutex<Arc<LogConfig>>,
+    pub min_insync: AtomicUsize,
 }
 
 impl TopicSettings for FixedSettings {
@@ -53,20 +53,20 @@ impl TopicSettings for FixedSettings {
 }
 
 /// One node with a simulated disk, and the metadata plane of a cluster of one.
-pub(crate) struct TestNode {
-    pub(crate) disk: SimDisk,
-    pub(crate) wal: Arc<GroupCommitWal>,
-    pub(crate) logs: Arc<LogManager>,
-    pub(crate) plane: Arc<InMemoryMetadata>,
-    pub(crate) settings: Arc<FixedSettings>,
-    pub(crate) partitions: Arc<ReplicaManager>,
+pub struct TestNode {
+    pub disk: SimDisk,
+    pub wal: Arc<GroupCommitWal>,
+    pub logs: Arc<LogManager>,
+    pub plane: Arc<InMemoryMetadata>,
+    pub settings: Arc<FixedSettings>,
+    pub partitions: Arc<ReplicaManager>,
     /// Runs the WAL; `None` if the WAL has its own threads.
     stepper: Option<Mutex<Stepper>>,
 }
 
 impl TestNode {
     /// A node that flushes only when the test calls `flush`.
-    pub(crate) fn stepped() -> Self {
+    pub fn stepped() -> Self {
         let disk = SimDisk::new();
         let (wal, stepper) =
             GroupCommitWal::open_stepped(Arc::new(disk.clone()), wal_dir(), wal_options())
@@ -75,7 +75,7 @@ impl TestNode {
     }
 
     /// A node that flushes by itself.
-    pub(crate) fn running() -> Self {
+    pub fn running() -> Self {
         let disk = SimDisk::new();
         let wal = GroupCommitWal::open(Arc::new(disk.clone()), wal_dir(), wal_options())
             .expect("an empty disk can be opened");
@@ -108,7 +108,7 @@ impl TestNode {
     }
 
     /// Flushes everything that was appended.
-    pub(crate) fn flush(&self) {
+    pub fn flush(&self) {
         let stepper = self
             .stepper
             .as_ref()
@@ -120,7 +120,7 @@ impl TestNode {
     }
 
     /// Proposes a command, and applies the new image.
-    pub(crate) fn command(&self, command: Command) {
+    pub fn command(&self, command: Command) {
         let outcome = self
             .plane
             .propose(command)
@@ -134,7 +134,7 @@ impl TestNode {
     }
 
     /// Creates a topic with all partitions on this node.
-    pub(crate) fn create(&self, name: &str, partitions: usize) -> TopicId {
+    pub fn create(&self, name: &str, partitions: usize) -> TopicId {
         let id = TopicId::from_uuid(uuid::Uuid::new_v4()).expect("a drawn id is not nil");
         let topic = NewTopic {
             name: name.to_owned(),
@@ -148,7 +148,7 @@ impl TestNode {
 
     /// Makes the next attempt to open the topic's first partition fail with a full disk. Opening it
     /// has to remove a leftover file first, and that fails.
-    pub(crate) fn no_room_for(&self, topic: &str) {
+    pub fn no_room_for(&self, topic: &str) {
         const ENOSPC: i32 = 28;
         let folder = PathBuf::from(format!("data/wal/{topic}/0"));
         self.disk.create_dir_all(&folder).expect("there is room");
@@ -159,14 +159,14 @@ impl TestNode {
     }
 
     /// Creates a topic with one partition, and returns the partition.
-    pub(crate) fn partition(&self, topic: &str) -> Arc<Partition> {
+    pub fn partition(&self, topic: &str) -> Arc<Partition> {
         self.create(topic, 1);
         self.partitions.by_name(topic, 0).expect("it was created")
     }
 }
 
 /// Opens the logs on a disk.
-pub(crate) fn open_logs(disk: &SimDisk, wal: &Arc<GroupCommitWal>) -> Arc<LogManager> {
+pub fn open_logs(disk: &SimDisk, wal: &Arc<GroupCommitWal>) -> Arc<LogManager> {
     let options = LogManagerOptions {
         retention_check_interval_ms: 300_000,
         cleaner_backoff_ms: 15_000,
@@ -208,7 +208,7 @@ fn wal_options() -> WalOptions {
 }
 
 /// The broker epoch of this node.
-pub(crate) fn broker_epoch(plane: &InMemoryMetadata) -> BrokerEpoch {
+pub fn broker_epoch(plane: &InMemoryMetadata) -> BrokerEpoch {
     plane
         .image()
         .node(NODE)
@@ -217,7 +217,7 @@ pub(crate) fn broker_epoch(plane: &InMemoryMetadata) -> BrokerEpoch {
 }
 
 /// A registration that this node leads, with replicas on nodes that need not exist.
-pub(crate) fn registration(epoch: i32, replicas: &[i32], isr: &[i32]) -> PartitionRegistration {
+pub fn registration(epoch: i32, replicas: &[i32], isr: &[i32]) -> PartitionRegistration {
     let nodes = |ids: &[i32]| ids.iter().map(|&id| NodeId::new(id)).collect();
     PartitionRegistration {
         replicas: nodes(replicas),
@@ -234,7 +234,7 @@ pub(crate) fn registration(epoch: i32, replicas: &[i32], isr: &[i32]) -> Partiti
 }
 
 /// The registration with the next partition epoch, in the same leader epoch.
-pub(crate) fn changed(registration: PartitionRegistration) -> PartitionRegistration {
+pub fn changed(registration: PartitionRegistration) -> PartitionRegistration {
     PartitionRegistration {
         partition_epoch: registration.partition_epoch.next(),
         ..registration
@@ -242,7 +242,7 @@ pub(crate) fn changed(registration: PartitionRegistration) -> PartitionRegistrat
 }
 
 /// A batch with this number of records.
-pub(crate) fn batch(records: usize) -> Bytes {
+pub fn batch(records: usize) -> Bytes {
     let empty = BatchBuilder::new(Compression::None);
     (0..records)
         .fold(empty, |batch, _| batch.record(1000, None, Some(b"value")))
@@ -250,7 +250,7 @@ pub(crate) fn batch(records: usize) -> Bytes {
 }
 
 /// A batch of records with these values.
-pub(crate) fn value_batch(values: impl IntoIterator<Item = String>) -> Bytes {
+pub fn value_batch(values: impl IntoIterator<Item = String>) -> Bytes {
     let empty = BatchBuilder::new(Compression::None);
     values
         .into_iter()
@@ -261,7 +261,7 @@ pub(crate) fn value_batch(values: impl IntoIterator<Item = String>) -> Bytes {
 }
 
 /// A batch of records with these timestamps, ms.
-pub(crate) fn timed_batch(times: &[i64]) -> Bytes {
+pub fn timed_batch(times: &[i64]) -> Bytes {
     let empty = BatchBuilder::new(Compression::None);
     times
         .iter()
@@ -272,7 +272,7 @@ pub(crate) fn timed_batch(times: &[i64]) -> Bytes {
 }
 
 /// Appends a client's batch.
-pub(crate) fn append(
+pub fn append(
     partition: &Partition,
     records: Bytes,
     acks: Acks,
@@ -291,7 +291,7 @@ pub(crate) fn append(
 }
 
 /// Reads what is committed from `from` on.
-pub(crate) fn read(partition: &Partition, from: i64) -> Result<ReadBatches, PartitionError> {
+pub fn read(partition: &Partition, from: i64) -> Result<ReadBatches, PartitionError> {
     let request = ReadRequest {
         offsets: partition.offsets(),
         from,
@@ -306,14 +306,14 @@ pub(crate) fn read(partition: &Partition, from: i64) -> Result<ReadBatches, Part
 
 /// A waiter that records its notifications.
 #[derive(Default)]
-pub(crate) struct RecordingWaiter {
+pub struct RecordingWaiter {
     outcomes: Mutex<Vec<(u32, Result<(), PartitionError>)>>,
     changes: AtomicUsize,
 }
 
 impl RecordingWaiter {
     /// The settled slots in order, each with "acknowledged" or its error.
-    pub(crate) fn outcomes(&self) -> Vec<(u32, String)> {
+    pub fn outcomes(&self) -> Vec<(u32, String)> {
         let text = |outcome: &Result<(), PartitionError>| match outcome {
             Ok(()) => "acknowledged".to_owned(),
             Err(error) => error.to_string(),
@@ -326,7 +326,7 @@ impl RecordingWaiter {
     }
 
     /// How often the waiter was notified that there is more to read.
-    pub(crate) fn changes(&self) -> usize {
+    pub fn changes(&self) -> usize {
         self.changes.load(Ordering::Relaxed)
     }
 }
@@ -345,10 +345,10 @@ impl DataWaiter for RecordingWaiter {
 
 /// A subscriber that notes the base and end offsets of the records that it is sent.
 #[derive(Default)]
-pub(crate) struct SentRecords(Mutex<Vec<(i64, i64)>>);
+pub struct SentRecords(Mutex<Vec<(i64, i64)>>);
 
 impl SentRecords {
-    pub(crate) fn take(&self) -> Vec<(i64, i64)> {
+    pub fn take(&self) -> Vec<(i64, i64)> {
         std::mem::take(&mut self.0.lock())
     }
 }
@@ -363,26 +363,22 @@ impl AppendSubscriber for SentRecords {
 }
 
 /// Makes this node the leader by a registration that the metadata plane does not have.
-pub(crate) fn lead(partition: &Partition, registration: &PartitionRegistration) {
+pub fn lead(partition: &Partition, registration: &PartitionRegistration) {
     lead_with(partition, registration, 1);
 }
 
 /// Like `lead`, with another `min.insync.replicas` than 1.
-pub(crate) fn lead_with(
-    partition: &Partition,
-    registration: &PartitionRegistration,
-    min_insync: usize,
-) {
+pub fn lead_with(partition: &Partition, registration: &PartitionRegistration, min_insync: usize) {
     partition.register(registration, true, min_insync);
 }
 
 /// Makes another node the leader by a registration that the metadata plane does not have.
-pub(crate) fn follow(partition: &Partition, registration: &PartitionRegistration) {
+pub fn follow(partition: &Partition, registration: &PartitionRegistration) {
     partition.register(registration, false, 1);
 }
 
 /// A metadata plane of which the first replies are lost.
-pub(crate) struct LossyPlane {
+pub struct LossyPlane {
     plane: Arc<dyn MetadataPlane>,
     /// How many replies will be lost.
     lost: AtomicUsize,
@@ -390,7 +386,7 @@ pub(crate) struct LossyPlane {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Loss {
+pub enum Loss {
     /// The command is applied, and the proposer gets a time-out.
     Reply,
     /// The command is lost too, and the proposer gets no reply at all.
@@ -398,7 +394,7 @@ pub(crate) enum Loss {
 }
 
 impl LossyPlane {
-    pub(crate) fn new(plane: Arc<dyn MetadataPlane>, lost: usize, loss: Loss) -> Self {
+    pub fn new(plane: Arc<dyn MetadataPlane>, lost: usize, loss: Loss) -> Self {
         Self {
             plane,
             lost: AtomicUsize::new(lost),

@@ -6,10 +6,10 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
+use chronik_base::ids::Offset;
 use smallvec::SmallVec;
 
 use super::PartitionError;
-use crate::ids::Offset;
 
 /// Waits for acknowledgements. Called in a commit round, so implementations must not block.
 pub trait AckWaiter: Send + Sync {

@@ -5,13 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_base::io::disk::is_out_of_descriptors;
+
 use super::context::WalContext;
 use super::file::{NameState, WalFile, all_folders};
 use super::journal::Position;
 use super::journal::ring::{self, JournalFile};
 use super::queue::Completion;
 use super::{IoContext, WalError};
-use crate::io::disk::is_out_of_descriptors;
 
 /// Up to this number, unsynced files are synced one by one. For more files, one `syncfs` is faster
 /// (500 files with one append each: 50 ms instead of 1,000 ms), although it also writes the data of

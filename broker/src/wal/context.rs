@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use chronik_base::io::disk::{Disk, DiskFile};
+
 use super::handle_cache::HandleCache;
 use super::queue::{AdmissionControl, OperationQueue};
 use super::reserve_file::ReserveFile;
 use super::stats::WalCounters;
 use super::{IoContext, WalError, WalOptions};
-use crate::io::disk::{Disk, DiskFile};
 
 /// The free space is checked after each `reserve_bytes / CHECKS_PER_RESERVE` written bytes.
 const CHECKS_PER_RESERVE: u64 = 8;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
 
+use chronik_base::io::disk::{Disk, OpenMode};
 use parking_lot::Mutex;
 
 use super::background::BackgroundJob;
@@ -16,7 +17,6 @@ use super::journal::ring::JournalRing;
 use super::queue::Operation;
 use super::reserve_file::ReserveFile;
 use super::{Durability, IoContext, OnFatal, RoundDelay, WalError, WalOptions, recovery};
-use crate::io::disk::{Disk, OpenMode};
 
 /// Replays the journal and opens it for new appends.
 pub(super) fn open(

@@ -9,11 +9,11 @@ use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use chronik_base::io::blocking;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
 use super::inline_commit::run_event_loop;
-use crate::io::blocking;
 
 const STACK_BYTES: usize = 1 << 20;
 

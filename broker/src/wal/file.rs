@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use chronik_base::io::disk::{DiskFile, OpenMode, ReadAt, is_full_error, is_out_of_descriptors};
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 
 use super::deferred_writes::{DeferredWrites, Slices, split_at, total_len};
@@ -14,7 +15,6 @@ use super::journal::{FileId, Position};
 use super::reserve_file::{DeferringFile, ReserveFile, disk_space_for};
 use super::writeback::Writeback;
 use super::{FlushListener, IoContext, Refusal, WalError};
-use crate::io::disk::{DiskFile, OpenMode, ReadAt, is_full_error, is_out_of_descriptors};
 
 /// Appends are deferred until they reach the next multiple of this position. The kernel caches a
 /// write between two such positions in one large folio. Any other write needs several, and a third

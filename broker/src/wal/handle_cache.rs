@@ -6,9 +6,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use chronik_base::io::disk::{Disk, is_out_of_descriptors};
 use parking_lot::Mutex;
-
-use crate::io::disk::{Disk, is_out_of_descriptors};
 
 /// What a file must keep open when the cache asks it to close its handle.
 #[derive(Debug, Clone, Copy)]

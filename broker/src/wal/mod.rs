@@ -43,6 +43,7 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::io::disk::Disk;
 use tokio::runtime::Runtime;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -55,7 +56,6 @@ pub use self::pinned_file::PinnedFile;
 use self::queue::{Completion, Operation};
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
 use self::threads::WalThreads;
-use crate::io::disk::Disk;
 
 /// When an append counts as flushed (`chronik.durability`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -217,7 +217,7 @@ pub enum WalRunMode {
 pub type OnFatal = Box<dyn Fn(&WalError) + Send + Sync>;
 
 fn end_process(error: &WalError) {
-    crate::io::set_exit_deadline(|| std::process::abort());
+    chronik_base::io::set_exit_deadline(|| std::process::abort());
     tracing::error!(%error, "fatal WAL error: ending the process");
     // The log may be written asynchronously, and the process ends now.
     eprintln!("chronik: fatal: {error}");

@@ -4,8 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_base::io::disk::{DiskFile, RegionFile};
+
 use super::file::WalFile;
-use crate::io::disk::{DiskFile, RegionFile};
 
 /// An open file, as long as it is not truncated. After a truncation, other appends may have the same
 /// positions.

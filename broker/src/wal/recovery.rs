@@ -10,12 +10,13 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
+
 use super::background::MAX_FILES_SYNCED_SINGLY;
 use super::file::all_folders;
 use super::journal::ring::{self, ExistingFiles, JournalFile, MIN_FILE_BYTES, file_number};
 use super::journal::{self, ALIGNMENT, Entry, FileId, Position, Round};
 use super::{IoContext, WalError};
-use crate::io::disk::{Disk, DiskFile, OpenMode};
 
 /// The result of a recovery.
 pub(super) struct RecoveredJournal {

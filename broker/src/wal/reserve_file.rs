@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use chronik_base::io::disk::{BLOCK_BYTES, Disk, OpenMode, remove_if_there};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::journal::ring::create_zeroed;
-use crate::io::disk::{BLOCK_BYTES, Disk, OpenMode, remove_if_there};
 
 /// Name of the file in the journal's folder.
 const FILE_NAME: &str = "ballast";

@@ -8,10 +8,11 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chronik_base::io::flood::RateLimitedLog;
+
 use super::background::MAX_FILES_SYNCED_SINGLY;
 use super::context::WalContext;
 use super::file::WalFile;
-use crate::io::flood::RateLimitedLog;
 
 /// So many steps at the end of a file stay in the page cache. After a failover, consumers continue
 /// there.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 
+use log::NodeLog;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -15,7 +16,6 @@ use crate::command::{
     CommandOutput, chronik_binary, remove_test_variables, run_chronik_with_input, send_signal,
 };
 use crate::wait::{WAIT_TIMEOUT, wait_for};
-use log::NodeLog;
 
 /// Configures a node before its first start.
 #[derive(Debug, Clone, Default)]

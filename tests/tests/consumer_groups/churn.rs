@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use chronik_broker::client::{NetworkClient, admin};
+use chronik_client::{NetworkClient, admin};
 use chronik_tests::{Cluster, NO_REBALANCE_DELAY, SeededRng, env_number, wait_for, wait_until};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use chronik_broker::client::group::decode_assignment;
-use chronik_broker::client::{BrokerConnection, ClientError, NetworkClient, admin};
-use chronik_broker::message;
-use chronik_broker::protocol::{ErrorCode, StrBytes, Uuid};
+use chronik_client::group::decode_assignment;
+use chronik_client::{BrokerConnection, ClientError, NetworkClient, admin};
+use chronik_protocol::message;
+use chronik_protocol::{ErrorCode, StrBytes, Uuid};
 use kafka_wire::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_wire::join_group_request::JoinGroupRequestProtocol;
 use kafka_wire::join_group_response::JoinGroupResponseMember;

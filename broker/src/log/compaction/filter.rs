@@ -16,18 +16,18 @@
 
 use std::collections::HashSet;
 
-use crate::ids::Offset;
-use crate::log::config::LogConfig;
-use crate::log::segment::scan::ScannedBatch;
-use crate::record::batch::{
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::{
     BatchHeader, HEADER_BYTES, NO_TIMESTAMP, with_delete_horizon, without_compression,
 };
-use crate::record::compression::{STORED_SIZE_LIMIT, compress};
-use crate::record::records::{Record, RecordFields, Records};
-use crate::record::{CompressionLevels, TimestampType};
+use chronik_base::record::compression::{STORED_SIZE_LIMIT, compress};
+use chronik_base::record::records::{Record, RecordFields, Records};
+use chronik_base::record::{CompressionLevels, TimestampType};
 
 use super::offset_map::OffsetMap;
 use super::producers::ProducerHistory;
+use crate::log::config::LogConfig;
+use crate::log::segment::scan::ScannedBatch;
 
 /// By how many bytes a record can grow with another base timestamp.
 const MAX_TIMESTAMP_GROWTH: usize = 10;

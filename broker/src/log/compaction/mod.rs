@@ -19,10 +19,17 @@ mod throttle;
 
 use std::path::Path;
 
-use crate::ids::Offset;
-use crate::record::batch::BatchHeader;
-use crate::record::compression::STORED_SIZE_LIMIT;
-use crate::record::records::Records;
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::BatchHeader;
+use chronik_base::record::compression::STORED_SIZE_LIMIT;
+use chronik_base::record::records::Records;
+use filter::{BatchFilter, FilteredBatch};
+use offset_map::OffsetMap;
+use output::CompactedFile;
+pub(crate) use plan::Dirtiness;
+use plan::{CompactionPlan, find_due_part, group_segments};
+use producers::ProducerHistory;
+use throttle::Throttle;
 
 use super::checkpoint::SegmentCheckpoint;
 use super::context::{LogContext, LogCounters};
@@ -31,14 +38,6 @@ use super::files;
 use super::partition_log::Log;
 use super::segment::{Segment, finish_swap};
 use super::state::MaintenanceState;
-use filter::{BatchFilter, FilteredBatch};
-use offset_map::OffsetMap;
-use output::CompactedFile;
-use plan::{CompactionPlan, find_due_part, group_segments};
-use producers::ProducerHistory;
-use throttle::Throttle;
-
-pub(crate) use plan::Dirtiness;
 
 /// Whether a compaction may go on. It ends early if the node shuts down, or if the log is to be
 /// truncated or deleted.

@@ -4,14 +4,14 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::ids::Offset;
-use crate::io::disk::{DiskFile, OpenMode, remove_if_there};
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{DiskFile, OpenMode, remove_if_there};
+
+use super::throttle::Throttle;
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::files::{self, CLEANED_SUFFIX};
 use crate::log::segment::Segment;
-
-use super::throttle::Throttle;
 
 /// Size of a write. Each is written back at once: the journal's sync waits for all that the disk is
 /// writing (decision 21), and dirty pages count against a memory limit but can't be evicted.

@@ -2,13 +2,14 @@
 
 use std::cmp::Ordering;
 
-use crate::ids::Offset;
+use chronik_base::ids::Offset;
+
 use crate::log::config::LogConfig;
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::segment::Segment;
 use crate::log::segment::transaction_index::TransactionIndex;
 use crate::log::state::LogState;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 use crate::planted_bugs::{PlantedBug, is_planted};
 
 /// The part of a log that is to be compacted.
@@ -82,7 +83,7 @@ pub(super) fn find_due_part<'a>(
         return None;
     }
     let committed_end = state.last_stable().min(recovery_point);
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     let committed_end = if is_planted(PlantedBug::CompactionAboveHighWatermark) {
         recovery_point
     } else {

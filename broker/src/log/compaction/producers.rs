@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::ids::Offset;
-use crate::log::producer_state::ProducerStateManager;
-use crate::record::batch::BatchHeader;
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::BatchHeader;
 
 use super::plan::CompactionPlan;
+use crate::log::producer_state::ProducerStateManager;
 
 pub(super) struct ProducerHistory<'a> {
     state: &'a ProducerStateManager,

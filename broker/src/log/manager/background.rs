@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::io::disk::{Disk, remove_if_there};
-use crate::io::flood::RateLimitedLog;
+use chronik_base::io::disk::{Disk, remove_if_there};
+use chronik_base::io::flood::RateLimitedLog;
+
+use super::LogManager;
 use crate::log::config::LogManagerOptions;
 use crate::log::context::DelayedDeletion;
 use crate::log::error::LogError;
-
-use super::LogManager;
 
 /// Limits the log lines about postponed work.
 static POSTPONED: RateLimitedLog = RateLimitedLog::new("postponed background work");

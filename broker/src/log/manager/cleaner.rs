@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use crate::ids::TopicPartition;
+use chronik_base::ids::TopicPartition;
+
+use super::LogManager;
+use super::background::{postpone_if_full, take_turn};
 use crate::log::compaction::{Dirtiness, compact_log, dirtiness, may_compact};
 use crate::log::config::LogManagerOptions;
 use crate::log::error::LogError;
 use crate::log::partition_log::Log;
-
-use super::LogManager;
-use super::background::{postpone_if_full, take_turn};
 
 /// The internal topics get `log.cleaner.dedupe.buffer.size` divided by this.
 const INTERNAL_MEMORY_DIVISOR: u64 = 8;

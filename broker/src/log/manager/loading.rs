@@ -4,8 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::ids::{PartitionIndex, TopicPartition};
-use crate::io::disk::Disk;
+use chronik_base::ids::{PartitionIndex, TopicPartition};
+use chronik_base::io::disk::Disk;
+
+use super::is_topic_folder;
+use super::stray::StrayFolder;
 use crate::log::checkpoint::Checkpoint;
 use crate::log::config::LogConfig;
 use crate::log::context::LogContext;
@@ -14,9 +17,6 @@ use crate::log::files::{self, DELETED_SUFFIX};
 use crate::log::partition_log::{Log, LogParts, PartitionMetadataFile};
 use crate::log::recovery::{RecoveryMode, recover};
 use crate::log::segment::SegmentListenerCell;
-
-use super::is_topic_folder;
-use super::stray::StrayFolder;
 
 /// Number of threads that open logs. Most of the time they wait for the disk.
 const MAX_LOADING_THREADS: usize = 8;
@@ -83,7 +83,7 @@ pub(super) fn open_logs(
         }
         Ok::<_, LogError>(logs)
     };
-    let threads = crate::io::threads(MAX_LOADING_THREADS).min(folders.len());
+    let threads = chronik_base::io::threads(MAX_LOADING_THREADS).min(folders.len());
     if threads == 1 {
         return open_some();
     }

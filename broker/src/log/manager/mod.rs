@@ -11,12 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use background::Schedule;
+use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_base::io::clock::Clock;
+use chronik_base::io::disk::Disk;
+use cleaner::Cleaner;
+use loading::{find_partition_folders, open_logs};
 use parking_lot::{Mutex, RwLock};
-
-use crate::ids::{PartitionIndex, TopicId, TopicPartition};
-use crate::io::clock::Clock;
-use crate::io::disk::Disk;
-use crate::wal::GroupCommitWal;
+use stray::{STRAY_DIR, StrayFolder};
 
 use super::broker_topic_stats::{BrokerTopicStats, TopicTotals};
 use super::checkpoint::{self, CheckpointFile, CurrentCheckpoint};
@@ -28,10 +30,7 @@ use super::partition_log::{Log, LogParts, PartitionMetadataFile};
 use super::recovery::{CheckpointStatus, RecoveryMode, recover};
 use super::segment::SegmentListenerCell;
 use super::shutdown::ShutdownSignal;
-use background::Schedule;
-use cleaner::Cleaner;
-use loading::{find_partition_folders, open_logs};
-use stray::{STRAY_DIR, StrayFolder};
+use crate::wal::GroupCommitWal;
 
 /// Name of the checkpoint file. It is beside the folder of the logs, so no topic can have this name
 /// there.

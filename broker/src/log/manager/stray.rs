@@ -4,8 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::ids::{PartitionIndex, TopicId};
-use crate::io::disk::{Disk, create_dir_durably};
+use chronik_base::ids::{PartitionIndex, TopicId};
+use chronik_base::io::disk::{Disk, create_dir_durably};
+
 use crate::log::error::LogError;
 
 /// Name of the stray folder, which is beside `wal` in the data folder.

@@ -2,8 +2,10 @@
 //! their offsets and are queued to the WAL, in the same order.
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use chronik_base::record::batch::{self, NO_TIMESTAMP};
 
-use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use super::Log;
 use crate::log::broker_topic_stats::TopicCounter;
 use crate::log::error::AppendError;
 use crate::log::producer_state::BatchCheck;
@@ -12,10 +14,7 @@ use crate::log::types::{
     AppendOrigin, LogAppendInfo, LogAppendRequest, Offloadable, VerificationGuard,
 };
 use crate::log::validation::{ValidBatch, ValidBatches, ValidationRules, validate};
-use crate::record::batch::{self, NO_TIMESTAMP};
 use crate::wal::{Admission, Append};
-
-use super::Log;
 
 impl Log {
     /// Validates batches, gives them offsets, and queues them to the WAL. Returns before they are

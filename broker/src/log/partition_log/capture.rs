@@ -8,15 +8,15 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use crate::ids::Offset;
+use chronik_base::ids::Offset;
+
+use super::Log;
 use crate::log::checkpoint::LogCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::segment::Segment;
 use crate::log::state::LogState;
-
-use super::Log;
 
 /// The state of a log at one moment, for the checkpoint.
 pub(crate) struct CheckpointCapture {

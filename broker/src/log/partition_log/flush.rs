@@ -1,13 +1,13 @@
 //! Reports of the WAL: appends that are durable, and appends that were refused because the disk was
 //! full.
 
-use crate::ids::Offset;
-use crate::io::flood::RateLimitedLog;
+use chronik_base::ids::Offset;
+use chronik_base::io::flood::RateLimitedLog;
+
+use super::Log;
 use crate::log::context::LogCounters;
 use crate::log::segment::SegmentListener;
 use crate::wal::Refusal;
-
-use super::Log;
 
 /// Limits the log lines about refused appends.
 static REFUSED: RateLimitedLog = RateLimitedLog::new("refused appends");

@@ -5,18 +5,17 @@
 //! compacted itself, and recovery after a crash relies on that.
 
 use bytes::Bytes;
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::record::batch::{
+    BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, NO_TIMESTAMP, sequence_after,
+};
 
-use crate::ids::{LeaderEpoch, Offset};
+use super::Log;
 use crate::log::context::LogCounters;
 use crate::log::error::AppendError;
 use crate::log::segment::scan::ScannedBatch;
 use crate::log::state::{AppendSize, LogState, PlacedBatch};
-use crate::record::batch::{
-    BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, NO_TIMESTAMP, sequence_after,
-};
 use crate::wal::{Admission, Append};
-
-use super::Log;
 
 /// Maximal number of empty batches for one gap. Each spans up to 2³¹ offsets, so this is enough for
 /// a hundred days of a million records a second, all of them removed by compaction.

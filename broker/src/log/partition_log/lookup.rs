@@ -1,17 +1,17 @@
 //! Looking up records by timestamp (ListOffsets).
 
-use crate::ids::Offset;
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::NO_TIMESTAMP;
+use chronik_base::record::compression::STORED_SIZE_LIMIT;
+use chronik_base::record::records::Records;
+
+use super::Log;
+use super::read::MAX_READ_ATTEMPTS;
 use crate::log::error::LogError;
 use crate::log::segment::index::{IndexEntry, IndexTarget};
 use crate::log::segment::scan::ScannedBatch;
 use crate::log::segment::{ReadSource, Segment, SegmentFile};
 use crate::log::types::TimestampOffset;
-use crate::record::batch::NO_TIMESTAMP;
-use crate::record::compression::STORED_SIZE_LIMIT;
-use crate::record::records::Records;
-
-use super::Log;
-use super::read::MAX_READ_ATTEMPTS;
 
 /// The part of the log that is searched.
 #[derive(Debug, Clone, Copy)]

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use chronik_base::ids::TopicId;
 
-use crate::ids::TopicId;
 use crate::log::files;
 use crate::log::segment::SegmentListenerCell;
 use crate::wal::{Admission, Append, FlushListener, GroupCommitWal, Refusal, WalFile};

@@ -22,10 +22,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
+pub use follow::trim_empty_batch;
+pub(crate) use metadata_file::PartitionMetadataFile;
 use parking_lot::{Mutex, MutexGuard, RwLock};
-
-use crate::ids::{LeaderEpoch, Offset, TopicPartition};
-use crate::wal::WalFile;
 
 use super::broker_topic_stats::BrokerTopicMetrics;
 use super::config::LogConfig;
@@ -35,9 +35,7 @@ use super::leader_epochs::LeaderEpochCache;
 use super::segment::{Segment, SegmentFile, SegmentListener, SegmentListenerCell};
 use super::state::{AppendSize, LogState, MaintenanceState, PurgeState};
 use super::types::{AppendObserver, LogListener, LogOffsets, ProducerState};
-
-pub use follow::trim_empty_batch;
-pub(crate) use metadata_file::PartitionMetadataFile;
+use crate::wal::WalFile;
 
 /// The log of a partition (Kafka: `UnifiedLog`). All methods may be called from any thread.
 pub struct Log {

@@ -2,16 +2,15 @@
 //! batches are taken out of it without a copy.
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::FileRegion;
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 
-use crate::ids::Offset;
-use crate::io::disk::FileRegion;
+use super::Log;
 use crate::log::error::{LogError, ReadError};
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment, SegmentFile};
 use crate::log::types::{FetchIsolation, LogReadRequest, ReadBatches};
-use crate::record::batch::{BatchHeader, HEADER_BYTES};
-
-use super::Log;
 
 /// Bytes that are read in addition to the requested ones, because the index entry may be before the
 /// requested offset.

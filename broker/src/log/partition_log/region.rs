@@ -4,16 +4,16 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{FileRegion, RegionFile};
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 
 use super::Log;
 use super::read::{INDEX_GAP_BYTES, header_at, read_bytes};
-use crate::ids::Offset;
-use crate::io::disk::{FileRegion, RegionFile};
 use crate::log::error::LogError;
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment, SegmentFile};
 use crate::log::types::LogReadRequest;
-use crate::record::batch::{BatchHeader, HEADER_BYTES};
 
 impl Log {
     /// The batches for a request, and their end. `position` is that of a batch at or before the

@@ -4,16 +4,16 @@
 use std::io;
 use std::path::Path;
 
-use crate::ids::Offset;
-use crate::io::disk::{is_full_error, remove_if_there};
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{is_full_error, remove_if_there};
+
+use super::Log;
 use crate::log::config::LogConfig;
 use crate::log::context::LogCounters;
 use crate::log::error::LogError;
 use crate::log::files::{self, DELETED_SUFFIX};
 use crate::log::segment::{Segment, remove_index_files, remove_segment_files};
 use crate::log::state::{AppendState, LogState};
-
-use super::Log;
 
 impl Log {
     /// Adds a new segment if the active one is too old. Needed for logs that get no appends,

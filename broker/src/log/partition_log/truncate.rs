@@ -3,8 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::ids::Offset;
-use crate::io::disk::{DiskFile, OpenMode};
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{DiskFile, OpenMode};
+
+use super::Log;
 use crate::log::checkpoint::SegmentCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;
@@ -13,8 +15,6 @@ use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment, remove_segment_files};
 use crate::log::state::{LogState, MaintenanceState};
 use crate::wal::WalFile;
-
-use super::Log;
 
 impl Log {
     /// Removes all records from `to` on. A batch that reaches beyond `to` is removed completely.

@@ -1,13 +1,13 @@
 //! The leader's checks of a batch against the state of its producer. Followers and recovery make
 //! none.
 
-use crate::ids::{Offset, ProducerId};
-use crate::log::error::AppendError;
-use crate::log::types::AppendOrigin;
-use crate::record::EndTransactionMarker;
-use crate::record::batch::{BatchHeader, sequence_after};
+use chronik_base::ids::{Offset, ProducerId};
+use chronik_base::record::EndTransactionMarker;
+use chronik_base::record::batch::{BatchHeader, sequence_after};
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerStateManager, VerificationGuards};
+use crate::log::error::AppendError;
+use crate::log::types::AppendOrigin;
 
 /// Whether a valid batch is already in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

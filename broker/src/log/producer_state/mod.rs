@@ -10,20 +10,18 @@ mod verification;
 
 use std::collections::{BTreeMap, HashMap};
 
-use smallvec::SmallVec;
-
-use crate::ids::{Offset, ProducerEpoch, ProducerId};
-
-use super::segment::transaction_index::AbortedTransaction;
-use super::types::ProducerState;
-use crate::record::batch::{BatchHeader, sequence_after};
-use crate::record::{EndTransactionMarker, TransactionResult};
-
 pub(crate) use check::BatchCheck;
+use chronik_base::ids::{Offset, ProducerEpoch, ProducerId};
+use chronik_base::record::batch::{BatchHeader, sequence_after};
+use chronik_base::record::{EndTransactionMarker, TransactionResult};
 pub(super) use replay::replay_producer_state;
+use smallvec::SmallVec;
 pub(crate) use snapshots::ProducerSnapshots;
 pub(super) use snapshots::load_snapshot;
 pub(crate) use verification::VerificationGuards;
+
+use super::segment::transaction_index::AbortedTransaction;
+use super::types::ProducerState;
 
 /// Number of batches that are kept per producer. Kafka's producers have at most so many in flight.
 const BATCHES_PER_PRODUCER: usize = 5;

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use crate::ids::Offset;
+use chronik_base::ids::Offset;
+
+use super::{ProducerStateManager, load_snapshot};
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::transaction_index::AbortedTransaction;
 use crate::log::segment::{DEFAULT_INDEX_INTERVAL_BYTES, ReadSource, Segment};
-
-use super::{ProducerStateManager, load_snapshot};
 
 /// Returns the producer state at `end`, and the offset from which on batches were read for it.
 ///

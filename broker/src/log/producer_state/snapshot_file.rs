@@ -1,12 +1,11 @@
 //! The format of producer snapshots.
 
-use crate::log::codec::{Reader, Writer};
-#[cfg(test)]
-use crate::planted_bugs::{PlantedBug, is_planted};
-
 use super::{
     BATCHES_PER_PRODUCER, BatchMetadata, ProducerStateEntry, ProducerStateManager, idle_ms,
 };
+use crate::log::codec::{Reader, Writer};
+#[cfg(any(test, feature = "testing"))]
+use crate::planted_bugs::{PlantedBug, is_planted};
 
 /// Ends with an empty list.
 const SNAPSHOT_VERSION: u32 = 1;
@@ -97,7 +96,7 @@ impl ProducerStateManager {
             let first = reader.i64().filter(|first| *first >= 0)?;
             state.ended.push((first, reader.i64()?));
         }
-        #[cfg(test)]
+        #[cfg(any(test, feature = "testing"))]
         if is_planted(PlantedBug::EndedLostAtRestart) {
             state.ended.clear();
         }

@@ -5,13 +5,13 @@ use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use crate::ids::Offset;
-use crate::io::disk::{Disk, OpenMode, is_full_error, remove_if_there};
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{Disk, OpenMode, is_full_error, remove_if_there};
+
+use super::ProducerStateManager;
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::files;
-
-use super::ProducerStateManager;
 
 /// No snapshot is larger than this.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::ProducerId;
+use chronik_base::ids::ProducerId;
+use chronik_base::record::batch::BatchHeader;
+
 use crate::log::error::AppendError;
 use crate::log::types::{AppendOrigin, Verification};
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 use crate::planted_bugs::{PlantedBug, is_planted};
-use crate::record::batch::BatchHeader;
 
 /// The most guards of a partition. Any client can have one set, with a made-up producer id.
 const MAX_GUARDS: usize = 4096;
@@ -91,7 +92,7 @@ impl VerificationGuards {
     /// A marker of version 2 has the epoch of the next transaction, whose guard stays. Its first
     /// batch often arrives before the marker, because EndTxn does not wait for markers.
     pub(crate) fn end_transaction(&mut self, marker: &BatchHeader, origin: AppendOrigin) {
-        #[cfg(test)]
+        #[cfg(any(test, feature = "testing"))]
         if is_planted(PlantedBug::GuardSurvivesMarker) {
             return;
         }

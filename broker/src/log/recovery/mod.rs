@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::ids::{LeaderEpoch, Offset};
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::io::disk::{OpenMode, remove_if_there};
+use folder::{FolderContent, clean_up_folder, split_deleted};
 
 use super::checkpoint::{LogCheckpoint, SegmentCheckpoint};
 use super::context::LogContext;
@@ -28,8 +30,6 @@ use super::segment::{
     DEFAULT_INDEX_INTERVAL_BYTES, Segment, SegmentFile, SegmentListenerCell, remove_segment_files,
 };
 use super::state::{LogState, MaintenanceState, PurgeState, RecoveredState};
-use crate::io::disk::{OpenMode, remove_if_there};
-use folder::{FolderContent, clean_up_folder, split_deleted};
 
 /// What is known about the checkpoint of all logs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! Reading the part of a segment that is not in the checkpoint.
 
-use crate::ids::Offset;
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::{BatchError, BatchHeader};
+
+use super::Recovery;
 use crate::log::error::LogError;
 use crate::log::segment::scan::ScanError;
 use crate::log::segment::{DEFAULT_INDEX_INTERVAL_BYTES, Segment};
-use crate::record::batch::{BatchError, BatchHeader};
-
-use super::Recovery;
 
 impl Recovery<'_> {
     /// Reads the batches after the known part of a segment, and truncates the file after the last

@@ -1,16 +1,16 @@
 //! Recovery of the segments' indexes of aborted transactions.
 
-use crate::ids::Offset;
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::BatchHeader;
+use chronik_base::record::{EndTransactionMarker, TransactionResult};
+
+use super::Recovery;
 use crate::log::checkpoint::TransactionIndexCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::producer_state::replay_producer_state;
 use crate::log::segment::Segment;
 use crate::log::segment::transaction_index::TransactionIndex;
-use crate::record::batch::BatchHeader;
-use crate::record::{EndTransactionMarker, TransactionResult};
-
-use super::Recovery;
 
 impl Recovery<'_> {
     /// Loads the part of a segment's index that is in the checkpoint.

@@ -4,18 +4,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{Disk, DiskFile, ReadAt};
+use chronik_base::record::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use parking_lot::Mutex;
-
-use crate::ids::Offset;
-use crate::io::disk::{Disk, DiskFile, ReadAt};
-use crate::log::error::LogError;
-use crate::log::files;
-use crate::record::batch::{BatchError, BatchHeader, HEADER_BYTES};
-use crate::wal::{FlushListener, GroupCommitWal, Refusal, WalFile};
 
 use super::index::{IndexEntry, IndexTarget, SegmentIndex};
 use super::read_source::ReadSource;
 use super::scan::{BatchScanner, ScanError};
+use crate::log::error::LogError;
+use crate::log::files;
+use crate::wal::{FlushListener, GroupCommitWal, Refusal, WalFile};
 
 /// A log, as its files see it: it receives what the WAL reports about them.
 pub(crate) trait SegmentListener: Send + Sync {

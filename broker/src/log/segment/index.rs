@@ -9,8 +9,9 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
+
 use super::read_source::ReadSource;
-use crate::io::disk::{Disk, DiskFile, OpenMode};
 
 const PAGE_BYTES: usize = 512;
 const PAGE_HEADER_BYTES: usize = 8;
@@ -359,9 +360,10 @@ pub fn read_all(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Vec<IndexEntry>
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::io::disk::sim::SimDisk;
+    use chronik_base::io::disk::sim::SimDisk;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn entries(gaps: &[(u32, u32, i64)]) -> Vec<IndexEntry> {
         let mut last = IndexEntry {

@@ -11,16 +11,15 @@ pub mod transaction_index;
 
 use std::sync::Arc;
 
-use crate::ids::Offset;
-use crate::record::batch::BatchHeader;
-
-use super::checkpoint::SegmentCheckpoint;
-use index::IndexEntry;
-use transaction_index::TransactionIndex;
-
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::BatchHeader;
 pub(crate) use file::{SegmentFile, SegmentListener, SegmentListenerCell};
+use index::IndexEntry;
 pub(crate) use read_source::ReadSource;
 pub(crate) use swap::{finish_swap, remove_index_files, remove_segment_files};
+use transaction_index::TransactionIndex;
+
+use super::checkpoint::SegmentCheckpoint;
 
 /// Distance between index entries until the topic's settings are known, bytes.
 pub(crate) const DEFAULT_INDEX_INTERVAL_BYTES: u32 = 4096;

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use crate::io::disk::{OpenMode, ReadAt};
+use chronik_base::io::disk::{OpenMode, ReadAt};
 
 /// Where a read may take its data from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

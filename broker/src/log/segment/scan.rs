@@ -4,11 +4,10 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::io::disk::ReadAt;
-
-use crate::record::batch::{BatchError, BatchHeader, HEADER_BYTES};
-use crate::record::compression::{DecompressError, decompress};
-use crate::record::{Compression, EndTransactionMarker};
+use chronik_base::io::disk::ReadAt;
+use chronik_base::record::batch::{BatchError, BatchHeader, HEADER_BYTES};
+use chronik_base::record::compression::{DecompressError, decompress};
+use chronik_base::record::{Compression, EndTransactionMarker};
 
 /// Size of a read. Only a larger batch makes a larger read.
 const CHUNK_BYTES: usize = 1 << 20;

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use crate::ids::Offset;
-use crate::io::disk::{Disk, remove_if_there};
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{Disk, remove_if_there};
+
 use crate::log::error::LogError;
 use crate::log::files;
 

@@ -9,10 +9,10 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
 
+use chronik_base::ids::{Offset, ProducerId};
+use chronik_base::io::disk::{Disk, OpenMode};
 use parking_lot::Mutex;
 
-use crate::ids::{Offset, ProducerId};
-use crate::io::disk::{Disk, OpenMode};
 use crate::log::checkpoint::TransactionIndexCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;

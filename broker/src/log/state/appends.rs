@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use crate::ids::Offset;
-use crate::log::producer_state::ProducerUndo;
-use crate::record::EndTransactionMarker;
-use crate::record::batch::BatchHeader;
-use crate::wal::WalFile;
+use chronik_base::ids::Offset;
+use chronik_base::record::EndTransactionMarker;
+use chronik_base::record::batch::BatchHeader;
 
 use super::{AppendState, LogState};
+use crate::log::producer_state::ProducerUndo;
+use crate::wal::WalFile;
 
 /// An empty queue of pending appends gives memory back if it has more room than this.
 const KEPT_PENDING_CAPACITY: usize = 64;

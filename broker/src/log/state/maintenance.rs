@@ -1,6 +1,7 @@
 //! The part of a log's state that belongs to background work.
 
-use crate::ids::Offset;
+use chronik_base::ids::Offset;
+
 use crate::log::producer_state::ProducerSnapshots;
 
 /// What background work remembers of a log. The lock around it is held while files are changed

@@ -13,17 +13,16 @@ mod segments;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::ids::{LeaderEpoch, Offset};
+use appends::PendingAppend;
+pub(crate) use appends::{AppendSize, PlacedBatch};
+use chronik_base::ids::{LeaderEpoch, Offset};
+pub(crate) use maintenance::MaintenanceState;
+pub use purge::PurgeState;
 
 use super::leader_epochs::LeaderEpochCache;
 use super::producer_state::{ProducerStateManager, VerificationGuards};
 use super::segment::{Segment, SegmentFile};
 use super::types::{AppendObserver, LogOffsets};
-use appends::PendingAppend;
-
-pub(crate) use appends::{AppendSize, PlacedBatch};
-pub(crate) use maintenance::MaintenanceState;
-pub use purge::PurgeState;
 
 /// Whether a log accepts appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

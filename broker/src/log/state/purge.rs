@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use crate::ids::{NodeId, Offset};
+use chronik_base::ids::{NodeId, Offset};
 
 /// The position of one follower, on its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

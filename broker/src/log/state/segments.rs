@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::ids::{Offset, ProducerId};
-use crate::log::producer_state::ProducerStateManager;
-use crate::log::segment::{Segment, SegmentFile};
+use chronik_base::ids::{Offset, ProducerId};
 
 use super::{AppendState, LogState};
+use crate::log::producer_state::ProducerStateManager;
+use crate::log::segment::{Segment, SegmentFile};
 
 impl LogState {
     /// The segments, oldest first. There is at least one.

@@ -3,9 +3,10 @@
 
 use std::io::IoSlice;
 
+use chronik_base::io::disk::sim::Operation;
+use chronik_base::io::disk::{Disk, OpenMode};
+
 use super::*;
-use crate::io::disk::sim::Operation;
-use crate::io::disk::{Disk, OpenMode};
 use crate::log::{LogError, files};
 
 pub(super) const ENOSPC: i32 = 28;

@@ -4,10 +4,11 @@ use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc;
 
+use chronik_base::io::disk::sim::Operation;
+use chronik_base::io::disk::{DirEntry, Disk, DiskFile, OpenMode};
+
 use super::background::ENOSPC;
 use super::*;
-use crate::io::disk::sim::Operation;
-use crate::io::disk::{DirEntry, Disk, DiskFile, OpenMode};
 
 #[test]
 fn what_is_appended_is_read_back_across_segments() {

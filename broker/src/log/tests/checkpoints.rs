@@ -1,11 +1,11 @@
 //! What a checkpoint must contain, and what happens without it.
 
+use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::sim::Operation;
 use proptest::prelude::*;
 
 use super::background::ENOSPC;
 use super::*;
-use crate::io::disk::Disk;
-use crate::io::disk::sim::Operation;
 use crate::log::checkpoint::LogCheckpoint;
 
 fn fill(node: &Node, log: &Log) {

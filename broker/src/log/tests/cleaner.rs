@@ -2,9 +2,10 @@
 
 use std::time::Instant;
 
+use chronik_base::io::disk::sim::Operation;
+
 use super::compaction::fill;
 use super::*;
-use crate::io::disk::sim::Operation;
 use crate::metadata::topic_names::OFFSETS_TOPIC;
 
 const MIB: u64 = 1 << 20;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::record::batch::HEADER_BYTES;
 use proptest::prelude::*;
 
 use super::*;
-use crate::record::batch::HEADER_BYTES;
 
 pub(super) fn keyed(key: u8, value: Option<u16>) -> Bytes {
     let value = value.map(|value| value.to_string());
@@ -177,8 +177,8 @@ fn a_producers_newest_batch_stays_until_a_newer_one_is_committed() {
     let idempotent_batch = |sequence: i32| {
         BatchBuilder::new(Compression::None)
             .idempotent(
-                crate::ids::ProducerId::new(7),
-                crate::ids::ProducerEpoch::FIRST,
+                chronik_base::ids::ProducerId::new(7),
+                chronik_base::ids::ProducerEpoch::FIRST,
                 sequence,
             )
             .record(START_MS, Some(b"a"), Some(b"value"))
@@ -333,7 +333,7 @@ fn an_emptied_segment_at_the_end_of_a_group_leaves_no_file() {
 
 #[test]
 fn an_empty_file_that_release_0_2_left_within_a_segment_costs_no_record() {
-    use crate::io::disk::{Disk, OpenMode};
+    use chronik_base::io::disk::{Disk, OpenMode};
     for (is_clean, log_start) in [(true, 0), (false, 0), (true, 2)] {
         let node = Node::start(SimDisk::new());
         let log = log_with_emptied_segment(&node);

@@ -2,9 +2,10 @@
 
 use std::sync::mpsc;
 
+use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::Disk;
-use crate::io::disk::sim::Operation;
 
 #[test]
 fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {

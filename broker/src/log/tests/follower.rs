@@ -3,13 +3,13 @@
 use std::io::IoSlice;
 
 use bytes::BytesMut;
+use chronik_base::io::disk::sim::Operation;
+use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::record::batch::{self, HEADER_BYTES};
 
 use super::background::ENOSPC;
 use super::*;
-use crate::io::disk::sim::Operation;
-use crate::io::disk::{Disk, OpenMode};
 use crate::log::{LogError, files, trim_empty_batch};
-use crate::record::batch::{self, HEADER_BYTES};
 
 /// A batch as a leader stores it.
 fn stored(batch: &[u8], base: i64, epoch: i32) -> Bytes {

@@ -1,9 +1,10 @@
 //! A full disk gets room by itself: by retention, and by compaction, which leaves room for others.
 
+use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::sim::Operation;
+
 use super::background::ENOSPC;
 use super::*;
-use crate::io::disk::Disk;
-use crate::io::disk::sim::Operation;
 
 const RESERVE_BYTES: u64 = 50_000;
 

@@ -25,6 +25,14 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::ids::{
+    LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+};
+use chronik_base::io::clock::Clock;
+use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::record::batch::BatchHeader;
+use chronik_base::record::records::Records;
+use chronik_base::record::{BatchBuilder, Compression, TransactionVersion};
 
 use super::compaction::compact_log;
 use super::{
@@ -32,14 +40,6 @@ use super::{
     LogConfig, LogError, LogManager, LogManagerOptions, LogReadRequest, Offloadable, ReadBatches,
     ReadError, Verification,
 };
-use crate::ids::{
-    LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicPartition,
-};
-use crate::io::clock::Clock;
-use crate::io::disk::sim::SimDisk;
-use crate::record::batch::BatchHeader;
-use crate::record::records::Records;
-use crate::record::{BatchBuilder, Compression, TransactionVersion};
 use crate::wal::{Admission, Durability, GroupCommitWal, WalError, WalOptions};
 
 /// The time at the start of a test, ms.
@@ -131,7 +131,7 @@ impl Node {
             origin_ms: now_ms - START_MS,
         });
         let disk = disk.with_clock(Some(Arc::clone(&clock) as _));
-        let io: Arc<dyn crate::io::disk::Disk> = Arc::new(disk.clone());
+        let io: Arc<dyn chronik_base::io::disk::Disk> = Arc::new(disk.clone());
         let folder = PathBuf::from("data/wal/__commit");
         let wal = GroupCommitWal::open_with(
             Arc::clone(&io),
@@ -334,9 +334,14 @@ pub(super) fn read_all(log: &Log) -> Vec<ReadRecord> {
 
 fn records_of(header: &BatchHeader, bytes: &[u8]) -> Vec<ReadRecord> {
     let mut unpacked = Vec::new();
-    let payload = &bytes[crate::record::batch::HEADER_BYTES..];
-    crate::record::compression::decompress(header.compression(), payload, 1 << 20, &mut unpacked)
-        .expect("unpacks");
+    let payload = &bytes[chronik_base::record::batch::HEADER_BYTES..];
+    chronik_base::record::compression::decompress(
+        header.compression(),
+        payload,
+        1 << 20,
+        &mut unpacked,
+    )
+    .expect("unpacks");
     let text =
         |field: Option<&[u8]>| field.map(|field| String::from_utf8_lossy(field).into_owned());
     Records::new(&unpacked, header.count)

@@ -1,8 +1,9 @@
 //! Idempotent and transactional producers.
 
+use chronik_base::ids::{ProducerEpoch, ProducerId};
+use chronik_base::record::{EndTransactionMarker, TransactionResult};
+
 use super::*;
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::record::{EndTransactionMarker, TransactionResult};
 
 const PRODUCER: ProducerId = ProducerId::new(7);
 const EPOCH: ProducerEpoch = ProducerEpoch::new(0);

@@ -1,11 +1,11 @@
 //! Rule 17 of the replication: a follower that copies a compacted log ends with its leader's keys,
 //! whatever the leader purges meanwhile.
 
+use chronik_base::ids::NodeId;
 use proptest::prelude::*;
 
 use super::compaction::{keyed, newest_values};
 use super::*;
-use crate::ids::NodeId;
 use crate::log::{files, trim_empty_batch};
 
 const FOLLOWER: NodeId = NodeId::new(1);

@@ -1,9 +1,10 @@
 //! Settings that count the age of records: when a segment is sealed, compacted and deleted.
 
+use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::record::batch::NO_TIMESTAMP;
+
 use super::*;
-use crate::io::disk::{Disk, OpenMode};
 use crate::log::files;
-use crate::record::batch::NO_TIMESTAMP;
 
 /// Less than `START_MS`, because negative timestamps count as missing.
 const LONG_MS: i64 = 500_000;

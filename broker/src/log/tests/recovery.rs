@@ -2,12 +2,13 @@
 
 use std::io::IoSlice;
 
+use chronik_base::io::disk::sim::Operation;
+use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
+use chronik_base::record::batch;
+
 use super::*;
-use crate::io::disk::sim::Operation;
-use crate::io::disk::{Disk, OpenMode, remove_if_there};
 use crate::log::files::{self, METADATA_FILE};
 use crate::log::{LogError, LogOffsets, ReadError};
-use crate::record::batch;
 
 const EIO: i32 = 5;
 
@@ -187,8 +188,8 @@ fn damage_in_a_compacted_segment_never_removes_those_behind_it() {
 fn idempotent_batch(sequence: i32) -> Bytes {
     BatchBuilder::new(Compression::None)
         .idempotent(
-            crate::ids::ProducerId::new(7),
-            crate::ids::ProducerEpoch::FIRST,
+            chronik_base::ids::ProducerId::new(7),
+            chronik_base::ids::ProducerEpoch::FIRST,
             sequence,
         )
         .record(START_MS, None, Some(&[b'x'; 300]))
@@ -288,11 +289,11 @@ fn snapshots(disk: &SimDisk) -> Vec<Offset> {
 
 #[test]
 fn after_a_crash_producer_snapshots_are_written_in_the_background() {
-    let producer = crate::ids::ProducerId::new(7);
+    let producer = chronik_base::ids::ProducerId::new(7);
     let builder = || {
         BatchBuilder::new(Compression::None).idempotent(
             producer,
-            crate::ids::ProducerEpoch::FIRST,
+            chronik_base::ids::ProducerEpoch::FIRST,
             0,
         )
     };
@@ -479,10 +480,10 @@ fn a_segment_that_loses_its_end_under_a_running_node_fails_reads_of_it() {
 
 #[test]
 fn a_producer_can_send_a_lost_batch_again() {
-    let producer = crate::ids::ProducerId::new(7);
+    let producer = chronik_base::ids::ProducerId::new(7);
     let idempotent_batch = |sequence: i32| {
         BatchBuilder::new(Compression::None)
-            .idempotent(producer, crate::ids::ProducerEpoch::FIRST, sequence)
+            .idempotent(producer, chronik_base::ids::ProducerEpoch::FIRST, sequence)
             .record(START_MS, None, Some(b"value"))
             .build()
     };

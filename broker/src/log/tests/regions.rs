@@ -2,10 +2,10 @@
 
 use std::sync::mpsc;
 
+use chronik_base::io::disk::{Disk as _, OpenMode};
 use proptest::prelude::*;
 
 use super::*;
-use crate::io::disk::{Disk as _, OpenMode};
 use crate::log::LogListener;
 
 fn request(from: i64, upto: i64, max_bytes: usize, min_region_bytes: usize) -> LogReadRequest {

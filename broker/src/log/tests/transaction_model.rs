@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use chronik_base::io::disk::Disk;
+use chronik_base::record::{EndTransactionMarker, TransactionResult};
 use proptest::prelude::*;
 
 use super::transactions::files_with_suffix;
 use super::*;
-use crate::io::disk::Disk;
-use crate::record::{EndTransactionMarker, TransactionResult};
 
 /// A batch with one offset.
 #[derive(Debug, Clone, Copy)]

@@ -1,11 +1,12 @@
 //! The rules for transactions, one by one.
 
+use chronik_base::io::disk::Disk;
+use chronik_base::record::TransactionResult::{Abort, Commit};
+use chronik_base::record::TransactionVersion::{V1, V2};
+use chronik_base::record::{EndTransactionMarker, TransactionResult};
+
 use super::*;
-use crate::io::disk::Disk;
 use crate::log::files;
-use crate::record::TransactionResult::{Abort, Commit};
-use crate::record::TransactionVersion::{V1, V2};
-use crate::record::{EndTransactionMarker, TransactionResult};
 
 const PRODUCER: ProducerId = ProducerId::new(7);
 const NOT_IN_TRANSACTION: Outcome = Err(AppendError::NotInTransaction(PRODUCER));

@@ -1,11 +1,12 @@
 //! Validation of produced batches: Kafka's errors for invalid ones, and changes to valid ones.
 
+use chronik_base::ids::{ProducerEpoch, ProducerId};
+use chronik_base::record::TimestampType;
+use chronik_base::record::batch::HEADER_BYTES;
+
 use super::*;
-use crate::ids::{ProducerEpoch, ProducerId};
 use crate::log::TopicCompression;
 use crate::log::validation::{ValidationRules, validate};
-use crate::record::TimestampType;
-use crate::record::batch::HEADER_BYTES;
 
 fn check(
     records: &[u8],

@@ -8,15 +8,17 @@ mod records;
 use std::cell::RefCell;
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::record::batch::{
+    self, BYTES_TO_MAGIC, BatchError, BatchHeader, HEADER_BYTES, MAGIC,
+};
+use chronik_base::record::compression::{DecompressError, decompress};
+use chronik_base::record::{Compression, EndTransactionMarker, TimestampType};
 use parking_lot::Mutex;
+use records::{RecordSummary, check_records, rebuild_batch};
 
 use super::config::{LogConfig, TopicCompression};
 use super::error::AppendError;
 use super::types::{AppendOrigin, Offloadable};
-use crate::record::batch::{self, BYTES_TO_MAGIC, BatchError, BatchHeader, HEADER_BYTES, MAGIC};
-use crate::record::compression::{DecompressError, decompress};
-use crate::record::{Compression, EndTransactionMarker, TimestampType};
-use records::{RecordSummary, check_records, rebuild_batch};
 
 /// Batches that decompress to more are decompressed one at a time.
 const CONCURRENT_DECOMPRESSED_BYTES: usize = 4 << 20;

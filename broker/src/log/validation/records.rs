@@ -1,14 +1,15 @@
 //! The checks of single records.
 
 use bytes::BytesMut;
-
-use crate::ids::ProducerEpoch;
-use crate::log::error::AppendError;
-use crate::record::batch::{BatchHeader, NO_TIMESTAMP};
-use crate::record::records::{Record, Records};
-use crate::record::{BatchBuilder, Compression, EndTransactionMarker, RecordError, TimestampType};
+use chronik_base::ids::ProducerEpoch;
+use chronik_base::record::batch::{BatchHeader, NO_TIMESTAMP};
+use chronik_base::record::records::{Record, Records};
+use chronik_base::record::{
+    BatchBuilder, Compression, EndTransactionMarker, RecordError, TimestampType,
+};
 
 use super::ValidationRules;
+use crate::log::error::AppendError;
 
 /// Number of invalid records that the error message lists, as in Kafka.
 const ERRORS_IN_MESSAGE: usize = 3;

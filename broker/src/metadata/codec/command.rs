@@ -1,6 +1,9 @@
 //! Encodes and decodes commands for the metadata log.
 
 use bytes::Bytes;
+use chronik_base::ids::{
+    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicPartition,
+};
 use prost::Message as _;
 
 use super::security::{
@@ -12,9 +15,6 @@ use super::{
     feature_level_to, node_from, node_to, replicas_from, replicas_to, resource_from, resource_to,
     setting_to, settings_from, topic_id_from, topic_id_to, topic_partition_from,
     topic_partition_to, version_from,
-};
-use crate::ids::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicPartition,
 };
 use crate::metadata::command::{AlterPartition, Command, ElectionKind, Move, NewTopic};
 use crate::metadata::features::FeatureUpdate;

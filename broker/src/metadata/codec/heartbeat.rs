@@ -1,10 +1,10 @@
 //! Encodes and decodes heartbeats and their replies.
 
 use bytes::Bytes;
+use chronik_base::ids::NodeId;
 use prost::Message as _;
 
 use super::{DecodeError, directory_from, directory_to};
-use crate::ids::NodeId;
 use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatReply};
 use crate::metadata::proto;
 
@@ -101,8 +101,9 @@ pub fn decode_reply(bytes: Bytes) -> Result<HeartbeatReply, DecodeError> {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::BrokerEpoch;
+
     use super::*;
-    use crate::ids::BrokerEpoch;
 
     #[test]
     fn heartbeats_and_replies_survive_their_bytes() {

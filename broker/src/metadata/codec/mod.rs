@@ -4,13 +4,13 @@
 //! has what several kinds of messages share.
 
 use bytes::Bytes;
+use chronik_base::ids::{InvalidId, NodeId, PartitionIndex, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
 use super::proto;
 use super::topology::{ClusterVersion, ConfigResource, Endpoint, Node};
-use crate::ids::{InvalidId, NodeId, PartitionIndex, TopicId, TopicPartition};
 
 mod command;
 mod heartbeat;

@@ -1,13 +1,18 @@
 //! Encodes and decodes ACLs, SCRAM credentials and client quotas.
 
-use super::DecodeError;
-use crate::metadata::proto;
-use crate::security::acl::{
+use chronik_base::security::acl::{
     AccessControlEntry, AclBinding, AclBindingFilter, AclOperation, AclPermissionType,
     PatternFilter, PatternType, ResourcePattern, ResourceType,
 };
-use crate::security::quota::{EntityName, QuotaAlteration, QuotaEntity, QuotaKey, QuotaValue};
-use crate::security::scram::{MockSaltKey, ScramAlteration, ScramCredential, ScramMechanism};
+use chronik_base::security::quota::{
+    EntityName, QuotaAlteration, QuotaEntity, QuotaKey, QuotaValue,
+};
+use chronik_base::security::scram::{
+    MockSaltKey, ScramAlteration, ScramCredential, ScramMechanism,
+};
+
+use super::DecodeError;
+use crate::metadata::proto;
 
 /// Decodes one of Kafka's codes.
 fn kind<T>(code: i32, from_code: fn(i8) -> Option<T>) -> Result<T, DecodeError> {

@@ -3,12 +3,12 @@
 
 use std::fmt::Write as _;
 
+use chronik_base::ids::{
+    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicPartition,
+};
 use uuid::Uuid;
 
 use super::{decode, encode};
-use crate::ids::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicPartition,
-};
 use crate::metadata::testing::{Cluster, downgrade, ids, node, security_commands};
 use crate::metadata::{
     AlterPartition, ClusterVersion, Command, ConfigResource, ElectionKind, Endpoint, Feature, Move,

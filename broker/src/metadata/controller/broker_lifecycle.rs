@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ControllerOptions;
-use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::command::Command;
 use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatLink, HeartbeatReply};
 use crate::metadata::outcome::{Outcome, Refused};

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
+
 use super::ControllerOptions;
 use super::drain_planner::next_drain_moves;
 use super::heartbeat_sessions::{HeartbeatSessions, ProbeResult, SessionAction};
 use super::stalled_disks::{StallAction, StalledDisks};
-use crate::ids::{BrokerEpoch, NodeId, TopicPartition};
 use crate::metadata::command::{Command, ElectionKind};
 use crate::metadata::election;
 use crate::metadata::heartbeat::{Heartbeat, HeartbeatReply};

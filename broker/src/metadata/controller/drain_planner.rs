@@ -4,7 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::NodeId;
+use chronik_base::ids::NodeId;
+
 use crate::metadata::command::Move;
 use crate::metadata::heartbeat::FullDisks;
 use crate::metadata::image::Image;

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::task::JoinSet;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use super::ControllerOptions;
 use super::decisions::{Controller, ControllerAction, ControllerTask};
 use super::heartbeat_sessions::ProbeResult;
-use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::heartbeat::{Heartbeat, HeartbeatReply, HeartbeatSink};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::topology::Node;

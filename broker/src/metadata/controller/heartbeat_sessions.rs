@@ -9,8 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
+
 use super::ControllerOptions;
-use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::heartbeat::{DiskState, FullDisks, Heartbeat, HeartbeatReply};
 use crate::metadata::image::Image;
 

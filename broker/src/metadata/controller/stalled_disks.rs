@@ -9,7 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ids::{BrokerEpoch, NodeId};
+use chronik_base::ids::{BrokerEpoch, NodeId};
+
 use crate::metadata::heartbeat::{DiskState, Heartbeat};
 use crate::metadata::image::Image;
 

@@ -8,7 +8,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{NodeId, PartitionEpoch, TopicId, TopicPartition};
+use chronik_base::ids::{NodeId, PartitionEpoch, TopicId, TopicPartition};
+
 use crate::metadata::command::Move;
 use crate::metadata::image::Image;
 

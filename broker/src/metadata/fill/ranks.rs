@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::ids::{NodeId, TopicId};
+
 use super::{FillPlan, MovablePartition};
-use crate::ids::{NodeId, TopicId};
 
 impl FillPlan<'_> {
     pub(super) fn rank_all_topics(&mut self) {

@@ -1,8 +1,9 @@
 //! Commands that concern the whole cluster: producer ids, the operator lease, the cluster
 //! version and the feature levels.
 
+use chronik_base::ids::{BrokerEpoch, NodeId, ProducerId};
+
 use super::State;
-use crate::ids::{BrokerEpoch, NodeId, ProducerId};
 use crate::metadata::command::Command;
 use crate::metadata::features::FeatureUpdate;
 use crate::metadata::outcome::{Outcome, Refused};

@@ -1,8 +1,9 @@
 //! Commands that start and cancel drains. The state only records which nodes are drained. The
 //! controller plans the moves from the current image, so a drain continues after any restart.
 
+use chronik_base::ids::{NodeId, TopicPartition};
+
 use super::State;
-use crate::ids::{NodeId, TopicPartition};
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::Drain;
 

@@ -11,12 +11,13 @@
 
 use std::sync::Arc;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
+
 use super::command::Command;
 use super::image::Image;
 use super::membership::VotingRole;
 use super::outcome::{Outcome, Refused};
 use super::topology::{Node, PartitionRegistration, Topic};
-use crate::ids::{BrokerEpoch, NodeId, TopicPartition};
 
 mod cluster;
 mod drain;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
+
 use super::State;
-use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::election;
 use crate::metadata::endpoints::ListenerEndpoints;
 use crate::metadata::outcome::{Outcome, Refused};
@@ -33,7 +34,7 @@ impl State {
             return Err(Refused::UnsupportedClusterVersion);
         }
         // The simulation can plant a bug here, to see whether it finds it.
-        #[cfg(test)]
+        #[cfg(any(test, feature = "testing"))]
         let wiped = wiped && !crate::metadata::testing::WIPED_ELECTABLE.get();
         let lost = before.map(|before| before.directory).filter(|_| wiped);
         let (id, directory) = (node.id, node.directory);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use chronik_base::ids::{NodeId, TopicPartition};
+
 use super::State;
-use crate::ids::{NodeId, TopicPartition};
 use crate::metadata::command::{AlterPartition, ElectionKind};
 use crate::metadata::election;
 use crate::metadata::image::Image;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use chronik_base::ids::{NodeId, PartitionEpoch, TopicPartition};
+
 use super::State;
-use crate::ids::{NodeId, PartitionEpoch, TopicPartition};
 use crate::metadata::command::Move;
 use crate::metadata::election;
 use crate::metadata::image::Image;

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_base::security::acl::{AclBinding, AclBindingFilter};
+use chronik_base::security::quota::QuotaAlteration;
+use chronik_base::security::scram::{MockSaltKey, ScramAlteration};
+
 use super::State;
 use crate::metadata::outcome::{Outcome, Refused};
-use crate::security::acl::{AclBinding, AclBindingFilter};
-use crate::security::quota::QuotaAlteration;
-use crate::security::scram::{MockSaltKey, ScramAlteration};
 
 impl State {
     /// Each filter is compared with the ACLs before the command, so two filters can report the

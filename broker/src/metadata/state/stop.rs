@@ -1,8 +1,9 @@
 //! Commands for nodes that are about to stop, either after a signal or with an operator's
 //! permission.
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
+
 use super::State;
-use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::election;
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::safety::is_safe_to_stop;

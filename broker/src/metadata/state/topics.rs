@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_base::ids::{NodeId, PartitionIndex, TopicId};
+
 use super::State;
-use crate::ids::{NodeId, PartitionIndex, TopicId};
 use crate::metadata::command::{ConfigChange, NewTopic};
 use crate::metadata::election;
 use crate::metadata::image::{MAX_DELETED_TOPICS, MIN_INSYNC_REPLICAS};

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
 use super::InMemoryMetadata;
-use crate::ids::NodeId;
 use crate::metadata::membership::{
     Membership, MembershipFuture, PeerStatus, RaftRole, RaftStatus, TargetRole, VotingRole,
 };
@@ -16,14 +16,14 @@ use crate::metadata::quorum::{QuorumView, RaftStatusFuture};
 use crate::metadata::{Command, Image, MetadataPlane, Proposal, State};
 
 /// One node's view of the metadata plane.
-pub(crate) struct TestMember {
+pub struct TestMember {
     node: NodeId,
     plane: Arc<InMemoryMetadata>,
     leader: Arc<Mutex<NodeId>>,
 }
 
 impl TestMember {
-    pub(crate) fn for_nodes(
+    pub fn for_nodes(
         plane: &Arc<InMemoryMetadata>,
         nodes: impl Iterator<Item = NodeId>,
     ) -> Vec<Arc<Self>> {

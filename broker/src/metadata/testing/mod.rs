@@ -4,41 +4,44 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::ids::{BrokerEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
 use crate::metadata::{
     AlterPartition, ClusterVersion, Command, Feature, FeatureUpdate, Image, MetadataPlane, Move,
     NewTopic, Node, Outcome, PartitionRegistration, Proposal, State,
 };
 
+mod leaderless;
 mod member;
 mod security;
 
-pub(crate) use self::security::security_commands;
-pub(crate) use member::TestMember;
+pub use leaderless::LeaderlessMetadata;
+pub use member::TestMember;
+
+pub use self::security::security_commands;
 
 thread_local! {
     /// A bug that the simulation can plant: a node that registers with a new data folder stays in
     /// the ISRs.
-    pub(crate) static WIPED_ELECTABLE: Cell<bool> = const { Cell::new(false) };
+    pub static WIPED_ELECTABLE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// A metadata plane without Raft, which applies each command at once.
-pub(crate) struct InMemoryMetadata {
+pub struct InMemoryMetadata {
     state: Mutex<State>,
     images: watch::Sender<Arc<Image>>,
 }
 
 impl InMemoryMetadata {
     /// A cluster with one registered node, whose id is 0.
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Self::at(ClusterVersion::NEWEST)
     }
 
     /// Like `new`, with this cluster version.
-    pub(crate) fn at(version: ClusterVersion) -> Arc<Self> {
+    pub fn at(version: ClusterVersion) -> Arc<Self> {
         let mut state = State::new(Image::empty_at("test-cluster", version));
         state.apply(
             1,
@@ -82,7 +85,7 @@ impl MetadataPlane for InMemoryMetadata {
 }
 
 /// A node as it registers itself.
-pub(crate) fn node(id: i32) -> Node {
+pub fn node(id: i32) -> Node {
     Node {
         id: NodeId::new(id),
         directory: uuid::Uuid::from_u128(0x1000 + id as u128),
@@ -100,7 +103,7 @@ pub(crate) fn node(id: i32) -> Node {
 }
 
 /// The command that lowers the level of a feature.
-pub(crate) fn downgrade(feature: Feature, level: i16) -> Command {
+pub fn downgrade(feature: Feature, level: i16) -> Command {
     Command::UpdateFeatures(vec![FeatureUpdate {
         feature,
         level,
@@ -108,17 +111,17 @@ pub(crate) fn downgrade(feature: Feature, level: i16) -> Command {
     }])
 }
 
-pub(crate) fn ids(nodes: &[i32]) -> Vec<NodeId> {
+pub fn ids(nodes: &[i32]) -> Vec<NodeId> {
     nodes.iter().copied().map(NodeId::new).collect()
 }
 
 /// A state machine with the next Raft index for each command.
 #[derive(Debug, Clone)]
-pub(crate) struct Cluster(pub(crate) State);
+pub struct Cluster(pub State);
 
 impl Cluster {
     /// A cluster with this many nodes, starting at id 0, and without topics.
-    pub(crate) fn of(nodes: i32) -> Self {
+    pub fn of(nodes: i32) -> Self {
         let mut cluster = Self(State::new(Image::empty("cluster")));
         for id in 0..nodes {
             cluster.register(node(id), false);
@@ -126,32 +129,32 @@ impl Cluster {
         cluster
     }
 
-    pub(crate) fn image(&self) -> Arc<Image> {
+    pub fn image(&self) -> Arc<Image> {
         self.0.image()
     }
 
-    pub(crate) fn apply(&mut self, command: Command) -> Outcome {
+    pub fn apply(&mut self, command: Command) -> Outcome {
         self.0.apply(self.0.index() + 1, command)
     }
 
     /// Applies a command that must succeed.
-    pub(crate) fn done(&mut self, command: Command) {
+    pub fn done(&mut self, command: Command) {
         assert_eq!(self.apply(command.clone()), Outcome::Done, "{command:?}");
     }
 
-    pub(crate) fn register(&mut self, node: Node, acked_may_be_lost: bool) -> Outcome {
+    pub fn register(&mut self, node: Node, acked_may_be_lost: bool) -> Outcome {
         self.apply(Command::RegisterNode {
             node,
             acked_may_be_lost,
         })
     }
 
-    pub(crate) fn topic_id(number: u128) -> TopicId {
+    pub fn topic_id(number: u128) -> TopicId {
         TopicId::from_uuid(uuid::Uuid::from_u128(number)).expect("not nil")
     }
 
     /// Creates a topic with these replicas for each partition.
-    pub(crate) fn create(
+    pub fn create(
         &mut self,
         name: &str,
         id: u128,
@@ -169,14 +172,14 @@ impl Cluster {
         }));
     }
 
-    pub(crate) fn epoch(&self, id: i32) -> BrokerEpoch {
+    pub fn epoch(&self, id: i32) -> BrokerEpoch {
         self.image()
             .node(NodeId::new(id))
             .expect("registered")
             .epoch
     }
 
-    pub(crate) fn fence(&mut self, id: i32) {
+    pub fn fence(&mut self, id: i32) {
         let epoch = self.epoch(id);
         self.done(Command::FenceNode {
             node: NodeId::new(id),
@@ -184,7 +187,7 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn unfence(&mut self, id: i32) {
+    pub fn unfence(&mut self, id: i32) {
         let epoch = self.epoch(id);
         self.done(Command::UnfenceNode {
             node: NodeId::new(id),
@@ -192,7 +195,7 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn begin_stop(&mut self, id: i32) {
+    pub fn begin_stop(&mut self, id: i32) {
         let epoch = self.epoch(id);
         self.done(Command::BeginStop {
             node: NodeId::new(id),
@@ -201,7 +204,7 @@ impl Cluster {
     }
 
     /// Publishes the address of a node's first listener, and whether a second one still lacks its own.
-    pub(crate) fn set_awaits_addresses(&mut self, id: i32, awaits_addresses: bool) {
+    pub fn set_awaits_addresses(&mut self, id: i32, awaits_addresses: bool) {
         let Node { host, port, .. } = node(id);
         self.done(Command::SetEndpoints {
             node: NodeId::new(id),
@@ -212,7 +215,7 @@ impl Cluster {
     }
 
     /// Makes these nodes the only voters of the Raft group.
-    pub(crate) fn set_voters(&mut self, voters: &[i32]) {
+    pub fn set_voters(&mut self, voters: &[i32]) {
         self.0.set_voting_roles(
             voters
                 .iter()
@@ -221,12 +224,12 @@ impl Cluster {
     }
 
     /// The first partition of the topic.
-    pub(crate) fn partition(&self, topic: &str) -> PartitionRegistration {
+    pub fn partition(&self, topic: &str) -> PartitionRegistration {
         let image = self.image();
         PartitionRegistration::clone(&image.topic(topic).expect("created").partitions[0])
     }
 
-    pub(crate) fn first_partition_of(&self, topic: &str) -> TopicPartition {
+    pub fn first_partition_of(&self, topic: &str) -> TopicPartition {
         let topic = self.image().topic(topic).expect("created").id;
         TopicPartition {
             topic,
@@ -235,7 +238,7 @@ impl Cluster {
     }
 
     /// The command by which the partition's leader would propose this ISR now.
-    pub(crate) fn proposal(&self, topic: &str, isr: &[i32]) -> AlterPartition {
+    pub fn proposal(&self, topic: &str, isr: &[i32]) -> AlterPartition {
         let partition = self.partition(topic);
         let leader = partition.leader.expect("led");
         AlterPartition {
@@ -251,13 +254,13 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn set_isr(&mut self, topic: &str, isr: &[i32]) {
+    pub fn set_isr(&mut self, topic: &str, isr: &[i32]) {
         let change = self.proposal(topic, isr);
         self.done(Command::AlterPartition(change));
     }
 
     /// Starts to reassign the topic's first partition.
-    pub(crate) fn reassign(&mut self, topic: &str, target: &[i32]) -> Outcome {
+    pub fn reassign(&mut self, topic: &str, target: &[i32]) -> Outcome {
         let (partition, target) = (self.first_partition_of(topic), ids(target));
         self.apply(Command::BeginReassignment(vec![Move {
             partition,
@@ -267,7 +270,7 @@ impl Cluster {
     }
 
     /// Tries to complete the reassignment of the topic's first partition.
-    pub(crate) fn complete(&mut self, topic: &str) -> Outcome {
+    pub fn complete(&mut self, topic: &str) -> Outcome {
         let (partition, partition_epoch) = (
             self.first_partition_of(topic),
             self.partition(topic).partition_epoch,

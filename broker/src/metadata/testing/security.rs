@@ -1,17 +1,22 @@
 //! An example of each command of cluster version 3.
 
-use crate::ids::{BrokerEpoch, NodeId};
-use crate::metadata::{Command, Endpoint};
-use crate::security::Principal;
-use crate::security::acl::{
+use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::security::Principal;
+use chronik_base::security::acl::{
     AccessControlEntry, AclBinding, AclBindingFilter, AclOperation, AclPermissionType, PatternType,
     ResourcePattern, ResourceType,
 };
-use crate::security::quota::{EntityName, QuotaAlteration, QuotaEntity, QuotaKey, QuotaValue};
-use crate::security::scram::{MockSaltKey, ScramAlteration, ScramCredential, ScramMechanism};
+use chronik_base::security::quota::{
+    EntityName, QuotaAlteration, QuotaEntity, QuotaKey, QuotaValue,
+};
+use chronik_base::security::scram::{
+    MockSaltKey, ScramAlteration, ScramCredential, ScramMechanism,
+};
+
+use crate::metadata::{Command, Endpoint};
 
 /// `epoch` is the broker epoch of node 3.
-pub(crate) fn security_commands(epoch: BrokerEpoch) -> [Command; 4] {
+pub fn security_commands(epoch: BrokerEpoch) -> [Command; 4] {
     let outer = Endpoint {
         host: "outer".to_owned(),
         port: 9094,

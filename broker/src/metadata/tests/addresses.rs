@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use chronik_base::ids::NodeId;
 use proptest::prelude::*;
 
-use crate::ids::NodeId;
 use crate::metadata::fill::{FillError, fill_moves};
 use crate::metadata::placement::place_in;
 use crate::metadata::testing::{Cluster, node};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_base::ids::{PartitionIndex, TopicPartition};
 use proptest::prelude::*;
 
-use crate::ids::{PartitionIndex, TopicPartition};
 use crate::metadata::testing::{Cluster, ids};
 use crate::metadata::{Command, Move, Topic, snapshot};
 

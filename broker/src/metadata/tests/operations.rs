@@ -1,7 +1,8 @@
 //! Tests of the commands for operating a cluster: stops, elections, reassignments, drains and
 //! leases.
 
-use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition};
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition};
+
 use crate::metadata::testing::{Cluster, ids, node};
 use crate::metadata::{Command, Drain, ElectionKind, Move, Outcome, Refused};
 

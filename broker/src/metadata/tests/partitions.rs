@@ -1,9 +1,10 @@
 //! Tests of the commands for topics, ISRs and registrations, and of the replication rules that
 //! `apply` enforces.
 
-use crate::ids::{
+use chronik_base::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, ProducerId, TopicId,
 };
+
 use crate::metadata::image::MAX_DELETED_TOPICS;
 use crate::metadata::testing::{Cluster, ids, node};
 use crate::metadata::{

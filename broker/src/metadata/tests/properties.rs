@@ -1,9 +1,11 @@
 //! Properties of the state machine for random logs: it is deterministic and total, keeps its
 //! invariants, and survives a snapshot.
 
+use chronik_base::ids::{
+    BrokerEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+};
 use proptest::prelude::*;
 
-use crate::ids::{BrokerEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
 use crate::metadata::testing::node;
 use crate::metadata::{
     AlterPartition, ClusterVersion, Command, ConfigResource, ElectionKind, Feature, FeatureUpdate,
@@ -55,8 +57,10 @@ fn alter_partition(image: &Image, choice: Choice) -> AlterPartition {
         partition: id,
         leader,
         leader_broker_epoch: epoch(image, leader, stale),
-        leader_epoch: is.map_or(crate::ids::LeaderEpoch::FIRST, |is| is.leader_epoch),
-        partition_epoch: is.map_or(crate::ids::PartitionEpoch::FIRST, |is| is.partition_epoch),
+        leader_epoch: is.map_or(chronik_base::ids::LeaderEpoch::FIRST, |is| is.leader_epoch),
+        partition_epoch: is.map_or(chronik_base::ids::PartitionEpoch::FIRST, |is| {
+            is.partition_epoch
+        }),
         isr: all
             .into_iter()
             .enumerate()
@@ -194,7 +198,7 @@ fn complete_reassignment(image: &Image, asked: TopicPartition) -> Command {
         .partitions()
         .find(|(_, partition)| partition.reassignment.is_some());
     let (partition, partition_epoch) = moving.map_or(
-        (asked, crate::ids::PartitionEpoch::FIRST),
+        (asked, chronik_base::ids::PartitionEpoch::FIRST),
         |(id, partition)| (id, partition.partition_epoch),
     );
     Command::CompleteReassignment {

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::ids::{BrokerEpoch, NodeId};
+use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::security::acl::{AclBindingFilter, PatternFilter};
+use chronik_base::security::scram::MockSaltKey;
+
 use crate::metadata::testing::{Cluster, node, security_commands};
 use crate::metadata::{
     ClusterVersion, Command, Endpoint, Image, ListenerId, Outcome, Refused, State, snapshot,
 };
-use crate::security::acl::{AclBindingFilter, PatternFilter};
-use crate::security::scram::MockSaltKey;
 
 fn secured_cluster() -> Cluster {
     let mut cluster = Cluster::of(4);

@@ -8,7 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::NodeId;
+use chronik_base::ids::NodeId;
+
 use crate::metadata::{Member, TargetRole, VotingRole};
 
 /// A change of Raft's configuration, or the step that must come before it.

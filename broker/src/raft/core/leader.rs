@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
 use raft::eraftpb::{ConfChange, ConfChangeType};
 use raft::{ProgressState, StateRole};
 
 use super::conf_change::{self, MemberProgress, MembershipChange};
 use super::election::ELECTION_TICKS;
 use super::{MemberContact, RaftCore, TICK};
-use crate::ids::NodeId;
 use crate::metadata::{PeerStatus, RaftRole, RaftStatus};
 use crate::raft::raft_id::RaftId;
 

@@ -12,6 +12,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::disk::Disk;
+use election::{ELECTION_TICKS, FailoverCampaigns, HEARTBEAT_TICKS};
 use futures::future::BoxFuture;
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole, Storage as _};
@@ -23,10 +26,7 @@ use super::raft_id::{RaftId, voting_roles};
 use super::stats::RaftStats;
 use super::storage::reserve_file::ReserveFile;
 use super::storage::{RaftLimits, RaftWalStorage};
-use crate::ids::NodeId;
-use crate::io::disk::Disk;
 use crate::metadata::{Image, State, VotingRole, snapshot};
-use election::{ELECTION_TICKS, FailoverCampaigns, HEARTBEAT_TICKS};
 
 mod conf_change;
 mod election;

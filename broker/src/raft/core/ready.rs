@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use chronik_base::ids::{NodeId, TopicPartition};
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChange, ConfChangeV2, ConfState, Entry, EntryType, HardState, Message, Snapshot,
@@ -10,7 +11,6 @@ use raft::eraftpb::{
 use raft::{INVALID_ID, StateRole};
 
 use super::{CoreOutput, RaftCore};
-use crate::ids::{NodeId, TopicPartition};
 use crate::metadata::{Command, ElectionKind, Outcome, ProposeError, State, codec, snapshot};
 use crate::raft::error::RaftError;
 use crate::raft::proposals::ProposalId;

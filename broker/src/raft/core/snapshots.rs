@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use chronik_base::io::disk::Disk;
 use raft::Storage as _;
 use raft::eraftpb::ConfState;
 
 use super::RaftCore;
-use crate::io::disk::Disk;
 use crate::metadata::{Image, snapshot};
 use crate::raft::error::RaftError;
 use crate::raft::storage::snapshot_file::{self, SnapshotFile};

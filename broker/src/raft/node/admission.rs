@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::flood::RateLimitedLog;
 use tokio::sync::oneshot;
 
 use super::RaftNode;
-use crate::ids::NodeId;
-use crate::io::flood::RateLimitedLog;
 use crate::metadata::{
     Command, Member, MetadataPlane as _, Outcome, ProposeError, Refused, TargetRole,
 };

@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::io::net::Network;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::io::net::Network;
 use crate::metadata::{Image, Member};
 use crate::raft::discovery::{DiscoveryClient, ProbeAnswer};
 use crate::raft::driver::{FatalHandler, LeaderAndTerm};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::ids::NodeId;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{broadcast, oneshot, watch};
 
 use super::RaftNode;
-use crate::ids::NodeId;
 use crate::metadata::heartbeat::{HeartbeatError, HeartbeatFuture};
 use crate::metadata::membership::MembershipFuture;
 use crate::metadata::{

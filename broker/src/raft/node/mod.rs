@@ -12,6 +12,12 @@ use std::thread::JoinHandle;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use chronik_base::ids::NodeId;
+use chronik_base::io::clock::Clock;
+use chronik_base::io::disk::Disk;
+use chronik_base::io::net::Network;
+use chronik_base::io::rng::Rng;
+use known_members::KnownMembers;
 use parking_lot::Mutex;
 use raft::eraftpb::Message;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -27,16 +33,10 @@ use super::raft_id::RaftId;
 use super::stats::RaftStats;
 use super::storage::{RaftLimits, RaftWalStorage};
 use super::transport::Transport;
-use crate::ids::NodeId;
-use crate::io::clock::Clock;
-use crate::io::disk::Disk;
-use crate::io::net::Network;
-use crate::io::rng::Rng;
 use crate::metadata::{
     ClusterVersion, Command, FullDisks, HeartbeatSink, Image, Member, Outcome, RaftStatus, State,
     snapshot,
 };
-use known_members::KnownMembers;
 
 pub(super) mod admission;
 mod known_members;

@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::ids::NodeId;
+use chronik_base::io::flood::RateLimitedLog;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use super::{RaftNode, units_of};
-use crate::ids::NodeId;
-use crate::io::flood::RateLimitedLog;
 use crate::metadata::{
     Command, FullDisks, Image, MetadataPlane, Outcome, Proposal, ProposeError, Refused, codec,
 };

@@ -7,14 +7,13 @@
 mod frames;
 pub mod proto;
 
-use uuid::Uuid;
-
-use crate::ids::NodeId;
-use crate::io::net::{Expected, PeerIdentity};
-use crate::metadata::{ClusterVersion, Member};
-
+use chronik_base::ids::NodeId;
+use chronik_base::io::net::{Expected, PeerIdentity};
 pub(super) use frames::{MessageAssembler, frames_of};
 pub(super) use proto::*;
+use uuid::Uuid;
+
+use crate::metadata::{ClusterVersion, Member};
 
 /// This process, as it introduces itself to its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use chronik_base::io::disk::{Disk, create_dir_durably};
 use raft::eraftpb::ConfState;
 
 use super::RaftWalStorage;
 use super::replay::EntryId;
 use super::snapshot_file::{self, SnapshotFile};
-use crate::io::disk::{Disk, create_dir_durably};
 use crate::raft::error::RaftError;
 
 /// The snapshot that a new group starts from. It is at index 1, not 0, so that every node that

@@ -15,16 +15,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::io::disk::Disk;
+use chronik_base::io::flood::RateLimitedLog;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
-
-use super::error::RaftError;
-use crate::io::disk::Disk;
-use crate::io::flood::RateLimitedLog;
 use replay::{EntryId, ReplayedLog, encode_entry};
 use reserve_file::ReserveFile;
 use segments::LogSegments;
 use snapshot_file::SnapshotFile;
+
+use super::error::RaftError;
 
 mod first_snapshot;
 mod limits;

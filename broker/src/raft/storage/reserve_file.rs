@@ -10,9 +10,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_base::io::disk::{Disk, OpenMode, create_filled_with_zeros, remove_if_there};
 use parking_lot::Mutex;
 
-use crate::io::disk::{Disk, OpenMode, create_filled_with_zeros, remove_if_there};
 use crate::raft::error::RaftError;
 
 /// Name of the file in the folder of the metadata.

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
 use prost::Message as _;
 
 use super::proto;
 use super::record::{self, HEADER_BYTES, LogEnd};
 use super::reserve_file::ReserveFile;
-use crate::io::disk::{Disk, DiskFile, OpenMode};
 use crate::raft::error::RaftError;
 
 const EXTENSION: &str = ".log";

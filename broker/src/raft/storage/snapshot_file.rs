@@ -5,12 +5,12 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
 use prost::Message as _;
 use raft::eraftpb::ConfState;
 
 use super::proto;
 use super::record::crc;
-use crate::io::disk::{Disk, OpenMode, remove_if_there};
 use crate::raft::error::RaftError;
 
 const EXTENSION: &str = ".snapshot";

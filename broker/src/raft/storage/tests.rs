@@ -4,6 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::io::disk::sim::{Operation, SimDisk};
+use chronik_base::io::disk::{Disk, OpenMode};
 use proptest::prelude::*;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use raft::{GetEntriesContext, Storage as _};
@@ -12,8 +14,6 @@ use super::reserve_file::ReserveFile;
 use super::segments::LogSegments;
 use super::snapshot_file::{self, SnapshotFile};
 use super::{RaftLimits, RaftWalStorage, proto};
-use crate::io::disk::sim::{Operation, SimDisk};
-use crate::io::disk::{Disk, OpenMode};
 use crate::raft::error::RaftError;
 
 mod disk_errors;

@@ -3,11 +3,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::rng::Rng;
+
 use super::testing::{Process, TestCluster};
 use super::{set, three_voters};
-use crate::ids::NodeId;
-use crate::io::disk::sim::SimDisk;
-use crate::io::rng::Rng;
 use crate::metadata::{Image, Membership as _, MetadataPlane as _, Outcome, VotingRole};
 use crate::raft::bootstrap::rejoin;
 use crate::raft::member_list::MemberList;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use chronik_base::io::disk::sim::SimDisk;
+
 use super::testing::{ALL_NODES, TestCluster};
 use super::{id, leader_of, set, start_all, three_voters};
-use crate::io::disk::sim::SimDisk;
 use crate::metadata::{
     Command, Membership as _, MetadataPlane as _, Outcome, PeerStatus, RaftRole, Refused,
     VotingRole,

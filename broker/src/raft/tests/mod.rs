@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::ids::NodeId;
-use crate::io::disk::sim::SimDisk;
+use chronik_base::ids::NodeId;
+use chronik_base::io::disk::sim::SimDisk;
+use testing::{Process, TestCluster};
+
 use crate::metadata::{Command, ConfigResource, Membership as _, MetadataPlane as _};
 use crate::raft::LocalNode;
-use testing::{Process, TestCluster};
 
 mod data_folders;
 mod joining;

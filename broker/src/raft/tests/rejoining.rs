@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::rng::Rng;
+
 use super::testing::{Process, TestCluster};
 use super::{id, leader_of, three_voters};
-use crate::io::disk::sim::SimDisk;
-use crate::io::rng::Rng;
 use crate::metadata::{Membership as _, MetadataPlane as _, VotingRole};
 use crate::raft::bootstrap::rejoin;
 use crate::raft::{BootstrapError, BootstrapPeers, LocalNode};

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::io::net::Network as _;
+use chronik_base::io::net::real::RealNetwork;
+
 use super::testing::{SlowNetwork, TestCluster};
 use super::{id, leader_of, set, start_all, three_voters};
-use crate::io::net::Network as _;
-use crate::io::net::real::RealNetwork;
 use crate::metadata::{
     ClusterVersion, Command, ConfigResource, Membership as _, MembershipError, MetadataPlane as _,
     Outcome, ProposeError, Refused,

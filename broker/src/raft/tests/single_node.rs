@@ -4,16 +4,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::clock::SystemClock;
+use chronik_base::io::disk::Disk as _;
+use chronik_base::io::disk::sim::{Operation, SimDisk};
+use chronik_base::io::net::real::RealNetwork;
+use chronik_base::io::rng::Rng;
 use parking_lot::Mutex;
 
 use super::set;
 use super::testing::limits;
-use crate::ids::NodeId;
-use crate::io::clock::SystemClock;
-use crate::io::disk::Disk as _;
-use crate::io::disk::sim::{Operation, SimDisk};
-use crate::io::net::real::RealNetwork;
-use crate::io::rng::Rng;
 use crate::metadata::testing::{downgrade, node};
 use crate::metadata::{
     ClusterVersion, Command, ConfigResource, Feature, Membership as _, MetadataPlane as _, Outcome,
@@ -103,8 +103,8 @@ async fn what_is_proposed_in_one_term_is_taken_in_no_other() {
     plane.shutdown();
 }
 
-fn topic() -> crate::ids::TopicId {
-    crate::ids::TopicId::from_uuid(uuid::Uuid::from_u128(1)).expect("not nil")
+fn topic() -> chronik_base::ids::TopicId {
+    chronik_base::ids::TopicId::from_uuid(uuid::Uuid::from_u128(1)).expect("not nil")
 }
 
 #[tokio::test]

@@ -7,6 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::clock::SystemClock;
+use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::grpc;
+use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
+use chronik_base::io::rng::Rng;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
@@ -15,12 +21,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use uuid::Uuid;
 
-use crate::ids::NodeId;
-use crate::io::clock::SystemClock;
-use crate::io::disk::sim::SimDisk;
-use crate::io::grpc;
-use crate::io::net::{Connection, Listener, Network, NetworkFuture};
-use crate::io::rng::Rng;
 use crate::metadata::{ClusterVersion, Command, MetadataPlane as _, Outcome, VotingRole};
 use crate::raft::{
     BootstrapAction, BootstrapError, BootstrapPeers, LocalNode, PeersService, RaftLimits, RaftNode,

@@ -9,6 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use chronik_base::ids::NodeId;
+use chronik_base::io::grpc;
+use chronik_base::io::net::Network;
+use chronik_base::io::rng::Rng;
 use raft::eraftpb::{Message, MessageType};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::Instant;
@@ -16,10 +20,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::ids::NodeId;
-use crate::io::grpc;
-use crate::io::net::Network;
-use crate::io::rng::Rng;
 use crate::raft::driver_input::{DriverInput, DriverInputSender};
 use crate::raft::peers::peers_client::PeersClient;
 use crate::raft::peers::{LocalNode, MemberId, RaftFrame, frames_of, is_refusal};

@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
+use chronik_base::ids::NodeId;
+use chronik_base::io::net::Network;
+use chronik_base::io::rng::Rng;
+use connection::{ConnectionContext, PeerConnection};
 use parking_lot::Mutex;
 use raft::eraftpb::{Message, MessageType};
 use tokio::sync::{broadcast, mpsc};
@@ -18,11 +22,7 @@ use super::driver_input::DriverInputSender;
 use super::member_list::MemberList;
 use super::peers::{LocalNode, MemberId};
 use super::raft_id::RaftId;
-use crate::ids::NodeId;
-use crate::io::net::Network;
-use crate::io::rng::Rng;
 use crate::metadata::Member;
-use connection::{ConnectionContext, PeerConnection};
 
 mod connection;
 #[cfg(test)]

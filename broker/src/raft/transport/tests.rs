@@ -4,13 +4,13 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use chronik_base::io::grpc;
+use chronik_base::io::net::{Connection, Listener, NetworkFuture};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 
 use super::*;
-use crate::io::grpc;
-use crate::io::net::{Connection, Listener, NetworkFuture};
 use crate::metadata::TargetRole;
 use crate::raft::driver_input::DriverInput;
 use crate::raft::peers_service::PeersService;

@@ -26,9 +26,9 @@
 
 use std::fmt;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
 use uuid::Uuid;
 
-use crate::ids::{BrokerEpoch, NodeId, TopicPartition};
 use crate::stream::replication::{
     FollowerOffsets, FollowerState, LeaderOffsets, RejectReason, ReplicatedBatch, ResumePoint,
     SessionId,

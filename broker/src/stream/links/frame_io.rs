@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::io::IoSlice;
 
 use bytes::{Buf, Bytes, BytesMut};
+use chronik_base::io::net::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use super::codec;
 use super::error::LinkError;
 use super::frame::Frame;
-use crate::io::net::Stream;
 
 /// The buffer grows by this much at a time, however long a frame claims to be: memory is taken only
 /// as bytes arrive.

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::io::net::PeerIdentity;
 use uuid::Uuid;
 
 use super::frame::{BrokerIdentity, Hello};
-use crate::ids::{BrokerEpoch, NodeId};
-use crate::io::net::PeerIdentity;
 use crate::metadata::{Image, Node};
 
 /// Limits connecting and the handshake together.

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::net::Network;
+use chronik_base::io::net::real::RealNetwork;
+use chronik_base::io::net::tls::TlsNetwork;
+use chronik_base::io::net::tls::testing::Authority;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -18,11 +23,6 @@ use super::testing::{
     session,
 };
 use super::{LinkMetrics, LocalBroker, WalReceiver, WalSenderOptions, WalSenders};
-use crate::ids::NodeId;
-use crate::io::net::Network;
-use crate::io::net::real::RealNetwork;
-use crate::io::net::tls::TlsNetwork;
-use crate::io::net::tls::testing::Authority;
 use crate::metadata::testing::node as registration;
 use crate::metadata::{Command, Image, Move, NewTopic, State};
 use crate::stream::replication::RejectReason;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::Partition;
-use crate::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
 use crate::log::{
     AppendError, AppendOrigin, LogAppendInfo, LogAppendRequest, Offloadable, VerificationGuard,
 };
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 use crate::planted_bugs::{PlantedBug, is_planted};
 use crate::stream::waiters::PendingAck;
 use crate::stream::{AckWaiter, PartitionError};
@@ -206,7 +206,7 @@ impl Partition {
             }
 
             fn fails_below_minimum(&self) -> bool {
-                #[cfg(test)]
+                #[cfg(any(test, feature = "testing"))]
                 if is_planted(PlantedBug::AcceptedRecordForgotten) {
                     return true;
                 }

@@ -1,10 +1,10 @@
 //! DeleteRecords (KIP-107). The leader moves its log start, and its followers take it over with the
 //! leader's offsets. The low watermark shows how far all replicas have deleted.
 
+use chronik_base::ids::{NodeId, Offset};
 use tokio::sync::futures::Notified;
 
 use super::Partition;
-use crate::ids::{NodeId, Offset};
 use crate::stream::PartitionError;
 
 impl Partition {

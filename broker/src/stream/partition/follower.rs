@@ -4,10 +4,11 @@
 use std::sync::Weak;
 use std::time::Duration;
 
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
+
 use super::Partition;
 use super::high_watermark::DueWaiters;
 use super::state::StreamingSession;
-use crate::ids::{LeaderEpoch, NodeId, Offset};
 use crate::log::{AppendError, LogError};
 use crate::stream::replication::{
     AckSink, FollowerState, LeaderOffsets, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
@@ -160,7 +161,7 @@ impl Partition {
         };
         if let Ok(end) = appended {
             session.appended(end);
-            #[cfg(test)]
+            #[cfg(any(test, feature = "testing"))]
             if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::AckBeforeFlush)
                 && let Some(follower) = self.state.lock().follower_mut()
                 && let Some(streaming) = follower.streaming.clone()

@@ -1,8 +1,9 @@
 //! How flushes and a full disk move the high watermark, and which waiters they end.
 
+use chronik_base::ids::Offset;
+
 use super::Partition;
 use super::state::{ReplicaState, Role, StreamingSession};
-use crate::ids::Offset;
 use crate::log::{AppendError, LogListener};
 use crate::stream::PartitionError;
 use crate::stream::replication::RejectReason;

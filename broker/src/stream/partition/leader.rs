@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
+
 use super::Partition;
 use super::state::ReplicaState;
-use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use crate::log::{FetchIsolation, LogReadRequest, trim_empty_batch};
 use crate::metadata::{AlterPartition, Image, Node};
 use crate::stream::append_subscribers::{AppendSubscribers, split_batches};

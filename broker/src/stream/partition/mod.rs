@@ -24,6 +24,7 @@ mod state;
 
 use std::sync::{Arc, Weak};
 
+use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -33,7 +34,6 @@ use self::state::{ReplicaState, Role};
 use super::PartitionError;
 use super::follower_session::FollowerSession;
 use super::signals::ReplicaSignals;
-use crate::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
 use crate::log::Log;
 use crate::wal::GroupCommitWal;
 

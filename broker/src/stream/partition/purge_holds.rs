@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
+
 use super::Partition;
 use super::state::{LeaderRole, ReplicaState};
-use crate::ids::{LeaderEpoch, NodeId, Offset};
 use crate::stream::replication::{NotLeading, ResumePoint};
 
 impl Partition {
@@ -84,7 +85,7 @@ impl Partition {
 /// Whether a follower has all committed records, and so everything that compaction can have reached.
 /// It may be elected, so it must keep its log even if the purged end is only an upper bound.
 fn is_exempt(leader: &LeaderRole, follower: NodeId) -> bool {
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::StaleReplicaResumes) {
         return true;
     }
@@ -97,10 +98,11 @@ fn is_exempt(leader: &LeaderRole, follower: NodeId) -> bool {
 mod tests {
     use std::sync::Arc;
 
+    use chronik_base::ids::BrokerEpoch;
+    use chronik_base::record::batch::set_offset_and_epoch;
+
     use super::*;
-    use crate::ids::BrokerEpoch;
     use crate::log::EpochEntry;
-    use crate::record::batch::set_offset_and_epoch;
     use crate::stream::replication::{FollowerOffsets, FollowerState};
     use crate::stream::testing::{TestNode, batch, follow, lead, registration};
     use crate::wal::Admission;

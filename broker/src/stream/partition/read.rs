@@ -2,8 +2,9 @@
 
 use std::sync::Weak;
 
+use chronik_base::ids::Offset;
+
 use super::Partition;
-use crate::ids::Offset;
 use crate::log::{FetchIsolation, LogOffsets, LogReadRequest, ReadBatches, ReadError};
 use crate::stream::{DataWaiter, PartitionError};
 

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use chronik_base::ids::LeaderEpoch;
+
 use super::Partition;
 use super::high_watermark::DueWaiters;
 use super::state::{FollowerRole, LeaderRole, ReplicaState, Role};
-use crate::ids::LeaderEpoch;
 use crate::log::LogConfig;
 use crate::metadata::PartitionRegistration;
 use crate::stream::append_subscribers::AppendSubscribers;
@@ -212,7 +213,7 @@ impl Partition {
 /// Fails the appends that wait for an acknowledgement (rule 9). The next leader may give their
 /// offsets to other records, and those must not acknowledge them.
 fn fail_waiters(state: &mut ReplicaState, due: &mut DueWaiters) {
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::WaiterSurvivesEpoch) {
         return;
     }

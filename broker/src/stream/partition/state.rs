@@ -3,7 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartition};
+
 use crate::log::LogOffsets;
 use crate::stream::PartitionError;
 use crate::stream::append_subscribers::AppendSubscribers;

@@ -4,15 +4,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset, ProducerEpoch, ProducerId};
+use chronik_base::record::{BatchBuilder, Compression};
 
 use super::*;
-use crate::ids::{BrokerEpoch, NodeId, Offset, ProducerEpoch, ProducerId};
 use crate::log::{
     AppendError, AppendOrigin, EpochEntry, FetchIsolation, LogConfig, LogListener, LogReadRequest,
     ReadError,
 };
 use crate::metadata::{Command, MetadataPlane as _, PartitionRegistration, Reassignment};
-use crate::record::{BatchBuilder, Compression};
 use crate::stream::replication::{
     AckSink, FollowerOffsets, NotLeading, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
 };
@@ -697,7 +697,7 @@ fn txn_rule_1_a_coordinator_waits_through_a_small_isr_for_the_commit_or_another_
 /// A batch as it is stored in a leader's log.
 fn placed(records: usize, base: i64, epoch: i32) -> Bytes {
     let mut bytes = batch(records).to_vec();
-    crate::record::batch::set_offset_and_epoch(
+    chronik_base::record::batch::set_offset_and_epoch(
         &mut bytes,
         Offset::new(base),
         LeaderEpoch::new(epoch),

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
+use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+
 use super::{LeadershipEvent, ReplicaManager, ReplicaMap, TopicReplicas};
-use crate::ids::{PartitionIndex, TopicId, TopicPartition};
 use crate::log::{LogConfig, LogError};
 use crate::metadata::{ConfigResource, Image, PartitionRegistration, Topic, TopicChange};
 use crate::stream::Partition;

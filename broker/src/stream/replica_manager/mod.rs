@@ -11,6 +11,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use chronik_base::ids::{
+    BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition,
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -18,7 +21,6 @@ use self::image_changes::ImageChanges;
 pub use self::offline::resign_offline_replicas;
 use super::signals::ReplicaSignals;
 use super::{LeadershipListener, Partition, TopicSettings};
-use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
 use crate::log::{LogError, LogManager};
 use crate::metadata::{ClusterVersion, Image};
 use crate::wal::GroupCommitWal;

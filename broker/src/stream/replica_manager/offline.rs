@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
+use chronik_base::ids::TopicPartition;
 use futures::future::join_all;
 
 use super::ReplicaManager;
-use crate::ids::TopicPartition;
 use crate::metadata::{AlterPartition, Command, MetadataPlane, Outcome, ProposeError};
 use crate::stream::isr_maintenance::REPLY_TIMEOUT;
 

@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Weak};
 
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::ReplicaManager;
-use crate::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use crate::stream::Partition;
 use crate::stream::replication::{
     AckSink, AppendSubscriber, FollowerOffsets, FollowerReplicas, FollowerState, LeaderOffsets,

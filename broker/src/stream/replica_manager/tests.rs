@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use chronik_base::ids::{Offset, PartitionIndex};
+use chronik_base::io::disk::Disk as _;
 use futures::FutureExt;
 
 use super::*;
-use crate::ids::{Offset, PartitionIndex};
-use crate::io::disk::Disk as _;
 use crate::log::{AppendOrigin, LogAppendRequest, LogConfig};
 use crate::metadata::testing::InMemoryMetadata;
 use crate::metadata::{
@@ -317,8 +317,12 @@ fn node_with_stray_log() -> TestNode {
 /// Makes the next attempt to set a log aside fail with a full disk.
 fn fail_to_set_aside(node: &TestNode) {
     const ENOSPC: i32 = 28;
-    node.disk
-        .fail(crate::io::disk::sim::Operation::Create, "stray", 1, ENOSPC);
+    node.disk.fail(
+        chronik_base::io::disk::sim::Operation::Create,
+        "stray",
+        1,
+        ENOSPC,
+    );
 }
 
 #[test]

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use parking_lot::Mutex;
 
 use super::node::Member;
-use crate::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use crate::stream::ReplicaManager;
 use crate::stream::replication::{
     AckSink, AppendSubscriber, FollowerOffsets, FollowerReplicas, FollowerState, LeaderOffsets,

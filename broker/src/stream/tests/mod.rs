@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{
+    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
+};
+use chronik_base::io::disk::sim::SimDisk;
 use parking_lot::Mutex;
 
 use self::link::Link;
 use self::node::Member;
-use crate::ids::{
-    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
-};
-use crate::io::disk::sim::SimDisk;
 use crate::metadata::testing::node;
 use crate::metadata::{
     AlterPartition, Command, ConfigResource, Image, NewTopic, Outcome, State, snapshot,

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset};
+use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
+use chronik_base::record::records::Records;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::ids::{BrokerEpoch, NodeId, Offset};
-use crate::io::disk::sim::SimDisk;
 use crate::log::{FetchIsolation, LogConfig, LogManager, LogReadRequest};
 use crate::metadata::Image;
-use crate::record::batch::{BatchHeader, HEADER_BYTES};
-use crate::record::records::Records;
 use crate::stream::testing::{FixedSettings, open_logs};
 use crate::stream::{Partition, ReplicaManager};
 use crate::wal::{Durability, GroupCommitWal, Stepper, WalOptions};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use chronik_base::ids::Offset;
+
 use super::{Cluster, LAG_MAX};
-use crate::ids::Offset;
 use crate::stream::testing::read;
 use crate::stream::{Acks, PartitionError};
 
@@ -247,7 +248,7 @@ fn rule_13_followers_show_what_is_committed() {
         let replica = cluster.replica(member).expect("it runs");
         let read = read(&replica, 0).expect("readable");
         assert_eq!(
-            read.end.map(crate::ids::Offset::get),
+            read.end.map(chronik_base::ids::Offset::get),
             Some(1),
             "node {member}"
         );
@@ -310,7 +311,7 @@ fn rule_4_one_whose_log_ends_before_its_leaders_begins_starts_there() {
     let leader = cluster.replica(0).expect("it runs");
     leader
         .log()
-        .delete_records(crate::ids::Offset::new(6))
+        .delete_records(chronik_base::ids::Offset::new(6))
         .expect("they are committed");
     cluster.restart(2, false);
     cluster.settle();
@@ -364,7 +365,7 @@ fn rule_3_a_member_of_the_isr_whose_records_are_all_deleted_keeps_its_end() {
         let deleted = cluster.replica(2).expect("it runs");
         deleted
             .log()
-            .delete_records(crate::ids::Offset::new(5))
+            .delete_records(chronik_base::ids::Offset::new(5))
             .expect("they are committed");
         assert_eq!(deleted.offsets().log_start.get(), 5);
         cluster.crash(0, None);

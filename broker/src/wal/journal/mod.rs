@@ -24,10 +24,9 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use chronik_base::io::disk::BLOCK_BYTES;
+use chronik_base::io::disk::aligned::AlignedBuffer;
 use crc_fast::CrcAlgorithm;
-
-use crate::io::disk::BLOCK_BYTES;
-use crate::io::disk::aligned::AlignedBuffer;
 
 /// Rounds start at multiples of this number of bytes.
 pub const ALIGNMENT: u64 = BLOCK_BYTES;

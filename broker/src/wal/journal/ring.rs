@@ -14,11 +14,12 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{ALIGNMENT, Encoder, HEADER_BYTES, MAX_PATH_BYTES, Position, RoundHeader};
-use crate::io::disk::{
+use chronik_base::io::disk::{
     Disk, DiskFile, OpenMode, create_filled_with_zeros, is_full_error, is_out_of_descriptors,
     remove_if_there, write_zeros,
 };
+
+use super::{ALIGNMENT, Encoder, HEADER_BYTES, MAX_PATH_BYTES, Position, RoundHeader};
 
 /// Size of the first journal file of a new node. It is small so that the first acknowledgement does
 /// not wait until a large file is filled with zeros.
@@ -343,9 +344,10 @@ impl JournalRing {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::io::disk::ZERO_CHUNK;
+    use chronik_base::io::disk::sim::{Operation, SimDisk};
+
     use super::*;
-    use crate::io::disk::ZERO_CHUNK;
-    use crate::io::disk::sim::{Operation, SimDisk};
 
     const EIO: i32 = 5;
 

@@ -2,9 +2,10 @@
 
 use std::io::ErrorKind;
 
+use chronik_base::io::disk::ReadAt as _;
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::ReadAt as _;
-use crate::io::disk::sim::Operation;
 
 /// Blocks the first such operation of `work` on the file, and calls `read` meanwhile. The disk panics
 /// if `read` does not return.

@@ -1,8 +1,9 @@
 //! Tests of deferred writes: appends that are in the journal and not yet in their file.
 
+use chronik_base::io::disk::ReadAt;
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::ReadAt;
-use crate::io::disk::sim::Operation;
 
 const RESERVE_FILE: &str = "/data/wal/__commit/ballast";
 const DEFERRED: u64 = 64 << 10;

@@ -1,7 +1,8 @@
 //! Tests of the WAL while no file descriptor is free.
 
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::sim::Operation;
 
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;

@@ -3,10 +3,10 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 
+use chronik_base::io::disk::real::RealDisk;
 use rustix::fs::OFlags;
 
 use super::*;
-use crate::io::disk::real::RealDisk;
 
 /// Number of bytes that this thread has written to disks; `None` if the kernel doesn't count them.
 fn written() -> Option<u64> {

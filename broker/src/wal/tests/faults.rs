@@ -1,7 +1,8 @@
 //! Tests of failing disks, full disks and crashes.
 
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::sim::Operation;
 use crate::wal::WalError;
 
 const EIO: i32 = 5;

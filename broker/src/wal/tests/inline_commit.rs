@@ -3,12 +3,12 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use chronik_base::io::disk::sim::Operation;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use super::*;
-use crate::io::disk::sim::Operation;
 use crate::wal::{EventLoops, WalError, WalRunMode};
 
 /// Ends a test that would hang.
@@ -222,7 +222,7 @@ async fn every_append_is_flushed_and_survives_a_power_loss() {
                     writer.flushed().await;
                     if rng.random_bool(0.02) {
                         let (wal, file) = (writer.wal.clone(), writer.file.clone());
-                        let retired = crate::io::blocking(move || wal.retire(&file));
+                        let retired = chronik_base::io::blocking(move || wal.retire(&file));
                         retired.await.expect("retired");
                     }
                 }

@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::disk::{Disk, OpenMode};
 use parking_lot::Mutex;
 
 use super::{
     Admission, Append, Durability, FlushListener, GroupCommitWal, Refusal, Stepper, WalFile,
     WalOptions,
 };
-use crate::io::disk::sim::SimDisk;
-use crate::io::disk::{Disk, OpenMode};
 
 const DIR: &str = "/data/wal/__commit";
 

@@ -1,7 +1,8 @@
 //! Tests of a kernel whose `syncfs` reports no failed writeback.
 
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::sim::Operation;
 use crate::wal::WalError;
 use crate::wal::background::MAX_FILES_SYNCED_SINGLY;
 

@@ -3,9 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 
+use chronik_base::io::disk::real::RealDisk;
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::real::RealDisk;
-use crate::io::disk::sim::Operation;
 use crate::wal::{WalError, WalRunMode};
 
 /// A listener that sends each flushed token to a channel.

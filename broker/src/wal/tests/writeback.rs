@@ -2,8 +2,9 @@
 
 use std::io;
 
+use chronik_base::io::disk::sim::Operation;
+
 use super::*;
-use crate::io::disk::sim::Operation;
 use crate::wal::background::MAX_FILES_SYNCED_SINGLY;
 
 const STEP: usize = 1024;

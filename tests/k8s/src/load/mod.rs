@@ -10,11 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use clap::Args;
+pub use control::send_command;
 use parking_lot::Mutex;
 use rdkafka::ClientConfig;
 use serde::{Deserialize, Serialize};
-
-pub use control::send_command;
 
 /// The options of `chronik-load run`.
 #[derive(Debug, Clone, Args)]

@@ -8,8 +8,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_broker::io::net::real::RealNetwork;
-use chronik_broker::io::net::{Connection, Listener, Network, NetworkFuture};
+use chronik_base::io::net::real::RealNetwork;
+use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring;

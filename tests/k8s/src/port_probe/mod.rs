@@ -8,24 +8,23 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::io::grpc;
+use chronik_base::io::net::{Expected, Network as _};
 use chronik_broker::admin::ClaimedIdentity;
 use chronik_broker::admin::proto::DescribeClusterRequest;
 use chronik_broker::admin::proto::admin_client::AdminClient;
-use chronik_broker::ids::{BrokerEpoch, NodeId};
-use chronik_broker::io::grpc;
-use chronik_broker::io::net::{Expected, Network as _};
-use chronik_broker::raft::peers::proto;
-use chronik_broker::raft::peers::proto::peers_client::PeersClient;
-use chronik_broker::stream::links::codec::{self, MAX_HANDSHAKE_FRAME_BYTES};
-use chronik_broker::stream::links::frame::{BrokerIdentity, Frame, Hello, Lane};
+use chronik_core::raft::peers::proto;
+use chronik_core::raft::peers::proto::peers_client::PeersClient;
+use chronik_core::stream::links::codec::{self, MAX_HANDSHAKE_FRAME_BYTES};
+use chronik_core::stream::links::frame::{BrokerIdentity, Frame, Hello, Lane};
 use clap::Args;
+use connection::ProbeNetwork;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 use uuid::Uuid;
-
-use connection::ProbeNetwork;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 

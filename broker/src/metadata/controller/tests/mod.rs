@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chronik_base::ids::{BrokerEpoch, NodeId};
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use tokio::sync::{broadcast, watch};
@@ -12,7 +13,6 @@ use tokio::sync::{broadcast, watch};
 use super::decisions::{Controller, ControllerAction, ControllerTask};
 use super::drain_planner::{DrainBlocker, drain_blocker, next_drain_moves};
 use super::*;
-use crate::ids::{BrokerEpoch, NodeId};
 use crate::metadata::heartbeat::{
     DiskState, FullDisks, Heartbeat, HeartbeatFuture, HeartbeatLink, HeartbeatReply, HeartbeatSink,
 };

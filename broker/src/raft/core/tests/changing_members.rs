@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::ids::NodeId;
 use proptest::prelude::*;
 use raft::eraftpb::{EntryType, Message};
 use rand::rngs::StdRng;
@@ -11,7 +12,6 @@ use uuid::Uuid;
 
 use super::NOW;
 use super::group::{Group, admit, member};
-use crate::ids::NodeId;
 use crate::metadata::{Command, Outcome, RaftRole, VotingRole, codec};
 use crate::raft::core::election::ELECTION_TICKS;
 use crate::raft::raft_id::RaftId;

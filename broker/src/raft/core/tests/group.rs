@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::disk::sim::SimDisk;
 use raft::eraftpb::{Message, MessageType};
 use uuid::Uuid;
 
 use super::{NOW, SMALL, dir};
-use crate::ids::NodeId;
-use crate::io::disk::sim::SimDisk;
 use crate::metadata::{
     Command, Image, Member, Outcome, ProposeError, State, VotingRole, codec, snapshot,
 };

@@ -1,13 +1,13 @@
 //! Elections, ReadIndex requests, and that a run can be repeated. A test named `trap_…` covers a
 //! behaviour of raft-rs that is easy to get wrong.
 
+use chronik_base::ids::NodeId;
 use proptest::prelude::*;
 use raft::eraftpb::{Message, MessageType};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::group::{Group, admit};
-use crate::ids::NodeId;
 use crate::raft::core::election::ELECTION_TICKS;
 use crate::raft::error::RaftError;
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{NodeId, PartitionIndex, TopicPartition};
+use chronik_base::io::disk::sim::{Operation, SimDisk};
 use raft::Storage as _;
 
 use super::{NOW, SMALL, dir};
-use crate::ids::{NodeId, PartitionIndex, TopicPartition};
-use crate::io::disk::sim::{Operation, SimDisk};
 use crate::metadata::testing::{Cluster, ids, node};
 use crate::metadata::{
     Command, ConfigResource, ElectionKind, Image, NewTopic, Outcome, State, codec, snapshot,

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, ProducerId};
+use chronik_base::io::disk::sim::SimDisk;
 use proptest::prelude::*;
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -11,8 +13,6 @@ use rand::{Rng, SeedableRng};
 
 use super::single_node::{form, open, set, value};
 use super::{NOW, SMALL};
-use crate::ids::{BrokerEpoch, NodeId, ProducerId};
-use crate::io::disk::sim::SimDisk;
 use crate::metadata::testing::node;
 use crate::metadata::{Command, Image, Outcome, ProposeError, codec};
 use crate::raft::core::{CoreOutput, RaftCore};

@@ -1,6 +1,7 @@
 //! Why a frame, which is one message of the replication protocol, can't be decoded.
 
-use crate::ids::InvalidId;
+use chronik_base::ids::InvalidId;
+
 use crate::stream::links::frame::PROTOCOL_VERSION;
 
 /// Why bytes are not a valid frame. The link is closed, because nothing that follows can be trusted.

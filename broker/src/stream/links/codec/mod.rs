@@ -16,13 +16,12 @@ mod wire;
 mod tests;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use chronik_base::record::batch::LENGTH_OVERHEAD;
 use crc_fast::{CrcAlgorithm, Digest};
-
-use super::frame::Frame;
-use crate::record::batch::LENGTH_OVERHEAD;
+pub use error::FrameError;
 use wire::MAX_HEADER_BYTES;
 
-pub use error::FrameError;
+use super::frame::Frame;
 
 /// Bytes before the header.
 const PREFIX: usize = 12;

@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
 use proptest::prelude::*;
 
 use super::wire::{MAX_EPOCHS, MAX_REASON_BYTES};
 use super::*;
-use crate::ids::{LeaderEpoch, NodeId, Offset};
 use crate::log::EpochEntry;
 use crate::stream::links::frame::{Hello, Lane, PartitionAck, PartitionProgress};
 use crate::stream::links::testing::{identity, session};

@@ -9,12 +9,12 @@ use std::io::Write;
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::{Decode, Encode};
 use bytes::Bytes;
+use chronik_base::ids::{
+    BrokerEpoch, InvalidId, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
+};
 use uuid::Uuid;
 
 use super::error::FrameError;
-use crate::ids::{
-    BrokerEpoch, InvalidId, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
-};
 use crate::log::EpochEntry;
 use crate::stream::links::frame::{
     BrokerIdentity, Frame, Hello, Lane, PROTOCOL_VERSION, PartitionAck, PartitionProgress,

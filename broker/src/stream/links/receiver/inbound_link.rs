@@ -7,13 +7,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
 
+use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::io::{blocking, propagate_panic};
 use futures::FutureExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::pending_acks::PendingAcks;
-use crate::ids::{NodeId, TopicPartition};
-use crate::io::{blocking, propagate_panic};
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{Frame, PartitionSession};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter};

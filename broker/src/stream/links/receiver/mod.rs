@@ -10,6 +10,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::net::{Connection, Listener, PeerIdentity};
+use chronik_base::io::propagate_panic;
+use inbound_link::InboundLink;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -22,12 +26,8 @@ use super::frame::{Frame, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, framed};
 use super::handshake::{BrokerRegistry, HANDSHAKE_TIMEOUT, LocalBroker, PeerVerifier};
 use super::metrics::LinkMetrics;
-use crate::ids::NodeId;
-use crate::io::net::{Connection, Listener, PeerIdentity};
-use crate::io::propagate_panic;
 use crate::metadata::Image;
 use crate::stream::replication::FollowerReplicas;
-use inbound_link::InboundLink;
 
 /// While this many connections are open, no more are accepted. Each leader has two.
 const MAX_CONNECTIONS: usize = 1_024;

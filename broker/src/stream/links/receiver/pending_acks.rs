@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::ids::TopicPartition;
 use crate::stream::links::codec::MAX_ENTRIES;
 use crate::stream::links::frame::{Frame, PartitionAck, PartitionSession};
 use crate::stream::replication::{AckSink, FollowerOffsets, RejectReason, SessionId};
@@ -83,8 +83,9 @@ impl AckSink for PendingAcks {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::Offset;
+
     use super::*;
-    use crate::ids::Offset;
     use crate::stream::links::testing::session;
 
     fn offsets(log_start: i64, flushed_end: i64) -> FollowerOffsets {

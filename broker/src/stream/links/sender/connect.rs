@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use chronik_base::ids::NodeId;
 use tokio::time::timeout;
 
 use super::SenderContext;
-use crate::ids::NodeId;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{BrokerIdentity, Frame, Hello, Lane};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter, framed};

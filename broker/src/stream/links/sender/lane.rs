@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{NodeId, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::SenderContext;
 use super::connect::{FollowerConnection, Unreachable};
 use super::outbound_link::OutboundLink;
-use crate::ids::{NodeId, TopicPartition};
 use crate::stream::links::backoff::Backoff;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::Lane;

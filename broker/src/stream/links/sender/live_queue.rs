@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::ids::TopicPartition;
 use crate::stream::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
 
 /// Receives the records that this node appends to any partition on a live lane.
@@ -138,8 +138,9 @@ impl AppendSubscriber for LiveQueue {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::Offset;
+
     use super::*;
-    use crate::ids::Offset;
     use crate::stream::links::testing::{batch, led_partition};
 
     fn ends(updates: &LiveUpdates) -> Vec<i64> {

@@ -17,6 +17,12 @@ mod throttle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::io::net::Network;
+use chronik_base::io::propagate_panic;
+use lane::{LaneCommand, LaneTask};
+use session::SessionNumbers;
+use throttle::CatchUpThrottle;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
@@ -25,14 +31,8 @@ use tokio_util::sync::CancellationToken;
 use super::frame::Lane;
 use super::handshake::{BrokerRegistration, BrokerRegistry, LocalBroker};
 use super::metrics::LinkMetrics;
-use crate::ids::{NodeId, TopicPartition};
-use crate::io::net::Network;
-use crate::io::propagate_panic;
 use crate::metadata::Image;
 use crate::stream::replication::{LeaderReplicas, LedPartition};
-use lane::{LaneCommand, LaneTask};
-use session::SessionNumbers;
-use throttle::CatchUpThrottle;
 
 /// Reports of lost followers that are kept for a slow receiver.
 const LOST_FOLLOWERS_CAPACITY: usize = 64;

@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+use chronik_base::ids::TopicPartition;
+use chronik_base::io::blocking;
 use tokio::time::{Instant, sleep_until};
 
 use super::SenderContext;
@@ -13,8 +15,6 @@ use super::connect::FollowerConnection;
 use super::live_queue::LiveQueue;
 use super::session_manager::{LogRead, READ_BYTES, SessionManager, SessionOutput};
 use super::throttle::FollowerThrottle;
-use crate::ids::TopicPartition;
-use crate::io::blocking;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{Frame, Lane};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter};

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chronik_base::ids::Offset;
 use tokio::time::Instant;
 
-use crate::ids::Offset;
 use crate::stream::links::backoff::Backoff;
 use crate::stream::replication::{LedPartition, ReplicatedBatch, SessionId};
 

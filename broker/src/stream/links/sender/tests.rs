@@ -1,11 +1,11 @@
 //! Tests of single parts of the leader's end.
 
+use chronik_base::ids::Offset;
 use tokio::io::AsyncWriteExt;
 
 use super::connect::FollowerConnection;
 use super::outbound_link::OutboundLink;
 use super::*;
-use crate::ids::Offset;
 use crate::stream::links::codec;
 use crate::stream::links::frame::{Frame, PartitionAck};
 use crate::stream::links::frame_io::framed;

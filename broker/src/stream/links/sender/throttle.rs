@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use chronik_base::ids::{NodeId, TopicPartition};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::ids::{NodeId, TopicPartition};
 use crate::metadata::Image;
 use crate::metadata::replication_quota::{FillRates, ReplicationQuotas};
 
@@ -99,8 +99,9 @@ impl CatchUpThrottle {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::{PartitionIndex, TopicId};
+
     use super::*;
-    use crate::ids::{PartitionIndex, TopicId};
     use crate::metadata::testing::node;
     use crate::metadata::{AlterPartition, Command, Move, NewTopic, State};
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Weak;
 
+use chronik_base::ids::{NodeId, Offset, TopicPartition};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::partition;
-use crate::ids::{NodeId, Offset, TopicPartition};
 use crate::stream::replication::{
     AckSink, FollowerOffsets, FollowerReplicas, FollowerState, LeaderOffsets, RejectReason,
     ReplicatedBatch, ResumePoint, SessionId,

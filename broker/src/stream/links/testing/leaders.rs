@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{led_partition, partition};
-use crate::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use crate::stream::replication::{
     AppendSubscriber, FollowerOffsets, FollowerState, LeaderOffsets, LeaderReplicas, LedPartition,
     LogChunk, NotLeading, RejectReason, ReplicatedBatch, ResumePoint,

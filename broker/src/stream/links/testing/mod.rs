@@ -5,18 +5,17 @@ mod leaders;
 mod network;
 
 use bytes::Bytes;
+use chronik_base::ids::{
+    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
+};
+pub(crate) use followers::FakeFollowers;
+pub(crate) use leaders::{FakeLeaders, LeaderEvent};
+pub(crate) use network::MemoryNetwork;
 use uuid::Uuid;
 
 use super::frame::{BrokerIdentity, PartitionSession};
 use super::handshake::{BrokerRegistration, BrokerRegistry};
-use crate::ids::{
-    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
-};
 use crate::stream::replication::{LedPartition, ReplicatedBatch, SessionId};
-
-pub(crate) use followers::FakeFollowers;
-pub(crate) use leaders::{FakeLeaders, LeaderEvent};
-pub(crate) use network::MemoryNetwork;
 
 pub(crate) const CLUSTER: &str = "test-cluster";
 /// The epoch of all partitions here.

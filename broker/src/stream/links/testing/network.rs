@@ -5,12 +5,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
 use parking_lot::Mutex;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-
-use crate::io::net::{Connection, Listener, Network, NetworkFuture};
 
 /// A network in memory that can silently drop the traffic of its connections.
 #[derive(Clone, Default)]

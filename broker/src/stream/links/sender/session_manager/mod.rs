@@ -16,11 +16,12 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use chronik_base::ids::{Offset, TopicPartition};
+pub(super) use records::{LogRead, READ_BYTES};
 use tokio::time::Instant;
 
 use super::live_queue::LiveQueue;
 use super::session::{ReadProgress, ReplicationSession, SessionNumbers, SessionPhase};
-use crate::ids::{Offset, TopicPartition};
 use crate::stream::links::backoff::Backoff;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{BrokerIdentity, Frame, Lane, PartitionAck, PartitionSession};
@@ -28,8 +29,6 @@ use crate::stream::links::metrics::SessionCounts;
 use crate::stream::replication::{
     FollowerState, LeaderOffsets, LeaderReplicas, LedPartition, NotLeading, RejectReason, SessionId,
 };
-
-pub(super) use records::{LogRead, READ_BYTES};
 
 /// What the link has to do after a step.
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
 //! How sessions send batches: those read from the log, and those that arrive as they are appended.
 
+use chronik_base::ids::{NodeId, Offset, TopicPartition};
 use tokio::time::Instant;
 
 use super::{SessionManager, SessionOutput, find_current};
-use crate::ids::{NodeId, Offset, TopicPartition};
 use crate::stream::links::codec::MAX_ENTRIES;
 use crate::stream::links::frame::{Frame, Lane, PartitionProgress, PartitionSession};
 use crate::stream::links::sender::live_queue::LiveUpdates;

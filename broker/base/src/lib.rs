@@ -1,0 +1,13 @@
+//! What every part of the broker builds on. Nothing here knows of topics, replicas or requests.
+//!
+//! - [`ids`]: a type for each id, epoch and offset
+//! - [`io`]: disk, network and clock, real or simulated
+//! - [`logging`]: the log of the process
+//! - [`record`]: Kafka's record batches and their compression
+//! - [`security`]: principals, SASL mechanisms, ACLs and quotas, without I/O
+
+pub mod ids;
+pub mod io;
+pub mod logging;
+pub mod record;
+pub mod security;

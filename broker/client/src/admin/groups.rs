@@ -1,0 +1,152 @@
+//! Consumer groups and their committed offsets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_protocol::message;
+use kafka_wire::list_groups_response::ListedGroup;
+use kafka_wire::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_wire::{DeleteGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
+use kafka_wire_core::StrBytes;
+
+use super::super::assignor::Assignment;
+use super::super::error::{check, check_group};
+use super::super::offsets::TopicPartition;
+use super::super::retry::retry_coordinator;
+use super::super::{ClientError, NetworkClient};
+use super::single;
+
+/// The newest version of OffsetCommit and OffsetFetch with topic names. Newer versions have topic
+/// ids.
+const NEWEST_VERSION_WITH_NAMES: i16 = 9;
+
+/// Lists the groups of all coordinators, ordered by name.
+pub async fn list_groups(client: &Arc<NetworkClient>) -> Result<Vec<ListedGroup>, ClientError> {
+    let mut groups = Vec::new();
+    for broker in client.metadata(Some(&[])).await?.brokers {
+        let listed = retry_coordinator(|| async {
+            let response = client
+                .broker(broker.node_id)
+                .await?
+                .send(&ListGroupsRequest::default())
+                .await?;
+            check(|| "list groups".to_owned(), response.error_code, None)?;
+            Ok(response.groups)
+        });
+        groups.extend(listed.await?);
+    }
+    groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+    Ok(groups)
+}
+
+/// Deletes a group and its offsets.
+pub async fn delete_group(client: &Arc<NetworkClient>, group: &str) -> Result<(), ClientError> {
+    let request = message!(DeleteGroupsRequest {
+        groups_names: vec![StrBytes::from(group)]
+    });
+    let attempt = || format!("delete group {group}");
+    retry_coordinator(|| async {
+        let response = client.coordinator(group).await?.send(&request).await?;
+        let result = single(response.results, attempt)?;
+        check_group(group, attempt, result.error_code, None)
+    })
+    .await
+}
+
+/// Returns the committed offsets of a group, either of `partitions` or of all partitions that have
+/// one. The first is for a consumer: it fails while an open transaction has offsets of its
+/// partitions.
+pub async fn committed_offsets(
+    client: &Arc<NetworkClient>,
+    group: &str,
+    partitions: Option<&Assignment>,
+) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+    let topics = partitions.map(|assignment| {
+        let topic = |(name, partitions): (&String, &Vec<i32>)| {
+            message!(OffsetFetchRequestTopics {
+                name: StrBytes::from(name.as_str()),
+                partition_indexes: partitions.clone(),
+            })
+        };
+        assignment.iter().map(topic).collect()
+    });
+    let requested = message!(OffsetFetchRequestGroup {
+        group_id: StrBytes::from(group),
+        topics
+    });
+    let request = message!(OffsetFetchRequest {
+        groups: vec![requested],
+        require_stable: partitions.is_some()
+    });
+    let attempt = || format!("fetch the offsets of group {group}");
+    retry_coordinator(|| async {
+        let response = client
+            .coordinator(group)
+            .await?
+            .send_up_to(NEWEST_VERSION_WITH_NAMES, &request)
+            .await?;
+        let result = single(response.groups, attempt)?;
+        check(attempt, result.error_code, None)?;
+        let mut offsets = BTreeMap::new();
+        for topic in result.topics {
+            for partition in topic.partitions {
+                check(attempt, partition.error_code, None)?;
+                if partition.committed_offset >= 0 {
+                    let id = (topic.name.as_str().to_owned(), partition.partition_index);
+                    offsets.insert(id, partition.committed_offset);
+                }
+            }
+        }
+        Ok(offsets)
+    })
+    .await
+}
+
+/// Commits offsets of a group. `member` has the generation and the member id. Without it, the group
+/// must have no members.
+pub async fn commit_offsets(
+    client: &Arc<NetworkClient>,
+    group: &str,
+    member: Option<(i32, StrBytes)>,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Result<(), ClientError> {
+    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+    for ((topic, partition), offset) in offsets {
+        let commit = message!(OffsetCommitRequestPartition {
+            partition_index: *partition,
+            committed_offset: *offset,
+            committed_metadata: Some(StrBytes::default()),
+        });
+        topics.entry(topic).or_default().push(commit);
+    }
+    let topic = |(name, partitions)| {
+        message!(OffsetCommitRequestTopic {
+            name: StrBytes::from(name),
+            partitions
+        })
+    };
+    let (generation, member_id) = member.unwrap_or((-1, StrBytes::default()));
+    let request = message!(OffsetCommitRequest {
+        group_id: StrBytes::from(group),
+        generation_id_or_member_epoch: generation,
+        member_id,
+        topics: topics.into_iter().map(topic).collect::<Vec<_>>(),
+    });
+    retry_coordinator(|| async {
+        let response = client
+            .coordinator(group)
+            .await?
+            .send_up_to(NEWEST_VERSION_WITH_NAMES, &request)
+            .await?;
+        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            check(
+                || format!("commit the offsets of group {group}"),
+                result.error_code,
+                None,
+            )?;
+        }
+        Ok(())
+    })
+    .await
+}

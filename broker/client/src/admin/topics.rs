@@ -1,0 +1,216 @@
+//! Topics: their settings and their reassignments.
+
+use std::sync::Arc;
+
+use chronik_protocol::message;
+use kafka_wire::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_wire::delete_topics_request::DeleteTopicState;
+use kafka_wire::describe_configs_request::DescribeConfigsResource;
+use kafka_wire::describe_configs_response::DescribeConfigsResourceResult;
+use kafka_wire::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_wire::{
+    AlterPartitionReassignmentsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+};
+use kafka_wire_core::StrBytes;
+
+use super::super::error::{check, check_topic};
+use super::super::{ClientError, NetworkClient};
+use super::single;
+
+/// How long the cluster may take for a change, in ms.
+const TIMEOUT_MS: i32 = 30_000;
+/// The type of a topic in requests about settings.
+const TOPIC_RESOURCE: i8 = 2;
+
+/// A topic to create. The broker's defaults apply to what is `None`.
+#[derive(Debug, Clone)]
+pub struct TopicSpec {
+    pub name: String,
+    pub partitions: Option<i32>,
+    pub replication_factor: Option<i16>,
+    pub configs: Vec<(String, String)>,
+}
+
+/// Creates a topic. Returns its number of partitions.
+pub async fn create_topic(
+    client: &Arc<NetworkClient>,
+    spec: &TopicSpec,
+) -> Result<i32, ClientError> {
+    let config = |(name, value): &(String, String)| {
+        message!(CreatableTopicConfig {
+            name: StrBytes::from(name.as_str()),
+            value: Some(StrBytes::from(value.as_str())),
+        })
+    };
+    let topic = message!(CreatableTopic {
+        name: StrBytes::from(spec.name.as_str()),
+        num_partitions: spec.partitions.unwrap_or(-1),
+        replication_factor: spec.replication_factor.unwrap_or(-1),
+        configs: spec.configs.iter().map(config).collect::<Vec<_>>(),
+    });
+    let request = message!(CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: TIMEOUT_MS
+    });
+    let response = client.controller().await?.send(&request).await?;
+    let attempt = || format!("create topic {}", spec.name);
+    let result = single(response.topics, attempt)?;
+    check(attempt, result.error_code, result.error_message.as_deref())?;
+    Ok(result.num_partitions)
+}
+
+/// Deletes a topic and its records.
+pub async fn delete_topic(client: &Arc<NetworkClient>, name: &str) -> Result<(), ClientError> {
+    let topic = message!(DeleteTopicState {
+        name: Some(StrBytes::from(name))
+    });
+    let request = message!(DeleteTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: TIMEOUT_MS
+    });
+    let response = client.controller().await?.send(&request).await?;
+    let attempt = || format!("delete topic {name}");
+    let result = single(response.responses, attempt)?;
+    check_topic(
+        name,
+        attempt,
+        result.error_code,
+        result.error_message.as_deref(),
+    )
+}
+
+/// Returns the effective settings of a topic.
+pub async fn topic_configs(
+    client: &Arc<NetworkClient>,
+    topic: &str,
+) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
+    let resource = message!(DescribeConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: StrBytes::from(topic),
+        configuration_keys: None,
+    });
+    let request = message!(DescribeConfigsRequest {
+        resources: vec![resource]
+    });
+    let response = client.any_broker().await?.send(&request).await?;
+    let attempt = || format!("describe the settings of topic {topic}");
+    let result = single(response.results, attempt)?;
+    check_topic(
+        topic,
+        attempt,
+        result.error_code,
+        result.error_message.as_deref(),
+    )?;
+    Ok(result.configs)
+}
+
+/// Changes settings of a topic. `None` resets a setting to its default.
+pub async fn alter_topic_configs(
+    client: &Arc<NetworkClient>,
+    topic: &str,
+    changes: &[(String, Option<String>)],
+) -> Result<(), ClientError> {
+    let change = |(name, value): &(String, Option<String>)| {
+        message!(AlterableConfig {
+            name: StrBytes::from(name.as_str()),
+            config_operation: i8::from(value.is_none()),
+            value: value.as_deref().map(StrBytes::from),
+        })
+    };
+    let resource = message!(AlterConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: StrBytes::from(topic),
+        configs: changes.iter().map(change).collect::<Vec<_>>(),
+    });
+    let request = message!(IncrementalAlterConfigsRequest {
+        resources: vec![resource]
+    });
+    let response = client.controller().await?.send(&request).await?;
+    let attempt = || format!("change the settings of topic {topic}");
+    let result = single(response.responses, attempt)?;
+    check_topic(
+        topic,
+        attempt,
+        result.error_code,
+        result.error_message.as_deref(),
+    )
+}
+
+/// A reassignment in progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionReassignment {
+    pub partition: i32,
+    /// The nodes that get a replica.
+    pub adding: Vec<i32>,
+    /// The nodes that lose their replica.
+    pub removing: Vec<i32>,
+}
+
+/// Moves partitions of a topic to other replicas, of which the first is the preferred leader.
+/// `None` cancels a partition's reassignment.
+pub async fn alter_reassignments(
+    client: &Arc<NetworkClient>,
+    topic: &str,
+    targets: &[(i32, Option<Vec<i32>>)],
+) -> Result<(), ClientError> {
+    let partition = |(partition_index, replicas): &(i32, Option<Vec<i32>>)| {
+        message!(ReassignablePartition {
+            partition_index: *partition_index,
+            replicas: replicas.clone()
+        })
+    };
+    let partitions = targets.iter().map(partition).collect();
+    let topics = vec![message!(ReassignableTopic {
+        name: StrBytes::from(topic),
+        partitions
+    })];
+    let request = message!(AlterPartitionReassignmentsRequest {
+        timeout_ms: TIMEOUT_MS,
+        topics
+    });
+    let response = client.controller().await?.send(&request).await?;
+    check(
+        || format!("reassign topic {topic}"),
+        response.error_code,
+        response.error_message.as_deref(),
+    )?;
+    for result in response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+    {
+        let attempt = || format!("reassign {topic}-{}", result.partition_index);
+        check(attempt, result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(())
+}
+
+/// Lists the reassignments of a topic that are in progress.
+pub async fn list_reassignments(
+    client: &Arc<NetworkClient>,
+    topic: &str,
+) -> Result<Vec<PartitionReassignment>, ClientError> {
+    let request = message!(ListPartitionReassignmentsRequest {
+        timeout_ms: TIMEOUT_MS,
+        topics: None
+    });
+    let response = client.controller().await?.send(&request).await?;
+    check(
+        || format!("list the reassignments of topic {topic}"),
+        response.error_code,
+        response.error_message.as_deref(),
+    )?;
+    let partitions = response
+        .topics
+        .into_iter()
+        .filter(|it| it.name.as_str() == topic)
+        .flat_map(|it| it.partitions);
+    let reassignments = partitions.map(|it| PartitionReassignment {
+        partition: it.partition_index,
+        adding: it.adding_replicas,
+        removing: it.removing_replicas,
+    });
+    Ok(reassignments.collect())
+}

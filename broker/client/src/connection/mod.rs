@@ -1,0 +1,142 @@
+//! One connection to a broker.
+//!
+//! `connect` opens it, with or without TLS. `pipeline` carries its requests, and `authentication`
+//! logs in. If the broker closes a new connection, `diagnosis` finds out whether its listener has
+//! another security protocol.
+
+mod authentication;
+mod connect;
+mod diagnosis;
+mod pipeline;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use authentication::authenticate;
+use kafka_wire::{KafkaRequest, RequestResponsePair};
+use kafka_wire_core::KafkaEncode;
+use pipeline::RequestPipeline;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::Instant;
+
+use super::retry::DelayCallback;
+use super::{ClientError, ClientSecurity};
+
+/// The timeout of a TCP connect to one IP address, of a TLS handshake, and of requests that a broker
+/// answers from memory. It is short, so that the client soon leaves a broker that hangs and tries
+/// the next.
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An open connection, on which the client has logged in if it has credentials.
+pub struct BrokerConnection {
+    pipeline: Arc<RequestPipeline>,
+    security: Arc<ClientSecurity>,
+    /// When to log in again (KIP-368), if the session ends at all. A request holds the lock while
+    /// it is queued, so that it never gets between the messages of a login.
+    renewal: Option<Arc<Mutex<Option<Instant>>>>,
+    /// Whether the broker has accepted a login, or answered a request that may need one.
+    is_accepted: AtomicBool,
+}
+
+impl BrokerConnection {
+    /// Connects to `HOST:PORT`, fetches the API versions, and logs in.
+    pub async fn open(
+        address: &str,
+        security: Arc<ClientSecurity>,
+        on_delay: DelayCallback,
+    ) -> Result<Self, ClientError> {
+        let pipeline = match RequestPipeline::open(address, security.tls.as_ref(), on_delay).await {
+            Ok(pipeline) => Arc::new(pipeline),
+            Err(error) => {
+                return Err(diagnosis::explain_failed_open(address, &security, error).await);
+            }
+        };
+        let renewal = authenticate(&pipeline, &security).await?;
+        Ok(Self {
+            pipeline,
+            renewal: renewal.map(|at| Arc::new(Mutex::new(Some(at)))),
+            is_accepted: AtomicBool::new(security.sasl.is_some()),
+            security,
+        })
+    }
+
+    /// The address that the connection was opened to.
+    pub fn address(&self) -> &str {
+        self.pipeline.address()
+    }
+
+    /// Whether the connection has ended.
+    pub fn is_closed(&self) -> bool {
+        self.pipeline.is_closed()
+    }
+
+    /// Sends a request at the newest version that both sides support, and waits for the response.
+    pub async fn send<R: RequestResponsePair + KafkaEncode>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        self.send_up_to(i16::MAX, request).await
+    }
+
+    /// Like `send`, but at no newer version than `newest`, because the request uses fields that
+    /// newer versions lack.
+    pub async fn send_up_to<R: RequestResponsePair + KafkaEncode>(
+        &self,
+        newest: i16,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        let version = self.pipeline.version_for::<R>(newest)?;
+        let session = self.valid_session().await?;
+        let response = self.pipeline.enqueue(request, version).await?;
+        drop(session);
+        match self.pipeline.receive::<R>(response, version).await {
+            Ok(response) => {
+                self.is_accepted.store(true, Ordering::Relaxed);
+                Ok(response)
+            }
+            Err(error) if self.is_accepted.load(Ordering::Relaxed) => Err(error),
+            Err(error) => {
+                let explained =
+                    diagnosis::explain_first_request(&self.pipeline, &self.security, error);
+                // Boxed, so that the future of every request does not have its size.
+                Err(Box::pin(explained).await)
+            }
+        }
+    }
+
+    /// Sends a request that has no response, which is Produce with acks=0. Waits until it is
+    /// written, because a command that ends earlier would lose it.
+    pub async fn send_without_response<R: KafkaRequest + KafkaEncode>(
+        &self,
+        newest: i16,
+        request: &R,
+    ) -> Result<(), ClientError> {
+        let _session = self.valid_session().await?;
+        self.pipeline.send_without_response(newest, request).await
+    }
+
+    /// Logs in again if the session is about to end. Returns the lock for queueing a request.
+    async fn valid_session(&self) -> Result<Option<OwnedMutexGuard<Option<Instant>>>, ClientError> {
+        let Some(renewal) = &self.renewal else {
+            return Ok(None);
+        };
+        let mut renewal = Arc::clone(renewal).lock_owned().await;
+        if renewal.is_none_or(|at| Instant::now() < at) {
+            return Ok(Some(renewal));
+        }
+        let (pipeline, security) = (Arc::clone(&self.pipeline), Arc::clone(&self.security));
+        // A task of its own, so that a caller that drops its request does not leave half a login.
+        let login = tokio::spawn(async move {
+            let next = authenticate(&pipeline, &security).await;
+            *renewal = next.inspect_err(|why| pipeline.close(&why.to_string()))?;
+            Ok(Some(renewal))
+        });
+        login.await.map_err(|why| {
+            self.pipeline
+                .connection_error(&format!("the login has ended: {why}"))
+        })?
+    }
+}

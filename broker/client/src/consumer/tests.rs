@@ -1,0 +1,187 @@
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use chronik_base::record::Compression;
+use kafka_wire::fetch_response::FetchableTopicResponse;
+use kafka_wire::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use kafka_wire::{KafkaRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest};
+
+use super::super::mock_broker::{MockBroker, MockRequest, Reaction};
+use super::*;
+use crate::records::{ProducerRecord, encode};
+
+/// A consumer of the first partitions of topic `t`, each from offset 0.
+fn consumer(partitions: i32) -> Consumer {
+    let mut consumer = Consumer::new(NetworkClient::unconnected(), OffsetSpec::Earliest);
+    consumer.assign((0..partitions).map(|index| (partition(index), 0)).collect());
+    consumer
+}
+
+fn partition(index: i32) -> TopicPartition {
+    ("t".to_owned(), index)
+}
+
+fn data(partition_index: i32, error: ErrorCode, records: Option<Bytes>) -> PartitionData {
+    message!(PartitionData {
+        partition_index,
+        error_code: error.code(),
+        records
+    })
+}
+
+fn response(partitions: Vec<PartitionData>) -> FetchResponse {
+    let topic = message!(FetchableTopicResponse {
+        topic: StrBytes::from("t"),
+        partitions
+    });
+    message!(FetchResponse {
+        responses: vec![topic]
+    })
+}
+
+/// The records of a response are returned at once, even if other partitions of the response need
+/// another request first.
+#[test]
+fn records_do_not_wait_for_partitions_that_are_reset() {
+    let mut consumer = consumer(3);
+    let records = encode(&[ProducerRecord::default()], Compression::None, None);
+    let fetched = consumer
+        .handle_response(response(vec![
+            data(0, ErrorCode::None, Some(records)),
+            data(1, ErrorCode::OffsetOutOfRange, None),
+            data(2, ErrorCode::NotLeaderOrFollower, None),
+        ]))
+        .expect("no error is fatal");
+    assert_eq!(fetched.len(), 1);
+    assert_eq!(
+        (&fetched[0].partition, fetched[0].records.len()),
+        (&partition(0), 1)
+    );
+    assert_eq!(consumer.positions()[&partition(0)], 1);
+    assert_eq!(
+        (consumer.out_of_range, consumer.backoff),
+        (vec![partition(1)], true)
+    );
+}
+
+/// A corrupt batch hides no record before it, neither in its partition nor in another.
+#[test]
+fn records_before_a_corrupt_batch_are_returned_before_the_error() {
+    let mut consumer = consumer(2);
+    let intact = encode(&[ProducerRecord::default()], Compression::None, None);
+    let mut corrupt = intact.to_vec();
+    *corrupt.last_mut().expect("a batch has bytes") ^= 1;
+    corrupt[..8].copy_from_slice(&1_i64.to_be_bytes());
+    let fetched = consumer
+        .handle_response(response(vec![
+            data(
+                0,
+                ErrorCode::None,
+                Some([&intact[..], &corrupt].concat().into()),
+            ),
+            data(1, ErrorCode::None, Some(intact)),
+        ]))
+        .expect("there are records");
+    let summary: Vec<_> = fetched
+        .iter()
+        .map(|it| (it.partition.1, it.records.len(), it.next_offset))
+        .collect();
+    assert_eq!(summary, [(0, 1, 1), (1, 1, 1)]);
+    let next = consumer
+        .poll()
+        .now_or_never()
+        .expect("the error is returned without a request");
+    let error = next.expect_err("a batch is corrupt").to_string();
+    assert!(
+        error.contains("t-0") && error.contains("offset 1"),
+        "{error}"
+    );
+}
+
+/// A response has room for a few busy partitions. The others must get their turn.
+#[test]
+fn each_request_begins_with_another_partition() {
+    let mut consumer = consumer(4);
+    // Two partitions each, on two leaders that answer in turn.
+    consumer.leaders = (0..4).map(|index| (partition(index), index / 2)).collect();
+    let mut requests = |pending: i32| -> Vec<Vec<i32>> {
+        consumer.pending_leaders = vec![pending];
+        let requests = consumer.next_requests();
+        let partitions = requests.iter().map(|(_, it)| &it.topics[0].partitions);
+        let order = |it: &Vec<FetchPartition>| it.iter().map(|it| it.partition).collect();
+        partitions.map(order).collect()
+    };
+    assert_eq!(requests(1), [[0, 1]]);
+    assert_eq!(requests(0), [[2, 3]]);
+    assert_eq!(requests(1), [[1, 0]]);
+    assert_eq!(requests(0), [[3, 2]]);
+    assert_eq!(requests(1), [[0, 1]]);
+}
+
+/// Records that a broker has lost are reported, not fetched again and again.
+#[test]
+fn records_that_the_broker_cannot_read_are_an_error() {
+    for error in [ErrorCode::KafkaStorageError, ErrorCode::CorruptMessage] {
+        let outcome = consumer(1).handle_response(response(vec![data(0, error, None)]));
+        assert!(
+            outcome
+                .expect_err("the error is returned")
+                .to_string()
+                .contains("t-0")
+        );
+    }
+}
+
+/// A command that waits for new records continues once a broker answers again. One that has to reach
+/// the end of a topic must fail instead.
+#[tokio::test(start_paused = true)]
+async fn an_outage_is_an_error_only_if_the_caller_wants_it() {
+    let mut consumer = consumer(1);
+    let started = Instant::now();
+    let polled = consumer.poll().await.expect("an outage is no error");
+    assert!(polled.is_empty() && started.elapsed() >= RETRY_TIMEOUT);
+    consumer.fail_if_unavailable();
+    let error = consumer.poll().await.expect_err("no broker answers");
+    assert!(matches!(error, ClientError::Connect { .. }), "{error}");
+}
+
+/// A broker whose log begins and ends at offset 10. It answers only the first Fetch request.
+fn log_without_records() -> impl Fn(&MockRequest) -> Reaction {
+    let has_fetched = AtomicBool::new(false);
+    move |request| {
+        if request.api == MetadataRequest::API_KEY {
+            request.respond_with_metadata()
+        } else if request.api == ListOffsetsRequest::API_KEY {
+            let end = message!(ListOffsetsPartitionResponse { offset: 10 });
+            let topic = message!(ListOffsetsTopicResponse {
+                name: StrBytes::from("t"),
+                partitions: vec![end]
+            });
+            let topics = vec![topic];
+            request.respond::<ListOffsetsRequest>(&message!(ListOffsetsResponse { topics }))
+        } else if has_fetched.swap(true, Ordering::Relaxed) {
+            Reaction::Hang
+        } else {
+            let out_of_range = data(0, ErrorCode::OffsetOutOfRange, None);
+            request.respond::<FetchRequest>(&response(vec![out_of_range]))
+        }
+    }
+}
+
+/// A group has to commit the new position, even if the command ends before the next response.
+#[tokio::test]
+async fn a_new_position_is_returned_without_waiting_for_records() {
+    let broker = MockBroker::start(log_without_records()).await;
+    let client = NetworkClient::connect(&broker.address()).await;
+    let client = client.expect("the mock broker accepts connections");
+    let mut consumer = Consumer::new(client, OffsetSpec::Latest);
+    consumer.assign([(partition(0), 5)].into());
+    let fetched = consumer.poll().await.expect("the position is reset");
+    assert!(fetched.is_empty());
+    let reset = consumer.poll().await.expect("the position is reset");
+    let positions: Vec<_> = reset
+        .iter()
+        .map(|it| (&it.partition, it.next_offset))
+        .collect();
+    assert_eq!(positions, [(&partition(0), 10)]);
+}

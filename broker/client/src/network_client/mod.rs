@@ -1,0 +1,363 @@
+//! The client of a cluster: it finds the brokers and keeps connections to them.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_protocol::ErrorCode;
+use chronik_protocol::message;
+use kafka_wire::metadata_request::MetadataRequestTopic;
+use kafka_wire::metadata_response::MetadataResponseTopic;
+use kafka_wire::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
+use kafka_wire_core::{StrBytes, Uuid};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::error::{check, check_topic};
+use super::retry::{DelayCallback, RetryMonitor, retry, retry_while};
+use super::{BrokerConnection, ClientError, ClientSecurity};
+
+/// How long the automatic creation of a topic may take.
+const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A partition in a Metadata response.
+#[derive(Debug, Clone)]
+pub struct PartitionMetadata {
+    pub index: i32,
+    pub leader: Option<i32>,
+    pub leader_epoch: i32,
+    /// The preferred leader is first.
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+}
+
+/// A topic in a Metadata response.
+#[derive(Debug, Clone)]
+pub struct TopicMetadata {
+    pub name: String,
+    pub id: Uuid,
+    /// Whether the broker created the topic for its own use.
+    pub internal: bool,
+    /// The partitions, ordered by index.
+    pub partitions: Vec<PartitionMetadata>,
+}
+
+/// What a connection is for. A broker answers the requests of a connection in order. On a slow link
+/// a small request would wait behind megabytes of records, until it times out. So records have
+/// connections of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Purpose {
+    /// All requests except Produce and Fetch.
+    Control,
+    /// Produce and Fetch.
+    Records,
+}
+
+/// A client of a cluster, which is found through its bootstrap servers.
+pub struct NetworkClient {
+    /// `HOST:PORT[,HOST:PORT…]`
+    bootstrap_servers: String,
+    security: Arc<ClientSecurity>,
+    /// The address of each broker, from the last Metadata response.
+    brokers: Mutex<HashMap<i32, String>>,
+    /// The last connection to each address for each purpose. It may be closed.
+    connections: Mutex<HashMap<(String, Purpose), Arc<BrokerConnection>>>,
+    retry_monitor: Mutex<RetryMonitor>,
+    on_delay: DelayCallback,
+}
+
+impl NetworkClient {
+    /// Connects to the first bootstrap server that answers, in plaintext and without a login.
+    pub async fn connect(bootstrap_servers: &str) -> Result<Arc<Self>, ClientError> {
+        Self::connect_with(
+            bootstrap_servers,
+            ClientSecurity::default(),
+            Arc::new(|_| ()),
+        )
+        .await
+    }
+
+    /// Like `connect`, with TLS and SASL. `on_delay` is called when retries or responses take long.
+    pub async fn connect_with(
+        bootstrap_servers: &str,
+        security: ClientSecurity,
+        on_delay: DelayCallback,
+    ) -> Result<Arc<Self>, ClientError> {
+        let client = Arc::new(Self::new(bootstrap_servers, security, on_delay));
+        client.any_broker().await?;
+        Ok(client)
+    }
+
+    fn new(bootstrap_servers: &str, security: ClientSecurity, on_delay: DelayCallback) -> Self {
+        Self {
+            bootstrap_servers: bootstrap_servers.to_owned(),
+            security: Arc::new(security),
+            brokers: Mutex::default(),
+            connections: Mutex::default(),
+            retry_monitor: Mutex::default(),
+            on_delay,
+        }
+    }
+
+    /// A client without bootstrap servers.
+    #[cfg(test)]
+    pub(super) fn unconnected() -> Arc<Self> {
+        Arc::new(Self::new("", ClientSecurity::default(), Arc::new(|_| ())))
+    }
+
+    /// Notes that a request is retried because of this error. Calls `on_delay` if retries take
+    /// long.
+    pub(super) fn record_retry(&self, why: &ClientError) {
+        if self.retry_monitor.lock().record(Instant::now()) {
+            (self.on_delay)(why);
+        }
+    }
+
+    /// A connection to any bootstrap server. Open connections come first, because another server
+    /// may hang. Servers whose connection has failed come last, for the same reason.
+    pub async fn any_broker(&self) -> Result<Arc<BrokerConnection>, ClientError> {
+        let mut addresses: Vec<&str> = self
+            .bootstrap_servers
+            .split(',')
+            .map(str::trim)
+            .filter(|address| !address.is_empty())
+            .collect();
+        let open = |address: &&str| self.open_connection(address, Purpose::Control);
+        if let Some(connection) = addresses.iter().find_map(open) {
+            return Ok(connection);
+        }
+        addresses.sort_by_key(|address| self.was_connected(address));
+        let mut last_error = None;
+        for address in addresses {
+            match self.connection(address, Purpose::Control).await {
+                Ok(connection) => return Ok(connection),
+                Err(why) if why.is_retriable() => last_error = Some(why),
+                // The other servers would refuse the same credentials.
+                Err(why) => return Err(why),
+            }
+        }
+        Err(last_error.unwrap_or_else(|| ClientError::Connect {
+            address: self.bootstrap_servers.clone(),
+            why: "not HOST:PORT[,HOST:PORT…]".to_owned(),
+        }))
+    }
+
+    /// Opens new connections for all further requests. The old ones close after their last
+    /// response.
+    pub fn reconnect(&self) {
+        self.connections.lock().clear();
+    }
+
+    /// Whether there was a connection to this address, which may be closed now.
+    fn was_connected(&self, address: &str) -> bool {
+        let key = (address.to_owned(), Purpose::Control);
+        self.connections.lock().contains_key(&key)
+    }
+
+    fn open_connection(&self, address: &str, purpose: Purpose) -> Option<Arc<BrokerConnection>> {
+        self.connections
+            .lock()
+            .get(&(address.to_owned(), purpose))
+            .filter(|connection| !connection.is_closed())
+            .cloned()
+    }
+
+    /// The connection to an address. It is opened if necessary.
+    async fn connection(
+        &self,
+        address: &str,
+        purpose: Purpose,
+    ) -> Result<Arc<BrokerConnection>, ClientError> {
+        if let Some(connection) = self.open_connection(address, purpose) {
+            return Ok(connection);
+        }
+        let open = BrokerConnection::open(address, self.security.clone(), self.on_delay.clone());
+        // Boxed, because the future is large, and rarely needed.
+        let opened = Arc::new(Box::pin(open).await?);
+        let mut connections = self.connections.lock();
+        // Another task may have opened a connection in the meantime. Then all tasks use that one,
+        // because a producer takes another connection for a new leader.
+        let kept = connections
+            .entry((address.to_owned(), purpose))
+            .or_insert_with(|| opened.clone());
+        if kept.is_closed() {
+            *kept = opened;
+        }
+        Ok(kept.clone())
+    }
+
+    /// The connection to a broker by its node id, for all requests except Produce and Fetch.
+    pub async fn broker(&self, id: i32) -> Result<Arc<BrokerConnection>, ClientError> {
+        self.connection_to_node(id, Purpose::Control).await
+    }
+
+    /// The connection to a partition's leader by its node id, for Produce and Fetch.
+    pub(super) async fn leader(&self, id: i32) -> Result<Arc<BrokerConnection>, ClientError> {
+        self.connection_to_node(id, Purpose::Records).await
+    }
+
+    async fn connection_to_node(
+        &self,
+        id: i32,
+        purpose: Purpose,
+    ) -> Result<Arc<BrokerConnection>, ClientError> {
+        let known = self.brokers.lock().get(&id).cloned();
+        let address = if let Some(address) = known {
+            address
+        } else {
+            self.metadata(Some(&[])).await?;
+            self.brokers
+                .lock()
+                .get(&id)
+                .cloned()
+                .ok_or_else(|| ClientError::Connect {
+                    address: format!("node {id}"),
+                    why: "the cluster has no such node".to_owned(),
+                })?
+        };
+        self.connection(&address, purpose)
+            .await
+            .map_err(|why| why.at_node(id))
+    }
+
+    /// The connection to the active controller, which handles changes of topics and settings.
+    pub async fn controller(&self) -> Result<Arc<BrokerConnection>, ClientError> {
+        let id = self.metadata(Some(&[])).await?.controller_id;
+        self.broker(id).await
+    }
+
+    /// The connection to a group's coordinator. Waits while the group has none.
+    pub async fn coordinator(&self, group: &str) -> Result<Arc<BrokerConnection>, ClientError> {
+        self.find_coordinator("group", 0, group).await
+    }
+
+    /// The connection to the coordinator of a transactional id. Waits while it has none.
+    pub(super) async fn transaction_coordinator(
+        &self,
+        id: &str,
+    ) -> Result<Arc<BrokerConnection>, ClientError> {
+        self.find_coordinator("transaction", 1, id).await
+    }
+
+    async fn find_coordinator(
+        &self,
+        kind: &str,
+        key_type: i8,
+        key: &str,
+    ) -> Result<Arc<BrokerConnection>, ClientError> {
+        let request = message!(FindCoordinatorRequest {
+            coordinator_keys: vec![StrBytes::from(key)],
+            key_type
+        });
+        retry(self, || async {
+            let response = self.any_broker().await?.send(&request).await?;
+            let coordinator = response.coordinators.into_iter().next().ok_or_else(|| {
+                ClientError::refused(
+                    format!("{kind} {key}"),
+                    ErrorCode::CoordinatorNotAvailable.code(),
+                    None,
+                )
+            })?;
+            check(
+                || format!("{kind} {key}"),
+                coordinator.error_code,
+                coordinator.error_message.as_deref(),
+            )?;
+            let address = format!("{}:{}", coordinator.host, coordinator.port);
+            self.connection(&address, Purpose::Control)
+                .await
+                .map_err(|why| why.at_node(coordinator.node_id))
+        })
+        .await
+    }
+
+    /// Fetches the metadata of the named topics, or of all. The brokers' addresses come with it.
+    pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
+        self.fetch_metadata(topics, false).await
+    }
+
+    async fn fetch_metadata(
+        &self,
+        topics: Option<&[&str]>,
+        create: bool,
+    ) -> Result<MetadataResponse, ClientError> {
+        let topics = topics.map(|names| {
+            let topic = |name: &&str| {
+                message!(MetadataRequestTopic {
+                    name: Some(StrBytes::from(*name))
+                })
+            };
+            names.iter().map(topic).collect()
+        });
+        let request = message!(MetadataRequest {
+            topics,
+            allow_auto_topic_creation: create
+        });
+        let response = self.any_broker().await?.send(&request).await?;
+        let addresses = response
+            .brokers
+            .iter()
+            .map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port)));
+        *self.brokers.lock() = addresses.collect();
+        Ok(response)
+    }
+
+    /// Fetches the metadata of one topic.
+    pub async fn topic(&self, name: &str) -> Result<TopicMetadata, ClientError> {
+        self.fetch_topic(name, false).await
+    }
+
+    /// Like `topic`. If the topic does not exist, the broker creates it, provided that
+    /// `auto.create.topics.enable` is set.
+    pub async fn topic_or_create(&self, name: &str) -> Result<TopicMetadata, ClientError> {
+        retry_while(TOPIC_CREATION_TIMEOUT, ClientError::is_retriable, || {
+            self.fetch_topic(name, true)
+        })
+        .await
+    }
+
+    async fn fetch_topic(&self, name: &str, create: bool) -> Result<TopicMetadata, ClientError> {
+        let response = self.fetch_metadata(Some(&[name]), create).await?;
+        let topic = response
+            .topics
+            .into_iter()
+            .next()
+            .ok_or_else(|| ClientError::no_topic(name))?;
+        check_topic(name, || format!("topic {name}"), topic.error_code, None)?;
+        Ok(topic.into())
+    }
+
+    /// Fetches the metadata of all topics, ordered by name.
+    pub async fn topics(&self) -> Result<Vec<TopicMetadata>, ClientError> {
+        let response = self.metadata(None).await?;
+        let mut topics: Vec<TopicMetadata> = response.topics.into_iter().map(Into::into).collect();
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(topics)
+    }
+}
+
+impl From<MetadataResponseTopic> for TopicMetadata {
+    fn from(topic: MetadataResponseTopic) -> Self {
+        let mut partitions: Vec<_> = topic
+            .partitions
+            .into_iter()
+            .map(|partition| PartitionMetadata {
+                index: partition.partition_index,
+                leader: (partition.leader_id >= 0).then_some(partition.leader_id),
+                leader_epoch: partition.leader_epoch,
+                replicas: partition.replica_nodes,
+                isr: partition.isr_nodes,
+            })
+            .collect();
+        partitions.sort_by_key(|partition| partition.index);
+        Self {
+            name: topic.name.map(StrBytes::into_string).unwrap_or_default(),
+            id: topic.topic_id,
+            internal: topic.is_internal,
+            partitions,
+        }
+    }
+}

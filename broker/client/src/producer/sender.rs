@@ -1,0 +1,338 @@
+//! Sends the batches of one partition to its leader. At most five are in flight. After an error,
+//! all of them are sent again in the same order.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use chronik_base::record::batch::sequence_after;
+use chronik_protocol::ErrorCode;
+use chronik_protocol::message;
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
+use kafka_wire::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_wire::{ProduceRequest, ProduceResponse};
+use kafka_wire_core::StrBytes;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::super::error::check;
+use super::super::records::{self, ProducerPosition};
+use super::super::retry::{RETRY_PAUSE, RETRY_TIMEOUT};
+use super::super::{BrokerConnection, ClientError};
+use super::accumulator::RecordAccumulator;
+use super::{CachedMetadata, Delivery, ProducerContext, RequiredAcks};
+
+/// The number of batches in flight. A broker detects duplicates among the last five batches of a
+/// producer (KIP-98).
+const MAX_IN_FLIGHT: usize = 5;
+/// The newest Produce version with topic names. Newer versions have topic ids.
+const NEWEST_VERSION_WITH_NAMES: i16 = 12;
+/// How long the leader may wait for the other replicas, in ms.
+const ACK_TIMEOUT_MS: i32 = 30_000;
+/// If no response arrives for this time, the sender checks whether the leader has changed.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Sends the batches of one partition.
+pub(super) struct Sender {
+    partition: i32,
+    accumulator: Arc<RecordAccumulator>,
+    context: Arc<ProducerContext>,
+}
+
+/// An encoded batch that is not acknowledged yet.
+struct InFlightBatch {
+    data: Bytes,
+    delivery: Delivery,
+    /// Returned to the producer's buffer when the batch is acknowledged.
+    _buffer: Option<OwnedSemaphorePermit>,
+}
+
+impl Sender {
+    pub(super) fn new(
+        partition: i32,
+        accumulator: Arc<RecordAccumulator>,
+        context: Arc<ProducerContext>,
+    ) -> Self {
+        Self {
+            partition,
+            accumulator,
+            context,
+        }
+    }
+
+    /// Sends batches until the accumulator is closed and empty, or until an error that a retry
+    /// can't fix. The cached metadata is used for the first leader if it is as new as `opened`.
+    pub(super) async fn run(self, opened: Instant) {
+        if let Err(why) = self.send_all(opened).await {
+            self.context.error.lock().get_or_insert(why);
+            // Calls of `Producer::send` that wait for the buffer continue now, and return the
+            // error.
+            self.context.buffer.add_permits(super::BUFFER_BYTES);
+        }
+    }
+
+    async fn send_all(&self, opened: Instant) -> Result<(), ClientError> {
+        let mut sequence = 0_i32;
+        let mut in_flight: VecDeque<InFlightBatch> = VecDeque::new();
+        // A partition without records needs no leader.
+        if !self.accumulator.wait_for_record().await {
+            return Ok(());
+        }
+        let mut connection = match self.leader(opened).await {
+            Err(why) if why.is_retriable() => self.find_leader(Instant::now(), why).await?,
+            outcome => outcome?,
+        };
+        // When the first attempt failed since the last acknowledgement.
+        let mut failing_since = None;
+        loop {
+            let mut responses = FuturesOrdered::new();
+            let mut leader_check = tokio::time::Instant::now() + LEADER_CHECK_INTERVAL;
+            for batch in &in_flight {
+                responses.push_back(self.produce(&connection, batch.data.clone()));
+            }
+            let error = loop {
+                while in_flight.len() < MAX_IN_FLIGHT
+                    && let Some(batch) = self.next_batch(&mut sequence)
+                {
+                    responses.push_back(self.produce(&connection, batch.data.clone()));
+                    in_flight.push_back(batch);
+                }
+                if in_flight.is_empty() && self.accumulator.is_finished() {
+                    return Ok(());
+                }
+                tokio::select! {
+                    Some(response) = responses.next() => match response {
+                        Ok(base_offset) => {
+                            self.acknowledge(in_flight.pop_front(), base_offset);
+                            failing_since = None;
+                            leader_check = tokio::time::Instant::now() + LEADER_CHECK_INTERVAL;
+                        }
+                        Err(why) => break why,
+                    },
+                    () = tokio::time::sleep_until(leader_check), if !in_flight.is_empty() => {
+                        if self.has_new_leader(&connection).await {
+                            break ClientError::TimedOut {
+                                request: "Produce",
+                                address: connection.address().to_owned(),
+                            };
+                        }
+                        leader_check = tokio::time::Instant::now() + LEADER_CHECK_INTERVAL;
+                    }
+                    () = self.accumulator.changed(), if in_flight.len() < MAX_IN_FLIGHT => {}
+                }
+            };
+            // The next iteration sends all batches in flight again. The leader ignores those that
+            // it has already stored, because the producer is idempotent.
+            drop(responses);
+            if !error.is_retriable() {
+                return Err(error);
+            }
+            let since = *failing_since.get_or_insert_with(Instant::now);
+            connection = self.find_leader(since, error).await?;
+        }
+    }
+
+    /// Reports an acknowledged batch. Dropping it frees its part of the buffer.
+    fn acknowledge(&self, batch: Option<InFlightBatch>, base_offset: i64) {
+        let mut batch = batch
+            .expect("a response belongs to the oldest batch in flight, because they are ordered");
+        batch.delivery.base_offset = base_offset;
+        (self.context.on_delivery)(&batch.delivery);
+    }
+
+    /// Encodes the next batch of the accumulator.
+    fn next_batch(&self, sequence: &mut i32) -> Option<InFlightBatch> {
+        let batch = self.accumulator.pop()?;
+        let producer = self
+            .context
+            .producer_id
+            .map(|(id, epoch)| ProducerPosition {
+                id,
+                epoch,
+                sequence: *sequence,
+            });
+        let data = records::encode(&batch.records, self.context.options.compression, producer);
+        *sequence = sequence_after(*sequence, batch.records.len() as i32);
+        Some(InFlightBatch {
+            data,
+            delivery: Delivery {
+                partition: self.partition,
+                base_offset: -1,
+                queued_at: batch.queued_at,
+            },
+            _buffer: batch.buffer,
+        })
+    }
+
+    /// The connection to the leader, by metadata that was fetched at `not_before` or later.
+    async fn leader(&self, not_before: Instant) -> Result<Arc<BrokerConnection>, ClientError> {
+        let topic = {
+            // Another sender may fetch the metadata while this one waits for the lock.
+            let mut metadata = self.context.metadata.lock().await;
+            if metadata.fetched_at < not_before {
+                let fetched_at = Instant::now();
+                *metadata = CachedMetadata {
+                    fetched_at,
+                    topic: Arc::new(self.context.client.topic(&self.context.topic).await?),
+                };
+            }
+            metadata.topic.clone()
+        };
+        let leader = topic
+            .partitions
+            .binary_search_by_key(&self.partition, |partition| partition.index)
+            .ok()
+            .and_then(|position| topic.partitions[position].leader)
+            .ok_or_else(|| ClientError::NoLeader {
+                topic: self.context.topic.clone(),
+                partition: self.partition,
+            })?;
+        self.context.client.leader(leader).await
+    }
+
+    /// Whether the partition's leader is another node than that of `connection`.
+    async fn has_new_leader(&self, connection: &Arc<BrokerConnection>) -> bool {
+        self.leader(Instant::now())
+            .await
+            .is_ok_and(|current| !Arc::ptr_eq(&current, connection))
+    }
+
+    /// Looks for the leader after an error. Gives up when sending has failed for the retry timeout.
+    /// The time that records have waited in the queue does not count, because the input may be
+    /// faster than the network.
+    async fn find_leader(
+        &self,
+        failing_since: Instant,
+        mut why: ClientError,
+    ) -> Result<Arc<BrokerConnection>, ClientError> {
+        while failing_since.elapsed() < RETRY_TIMEOUT {
+            self.context.client.record_retry(&why);
+            let failed_at = Instant::now();
+            tokio::time::sleep(RETRY_PAUSE).await;
+            match self.leader(failed_at).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) if error.is_retriable() => why = error,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(why)
+    }
+
+    /// Sends one batch. Returns the offset of its first record, or −1 with acks=0.
+    async fn produce(
+        &self,
+        connection: &Arc<BrokerConnection>,
+        data: Bytes,
+    ) -> Result<i64, ClientError> {
+        let partition_data = vec![message!(PartitionProduceData {
+            index: self.partition,
+            records: Some(data)
+        })];
+        let name = StrBytes::from(self.context.topic.as_str());
+        let acks = self.context.options.acks;
+        let request = message!(ProduceRequest {
+            acks: acks.code(),
+            timeout_ms: ACK_TIMEOUT_MS,
+            topic_data: vec![message!(TopicProduceData {
+                name,
+                partition_data
+            })],
+        });
+        if acks == RequiredAcks::None {
+            connection
+                .send_without_response(NEWEST_VERSION_WITH_NAMES, &request)
+                .await?;
+            return Ok(-1);
+        }
+        let response = connection
+            .send_up_to(NEWEST_VERSION_WITH_NAMES, &request)
+            .await?;
+        self.base_offset(&response)
+    }
+
+    /// The offset in a response with one partition, or the partition's error.
+    fn base_offset(&self, response: &ProduceResponse) -> Result<i64, ClientError> {
+        let attempt = || format!("produce to {}-{}", self.context.topic, self.partition);
+        let partition = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .next()
+            .ok_or_else(|| {
+                ClientError::refused(
+                    attempt(),
+                    ErrorCode::UnknownServerError.code(),
+                    Some("the response has no partition"),
+                )
+            })?;
+        // The batch was stored by an earlier attempt.
+        if partition.error_code == ErrorCode::DuplicateSequenceNumber.code() {
+            return Ok(partition.base_offset);
+        }
+        check(
+            attempt,
+            partition.error_code,
+            partition.error_message.as_deref(),
+        )?;
+        Ok(partition.base_offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use kafka_wire::describe_configs_response::DescribeConfigsResult;
+    use kafka_wire::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+    use kafka_wire::{
+        DescribeConfigsRequest, DescribeConfigsResponse, KafkaRequest, MetadataRequest,
+    };
+
+    use super::super::super::NetworkClient;
+    use super::super::super::mock_broker::{MockBroker, MockRequest, Reaction};
+    use super::super::super::records::ProducerRecord;
+    use super::super::{Producer, ProducerOptions};
+    use super::*;
+
+    /// Closes the connection after the first Produce request, and acknowledges the next one.
+    fn fail_once() -> impl Fn(&MockRequest) -> Reaction {
+        let has_failed = AtomicBool::new(false);
+        move |request| {
+            if request.api == MetadataRequest::API_KEY {
+                request.respond_with_metadata()
+            } else if request.api == DescribeConfigsRequest::API_KEY {
+                let results = vec![DescribeConfigsResult::default()];
+                request.respond::<DescribeConfigsRequest>(&message!(DescribeConfigsResponse {
+                    results
+                }))
+            } else if has_failed.swap(true, Ordering::Relaxed) {
+                let partition_responses = vec![PartitionProduceResponse::default()];
+                let responses = vec![message!(TopicProduceResponse {
+                    partition_responses
+                })];
+                request.respond::<ProduceRequest>(&message!(ProduceResponse { responses }))
+            } else {
+                Reaction::CloseConnection
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn records_that_have_waited_long_are_sent_again_after_a_failure() {
+        let broker = MockBroker::start(fail_once()).await;
+        let client = NetworkClient::connect(&broker.address()).await;
+        let client = client.expect("the mock broker accepts connections");
+        let options = ProducerOptions {
+            acks: RequiredAcks::Leader,
+            ..ProducerOptions::default()
+        };
+        let producer = Producer::open(client, "t", options, Arc::new(|_| ())).await;
+        let producer = producer.expect("the mock broker has the topic");
+        let sent = producer.send(ProducerRecord::default()).await;
+        sent.expect("the buffer has room");
+        producer.accumulators[0].age(RETRY_TIMEOUT);
+        let closed = producer.close().await;
+        closed.expect("the second attempt succeeds");
+    }
+}

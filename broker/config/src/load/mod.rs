@@ -1,0 +1,393 @@
+//! Reads the static configuration of a node from the YAML file, the environment and the command
+//! line.
+//!
+//! `sources` reads the settings from their sources as text. This file determines the value that
+//! applies for each setting. `parse` converts it to its type. `listeners` builds the listeners,
+//! and `kafka_variables` reads the variables of Kafka's container images.
+
+mod kafka_variables;
+#[cfg(test)]
+mod listener_tests;
+mod listeners;
+mod parse;
+mod sources;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use chronik_base::ids::NodeId;
+use chronik_base::io::text::read_text_file;
+use chronik_base::security::authorizer::AuthorizerConfig;
+pub use sources::canonical_name;
+use sources::{RawSetting, read_environment, read_yaml, similar_name};
+
+use super::cluster::ExplicitIds;
+use super::error::ConfigError;
+use super::machine::{BlankMachine, Machine};
+use super::origin::ConfigOrigin;
+use super::{
+    ClusterConfig, ConfigLayers, LinkSecurity, NODE_SETTINGS, NamedAddress, NodeConfig,
+    broker_definition,
+};
+
+/// The effective value of each setting that was given, by its canonical name.
+type EffectiveSettings = BTreeMap<&'static str, RawSetting>;
+
+/// Reads the configuration as [`load_on`] does, without looking at this machine.
+pub fn load(
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+    command_line: impl IntoIterator<Item = (String, String)>,
+) -> Result<NodeConfig, ConfigError> {
+    load_on(&BlankMachine, file, environment, command_line)
+}
+
+/// Reads the configuration of a node on `machine` from the YAML file, the `CHRONIK_*` and `KAFKA_*`
+/// variables among `environment`, and the settings on the command line.
+pub fn load_on(
+    machine: &dyn Machine,
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+    command_line: impl IntoIterator<Item = (String, String)>,
+) -> Result<NodeConfig, ConfigError> {
+    let mut settings = Vec::new();
+    if let Some(path) = file {
+        let text = read_text_file(path).map_err(|source| ConfigError::Read {
+            path: path.into(),
+            source,
+        })?;
+        read_yaml(path, &text, &mut settings)?;
+    }
+    let environment: Vec<(String, String)> = environment.into_iter().collect();
+    read_environment(environment.iter().cloned(), &mut settings)?;
+    settings.extend(command_line.into_iter().map(|(name, value)| RawSetting {
+        name,
+        value,
+        origin: ConfigOrigin::CommandLine,
+    }));
+    kafka_variables::configure(&environment, &settings, machine)
+}
+
+/// Checks whether a node with this environment could start with a configuration file. `text` is the
+/// content of the file.
+pub fn check_file(
+    text: &str,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<(), ConfigError> {
+    let mut settings = Vec::new();
+    read_yaml(Path::new("chronik.yaml"), text, &mut settings)?;
+    read_environment(environment, &mut settings)?;
+    build_config(settings).map(drop)
+}
+
+/// Returns the id of the node that this environment configures, or `None` if the environment does
+/// not configure a node id. Ignores all other settings.
+pub fn node_id_in_environment(
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<Option<NodeId>, ConfigError> {
+    const NAMES: [&str; 4] = [
+        "CHRONIK_NODE_ID",
+        "CHRONIK_BROKER_ID",
+        "CHRONIK_POOL_FIRST_NODE_ID",
+        "CHRONIK_POD_INDEX",
+    ];
+    let mut settings = Vec::new();
+    read_environment(
+        environment
+            .into_iter()
+            .filter(|(name, _)| NAMES.contains(&name.as_str())),
+        &mut settings,
+    )?;
+    let settings = effective_settings(settings)?;
+    if settings.is_empty() {
+        Ok(None)
+    } else {
+        node_id(&settings).map(Some)
+    }
+}
+
+/// Determines the value that applies for each setting. `settings` is ordered by priority, the
+/// lowest first. A later source overrides an earlier one only under the same name. Different names
+/// of the same setting must have the same value, whatever their sources are.
+fn effective_settings(settings: Vec<RawSetting>) -> Result<EffectiveSettings, ConfigError> {
+    let contradiction = |one: &RawSetting, other: &RawSetting| {
+        ConfigError::Contradiction(format!(
+            "{one} and {other} are the same setting: remove one of them"
+        ))
+    };
+    let mut by_name: BTreeMap<(&'static str, String), RawSetting> = BTreeMap::new();
+    for next in settings {
+        let Some(canonical) = canonical_name(&next.name) else {
+            return Err(ConfigError::UnknownSetting {
+                suggestion: similar_name(&next.name),
+                name: next.name,
+                origin: next.origin,
+            });
+        };
+        let key = (canonical, next.name.clone());
+        if let Some(previous) = by_name.get(&key)
+            && previous.origin.priority() == next.origin.priority()
+            && next.origin != ConfigOrigin::CommandLine
+            && !is_same_value(canonical, previous, &next)
+        {
+            return Err(contradiction(previous, &next));
+        }
+        by_name.insert(key, next);
+    }
+    let mut effective = EffectiveSettings::new();
+    for ((canonical, _), next) in by_name {
+        if let Some(previous) = effective.get(canonical)
+            && !is_same_value(canonical, previous, &next)
+        {
+            return Err(contradiction(previous, &next));
+        }
+        effective.insert(canonical, next);
+    }
+    Ok(effective)
+}
+
+/// Returns whether two values of a setting mean the same. Their syntax may differ, because it
+/// depends on the name under which they were given.
+fn is_same_value(canonical_name: &str, one: &RawSetting, other: &RawSetting) -> bool {
+    let (one, other) = (one.value.trim(), other.value.trim());
+    let is_same_listener = |(one, other): (&NamedAddress, &NamedAddress)| {
+        let (a, b) = (&one.address, &other.address);
+        one.name_or_default() == other.name_or_default()
+            && (a == b || a.port == b.port && a.is_wildcard() && b.is_wildcard())
+    };
+    let is_same_address = || match [one, other].map(NamedAddress::parse_list) {
+        [Ok(one), Ok(other)] => {
+            one.len() == other.len() && one.iter().zip(&other).all(is_same_listener)
+        }
+        _ => false,
+    };
+    match canonical_name {
+        "kafka_addr" | "advertised_addr" => one == other || is_same_address(),
+        "data_dir" => Path::new(one) == Path::new(other),
+        _ => one == other,
+    }
+}
+
+fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
+    settings.iter().try_for_each(RawSetting::check_path)?;
+    let has_prefix = |raw: &RawSetting| raw.name.starts_with(listeners::PREFIX);
+    let (prefixed, settings): (Vec<_>, Vec<_>) = settings.into_iter().partition(has_prefix);
+    let settings = effective_settings(settings)?;
+    let mut without_effect: Vec<String> = settings
+        .keys()
+        .filter(|name| broker_definition(name).is_some_and(|it| !it.has_effect()))
+        .map(ToString::to_string)
+        .collect();
+    let authorizer = authorizer(&settings)?;
+    if authorizer.is_none() {
+        let names = ["super.users", "allow.everyone.if.no.acl.found"].into_iter();
+        let given = names.filter(|name| settings.contains_key(*name));
+        without_effect.extend(given.map(str::to_owned));
+    }
+    let config = NodeConfig {
+        listeners: listeners::listeners(&settings, &prefixed, &mut without_effect)?,
+        without_effect,
+        warnings: Vec::new(),
+        has_quorum_variables: false,
+        advertised_listeners_file: optional_setting(
+            &settings,
+            "advertised_listeners_file",
+            parse::file,
+        )?,
+        http_tls_dir: optional_setting(&settings, "http_tls_dir", parse::folder)?,
+        http_addr: setting(&settings, "http_addr", str::parse)?,
+        data_dir: setting(&settings, "data_dir", parse::data_dir)?,
+        node_id: node_id(&settings)?,
+        rack_file: rack_file(&settings)?,
+        cluster_id: optional_setting(&settings, "cluster_id", parse::cluster_id)?,
+        cluster: cluster_config(&settings)?,
+        authorizer,
+        durability: setting(&settings, "chronik.durability", parse::durability)?,
+        disk_stall_timeout: setting(&settings, "chronik.disk.stall.timeout.ms", parse::timeout)?,
+        max_decompressed_batch_bytes: setting(
+            &settings,
+            "chronik.max.decompressed.batch.bytes",
+            parse::byte_size,
+        )?,
+        response_memory_bytes: setting(
+            &settings,
+            "chronik.response.memory.bytes",
+            parse::response_memory,
+        )?,
+        broker: broker_settings(&settings)?,
+    };
+    ConfigLayers::from_static(&config)
+        .broker_config()
+        .check()
+        .map_err(ConfigError::Contradiction)?;
+    let explicit_ids = ExplicitIds {
+        node: settings.contains_key("node_id") || settings.contains_key(POOL_FIRST_NODE_ID),
+        cluster: settings.contains_key("cluster_id"),
+    };
+    config
+        .cluster
+        .check(config.node_id, explicit_ids)
+        .map_err(ConfigError::Contradiction)?;
+    Ok(config)
+}
+
+fn cluster_config(settings: &EffectiveSettings) -> Result<ClusterConfig, ConfigError> {
+    let tls_dir = optional_setting(settings, "tls_dir", parse::folder)?;
+    let insecure_links = setting(settings, "insecure_links", parse::boolean)?;
+    let link_security =
+        LinkSecurity::from_settings(tls_dir, insecure_links).map_err(ConfigError::Contradiction)?;
+    let listen_addr = |name| {
+        let given = optional_setting(settings, name, str::parse)?;
+        let default = default_value(name, str::parse);
+        link_security
+            .listen_addr(name, given, default)
+            .map_err(ConfigError::Contradiction)
+    };
+    let peer_addresses = |name| {
+        optional_setting(settings, name, parse::peer_addresses).map(Option::unwrap_or_default)
+    };
+    Ok(ClusterConfig {
+        grpc_addr: listen_addr("grpc_addr")?,
+        grpc_advertised_addr: optional_setting(
+            settings,
+            "grpc_advertised_addr",
+            parse::peer_address,
+        )?,
+        wal_receiver_addr: listen_addr("wal_receiver_addr")?,
+        wal_receiver_advertised_addr: optional_setting(
+            settings,
+            "wal_receiver_advertised_addr",
+            parse::peer_address,
+        )?,
+        initial_voters: optional_setting(settings, "initial_voters", parse::initial_voters)?
+            .unwrap_or_default(),
+        seeds: peer_addresses("seeds")?,
+        replication_followers: peer_addresses("replication_followers")?,
+        link_security,
+    })
+}
+
+/// Returns the settings of the authorizer, if `authorizer.class.name` turns it on.
+fn authorizer(settings: &EffectiveSettings) -> Result<Option<AuthorizerConfig>, ConfigError> {
+    let config = AuthorizerConfig {
+        super_users: setting(settings, "super.users", parse::principals)?,
+        allow_everyone_if_no_acl_found: setting(
+            settings,
+            "allow.everyone.if.no.acl.found",
+            parse::boolean,
+        )?,
+    };
+    let enabled = optional_setting(settings, "authorizer.class.name", parse::authorizer_class)?;
+    Ok((enabled == Some(true)).then_some(config))
+}
+
+/// The settings that together replace `node_id` on Kubernetes.
+const POOL_FIRST_NODE_ID: &str = "pool_first_node_id";
+const POD_INDEX: &str = "pod_index";
+
+/// Returns the node id: either `node_id`, or the sum of `pool_first_node_id` and `pod_index`. It is
+/// an error if both are given, because it would be unclear which of them applies.
+fn node_id(settings: &EffectiveSettings) -> Result<NodeId, ConfigError> {
+    let contradiction = |message: String| Err(ConfigError::Contradiction(message));
+    let (pool, pod) = match (settings.get(POOL_FIRST_NODE_ID), settings.get(POD_INDEX)) {
+        (None, None) => return setting(settings, "node_id", parse::node_id),
+        (Some(pool), None) => return contradiction(format!("{pool} is given without {POD_INDEX}")),
+        (None, Some(pod)) => {
+            return contradiction(format!("{pod} is given without {POOL_FIRST_NODE_ID}"));
+        }
+        (Some(pool), Some(pod)) => (pool, pod),
+    };
+    if let Some(id) = settings.get("node_id") {
+        return contradiction(format!(
+            "{id} cannot be combined with {pool} and {pod}: remove either the one or the others"
+        ));
+    }
+    let number = |raw: &RawSetting| {
+        parse::node_id(raw.value.trim())
+            .map(NodeId::get)
+            .map_err(|reason| invalid_value(raw, reason))
+    };
+    match number(pool)?
+        .checked_add(number(pod)?)
+        .map(NodeId::try_from)
+    {
+        Some(Ok(id)) => Ok(id),
+        _ => contradiction(format!(
+            "the sum of {pool} and {pod} is more than the largest node id, {}",
+            i32::MAX
+        )),
+    }
+}
+
+fn rack_file(settings: &EffectiveSettings) -> Result<Option<PathBuf>, ConfigError> {
+    const NAME: &str = "broker_rack_file";
+    if let (Some(file), Some(rack)) = (settings.get(NAME), settings.get("broker.rack")) {
+        return Err(ConfigError::Contradiction(format!(
+            "{file} and {rack} both set the rack: remove one of them"
+        )));
+    }
+    optional_setting(settings, NAME, parse::file)
+}
+
+/// Returns the values of Kafka's broker settings.
+fn broker_settings(
+    settings: &EffectiveSettings,
+) -> Result<BTreeMap<&'static str, String>, ConfigError> {
+    let of_kafka = settings
+        .iter()
+        .filter(|(name, _)| broker_definition(name).is_some());
+    of_kafka
+        .map(|(name, raw)| Ok((*name, valid_text(name, raw)?)))
+        .collect()
+}
+
+/// Returns a value as text. That of one of Kafka's settings is checked, and written as Kafka shows it.
+fn valid_text(name: &str, raw: &RawSetting) -> Result<String, ConfigError> {
+    let Some(definition) = broker_definition(name) else {
+        return Ok(raw.value.trim().to_owned());
+    };
+    let value = definition.parse(&raw.value);
+    Ok(value
+        .map_err(|error| invalid_value(raw, error.reason))?
+        .to_string())
+}
+
+/// Returns one of Chronik's own settings, or its default.
+fn setting<T>(
+    settings: &EffectiveSettings,
+    name: &'static str,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<T, ConfigError> {
+    let value = optional_setting(settings, name, &parse)?;
+    Ok(value.unwrap_or_else(|| default_value(name, parse)))
+}
+
+fn optional_setting<T>(
+    settings: &EffectiveSettings,
+    name: &'static str,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<Option<T>, ConfigError> {
+    settings
+        .get(name)
+        .map(|raw| parse(raw.value.trim()).map_err(|reason| invalid_value(raw, reason)))
+        .transpose()
+}
+
+fn default_value<T>(name: &str, parse: impl Fn(&str) -> Result<T, String>) -> T {
+    let definition = NODE_SETTINGS
+        .iter()
+        .find(|definition| definition.name == name)
+        .expect("the name is in the table");
+    parse(definition.default).expect("the defaults are valid because a test loads them")
+}
+
+fn invalid_value(raw: &RawSetting, reason: String) -> ConfigError {
+    ConfigError::InvalidValue {
+        name: raw.name.clone(),
+        value: raw.displayed_value().to_owned(),
+        origin: raw.origin.clone(),
+        reason,
+    }
+}

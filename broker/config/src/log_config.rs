@@ -1,0 +1,142 @@
+//! Converts effective settings to the options of the log layer.
+
+use chronik_base::record::{Compression, CompressionLevels, TimestampType};
+use chronik_core::log::{CleanupPolicy, LogConfig, LogManagerOptions, TopicCompression};
+use chronik_core::metadata::topic_names;
+
+use super::{BrokerConfig, TopicConfig};
+
+/// More would take the threads that reads from the disk need.
+const MAX_CLEANER_THREADS: usize = 64;
+
+impl TopicConfig {
+    /// Returns the settings of the topic's logs. The conversions are safe because the values were
+    /// validated when they were parsed.
+    pub fn log_config(&self, max_decompressed_batch_bytes: u32) -> LogConfig {
+        LogConfig {
+            segment_bytes: self.segment_bytes as u32,
+            segment_ms: self.segment_ms,
+            segment_jitter_ms: self.segment_jitter_ms,
+            retention_bytes: limit_from(self.retention_bytes),
+            retention_ms: limit_from(self.retention_ms),
+            cleanup_policy: CleanupPolicy {
+                delete: self.cleanup_policy.iter().any(|it| it == "delete"),
+                compact: self.cleanup_policy.iter().any(|it| it == "compact"),
+            },
+            max_message_bytes: self.max_message_bytes as u32,
+            max_decompressed_batch_bytes,
+            timestamp_type: match self.message_timestamp_type.as_str() {
+                "LogAppendTime" => TimestampType::LogAppendTime,
+                _ => TimestampType::CreateTime,
+            },
+            timestamp_before_max_ms: self.message_timestamp_before_max_ms,
+            timestamp_after_max_ms: self.message_timestamp_after_max_ms,
+            compression: compression(&self.compression_type),
+            compression_levels: CompressionLevels {
+                gzip: self.compression_gzip_level,
+                lz4: self.compression_lz4_level,
+                zstd: self.compression_zstd_level,
+            },
+            index_interval_bytes: self.index_interval_bytes as u32,
+            min_cleanable_dirty_ratio: self.min_cleanable_dirty_ratio,
+            min_compaction_lag_ms: self.min_compaction_lag_ms as u64,
+            max_compaction_lag_ms: self.max_compaction_lag_ms as u64,
+            delete_retention_ms: self.delete_retention_ms as u64,
+            file_delete_delay_ms: self.file_delete_delay_ms as u64,
+        }
+    }
+}
+
+impl BrokerConfig {
+    /// Returns the settings that all logs of the node share.
+    pub fn log_manager_options(&self) -> LogManagerOptions {
+        let limit = self.log_cleaner_io_max_bytes_per_second;
+        LogManagerOptions {
+            retention_check_interval_ms: self.log_retention_check_interval_ms as u64,
+            cleaner_backoff_ms: self.log_cleaner_backoff_ms as u64,
+            cleaner_dedupe_bytes: self.log_cleaner_dedupe_buffer_size.max(0) as u64,
+            cleaner_threads: (self.log_cleaner_threads as usize).clamp(1, MAX_CLEANER_THREADS),
+            is_internal_topic: topic_names::is_internal,
+            cleaner_io_bytes_per_second: (limit < u64::MAX as f64).then_some(limit.max(1.0) as u64),
+            producer_id_expiration_ms: self.producer_id_expiration_ms as u64,
+        }
+    }
+}
+
+/// Returns `None` for a negative limit, which means unlimited.
+fn limit_from(limit: i64) -> Option<u64> {
+    u64::try_from(limit).ok()
+}
+
+fn compression(name: &str) -> TopicCompression {
+    TopicCompression::Always(match name {
+        "uncompressed" => Compression::None,
+        "gzip" => Compression::Gzip,
+        "snappy" => Compression::Snappy,
+        "lz4" => Compression::Lz4,
+        "zstd" => Compression::Zstd,
+        _ => return TopicCompression::Producer,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ConfigLayers;
+
+    #[test]
+    fn defaults_are_kafkas() {
+        let config = ConfigLayers::default().topic_config(|_| None).log_config(0);
+        assert_eq!(config.segment_bytes, 1 << 30);
+        assert_eq!(config.retention_ms, Some(604_800_000));
+        assert_eq!(config.retention_bytes, None);
+        assert_eq!(
+            config.cleanup_policy,
+            CleanupPolicy {
+                delete: true,
+                compact: false
+            }
+        );
+        assert_eq!(config.compression, TopicCompression::Producer);
+        assert_eq!(config.max_message_bytes, 1_048_588);
+        let options = ConfigLayers::default()
+            .broker_config()
+            .log_manager_options();
+        assert_eq!(options.cleaner_io_bytes_per_second, None);
+        assert_eq!(options.retention_check_interval_ms, 300_000);
+    }
+
+    #[test]
+    fn a_stored_segment_size_below_the_bound_counts_as_the_bound() {
+        for (stored, used) in [("200000", 1 << 20), ("2000000", 2_000_000), ("x", 1 << 30)] {
+            let overrides = |name: &str| (name == "segment.bytes").then_some(stored);
+            let config = ConfigLayers::default().topic_config(overrides);
+            assert_eq!(config.log_config(0).segment_bytes, used);
+        }
+    }
+
+    #[test]
+    fn uncompressed_is_stored_uncompressed() {
+        let overrides = |name: &str| match name {
+            "compression.type" => Some("uncompressed"),
+            "cleanup.policy" => Some("compact,delete"),
+            "retention.ms" => Some("-1"),
+            _ => None,
+        };
+        let config = ConfigLayers::default()
+            .topic_config(overrides)
+            .log_config(0);
+        assert_eq!(
+            config.compression,
+            TopicCompression::Always(Compression::None)
+        );
+        assert_eq!(
+            config.cleanup_policy,
+            CleanupPolicy {
+                delete: true,
+                compact: true
+            }
+        );
+        assert_eq!(config.retention_ms, None);
+    }
+}

@@ -1,0 +1,379 @@
+//! Chronik's own settings of a node: addresses, data folder, identity and durability.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use chronik_base::ids::NodeId;
+use chronik_base::security::authorizer::AuthorizerConfig;
+use chronik_core::metadata::Endpoint;
+use chronik_core::wal::Durability;
+
+use super::cluster::ClusterConfig;
+use super::listeners::{ListenerConfig, SecurityProtocol};
+
+/// An address to listen on or to connect to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostPort {
+    /// A host name or an IP address. IPv6 addresses are without brackets.
+    pub host: String,
+    /// To listen on port 0 means to listen on any free port.
+    pub port: u16,
+}
+
+impl HostPort {
+    /// Whether this stands for all addresses of the machine.
+    pub fn is_wildcard(&self) -> bool {
+        self.host
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_unspecified())
+    }
+}
+
+impl From<&HostPort> for Endpoint {
+    fn from(address: &HostPort) -> Self {
+        Self {
+            host: address.host.clone(),
+            port: address.port,
+        }
+    }
+}
+
+impl FromStr for HostPort {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let invalid = || "must be host:port".to_owned();
+        let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
+        let in_brackets = host
+            .strip_prefix('[')
+            .and_then(|host| host.strip_suffix(']'));
+        let host = match in_brackets {
+            Some(address) if !address.is_empty() => address,
+            Some(_) => return Err(invalid()),
+            None if host.contains([':', '[', ']', '/']) || host.contains(char::is_whitespace) => {
+                return Err(invalid());
+            }
+            // All addresses of the machine, of both families.
+            None if host.is_empty() => "::",
+            None => host,
+        };
+        Ok(Self {
+            host: host.to_owned(),
+            port: port.parse().map_err(|_| invalid())?,
+        })
+    }
+}
+
+impl fmt::Display for HostPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// The static configuration of a node: what it was started with. [`NODE_SETTINGS`] describes the
+/// single settings.
+#[derive(Debug, Clone, PartialEq)]
+pub struct NodeConfig {
+    /// The ports for Kafka clients. There is at least one.
+    pub listeners: Vec<ListenerConfig>,
+    /// A file with advertised addresses that become known or change while the node runs.
+    pub advertised_listeners_file: Option<PathBuf>,
+    pub http_addr: HostPort,
+    /// The folder with the certificate of the HTTP port. `None` if it is plaintext.
+    pub http_tls_dir: Option<PathBuf>,
+    pub data_dir: PathBuf,
+    pub node_id: NodeId,
+    /// A file that contains the rack. Replaces `broker.rack`.
+    pub rack_file: Option<PathBuf>,
+    /// By default the node generates a cluster id at its first start.
+    pub cluster_id: Option<String>,
+    pub cluster: ClusterConfig,
+    /// `None` if there is no authorizer, so that every client may do everything.
+    pub authorizer: Option<AuthorizerConfig>,
+    pub durability: Durability,
+    /// How long a disk operation may take before the disk counts as stalled.
+    pub disk_stall_timeout: Duration,
+    /// Size limit of a produced batch's records after decompression.
+    pub max_decompressed_batch_bytes: u32,
+    /// The memory for the records in unsent responses.
+    pub response_memory_bytes: usize,
+    /// The values of Kafka's broker settings that were given, by name. They are valid.
+    pub broker: BTreeMap<&'static str, String>,
+    /// The given settings and variables that have no effect on this node.
+    pub without_effect: Vec<String>,
+    /// Other surprises in the configuration, for the log.
+    pub warnings: Vec<String>,
+    /// Whether `cluster` was derived from the controllers in the variables of Kafka's images.
+    pub has_quorum_variables: bool,
+}
+
+impl NodeConfig {
+    /// Whether a client without any settings can use the first listener.
+    pub fn is_open(&self) -> bool {
+        self.authorizer.is_none() && self.listeners[0].protocol == SecurityProtocol::Plaintext
+    }
+}
+
+/// The definition of one of Chronik's own settings.
+#[derive(Debug, Clone, Copy)]
+pub struct NodeSetting {
+    /// The name in the YAML file and for `--set`. The environment variable is `CHRONIK_` and this
+    /// name in capitals, with `_` instead of `.` and without a leading `chronik.`.
+    pub name: &'static str,
+    /// Empty if there is no default.
+    pub default: &'static str,
+    pub documentation: &'static str,
+    /// Kafka's names for this setting.
+    pub synonyms: &'static [&'static str],
+}
+
+/// All of Chronik's own settings.
+pub const NODE_SETTINGS: &[NodeSetting] = &[
+    NodeSetting {
+        name: "kafka_addr",
+        default: "0.0.0.0:9092",
+        documentation: "Address on which the node accepts Kafka clients, `HOST:PORT`. Port 0 means any free port. Without \
+                        a host, all addresses of the machine, IPv6 and IPv4. For TLS, SASL or several listeners: \
+                        `NAME://HOST:PORT,…`.",
+        synonyms: &["listeners"],
+    },
+    NodeSetting {
+        name: "advertised_addr",
+        default: "",
+        documentation: "Address that Kafka clients use to connect to this node, `HOST:PORT`. The default is \
+                        `kafka_addr`, with the name of the machine instead of 0.0.0.0. For several listeners: \
+                        `NAME://HOST:PORT,…`.",
+        synonyms: &["advertised.listeners"],
+    },
+    NodeSetting {
+        name: "advertised_listeners_file",
+        default: "",
+        documentation: "File with advertised addresses, `NAME://HOST:PORT,…`, for all listeners but the first. It is read \
+                        every second, and overrides `advertised_addr`. A listener that is in neither has no address.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "ssl.certificate.location",
+        default: "",
+        documentation: "Replaces `ssl.keystore.location`, with `ssl.key.location`: PEM file with a listener's certificate \
+                        and the intermediate ones. It is reloaded when it changes.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "ssl.key.location",
+        default: "",
+        documentation: "PEM file with the private key of `ssl.certificate.location`, without encryption.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "http_addr",
+        default: "0.0.0.0:9491",
+        documentation: "Address of the HTTP server for `/livez`, `/readyz` and `/metrics`, `HOST:PORT`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "http_tls_dir",
+        default: "",
+        documentation: "Folder with `tls.crt` and `tls.key`, which makes the HTTP server use TLS. Changed files are \
+                        reloaded.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "data_dir",
+        default: "./data",
+        documentation: "Folder in which the node stores all of its data. In a container the default may also be the \
+                        folder of one of Kafka's images, if that has the node's data or a volume.",
+        synonyms: &["log.dirs", "log.dir"],
+    },
+    NodeSetting {
+        name: "node_id",
+        default: "0",
+        documentation: "Id of this node in its cluster. Required with `initial_voters` or `seeds`.",
+        synonyms: &["node.id", "broker.id"],
+    },
+    NodeSetting {
+        name: "pool_first_node_id",
+        default: "",
+        documentation: "Replaces `node_id` on Kubernetes: id of the first node in the pool. The node id is the sum of \
+                        this and `pod_index`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "pod_index",
+        default: "",
+        documentation: "Ordinal of the node's pod in its StatefulSet. Used with `pool_first_node_id`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "broker_rack_file",
+        default: "",
+        documentation: "Replaces `broker.rack`: file that contains the name of the rack, or a space if there is none. \
+                        It is read when the node registers. If it is missing or empty, the node waits for it for ten \
+                        seconds, and has no rack then.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "cluster_id",
+        default: "",
+        documentation: "Id of the cluster. It cannot change after the first start. Required with `initial_voters` or \
+                        `seeds`; otherwise the default is a random id.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "initial_voters",
+        default: "",
+        documentation: "The 1, 3 or 5 nodes that form the Raft group of a new cluster, `ID@HOST:PORT,…` with the ports \
+                        of `grpc_addr`. The value must be the same on all of these nodes. A node without \
+                        `initial_voters` and `seeds` forms a cluster by itself.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "seeds",
+        default: "",
+        documentation: "Nodes that a new node contacts to join an existing cluster, `HOST:PORT,…` with the ports of \
+                        `grpc_addr`. A host name may resolve to several nodes.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "grpc_addr",
+        default: "0.0.0.0:9391",
+        documentation: "Address on which the node accepts Raft messages of other nodes and requests of administrators, \
+                        `HOST:PORT`. The default host is 127.0.0.1 if links are in plaintext (see `tls_dir`).",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "grpc_advertised_addr",
+        default: "",
+        documentation: "Address that other nodes use to connect to `grpc_addr`. The default is the address of this node \
+                        in `initial_voters`, or else `grpc_addr`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "wal_receiver_addr",
+        default: "0.0.0.0:9291",
+        documentation: "Address on which the node receives records from partition leaders, `HOST:PORT`. The default host \
+                        is 127.0.0.1 if links are in plaintext.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "wal_receiver_advertised_addr",
+        default: "",
+        documentation: "Address that other nodes use to connect to `wal_receiver_addr`. The default is \
+                        `wal_receiver_addr`, with the host of `grpc_advertised_addr` instead of 0.0.0.0.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "replication_followers",
+        default: "",
+        documentation: "Addresses of the followers, `HOST:PORT,…`, instead of those in the metadata. The node learns \
+                        from the handshake which follower has which address.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "tls_dir",
+        default: "",
+        documentation: "Folder with `ca.crt`, `tls.crt` and `tls.key`, the credentials for mutual TLS between nodes \
+                        (`grpc_addr`, `wal_receiver_addr`). Changed files are reloaded. Without this setting, links \
+                        are in plaintext and only connect nodes on the same machine.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "insecure_links",
+        default: "false",
+        documentation: "Whether links between nodes on different machines can be in plaintext.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "super.users",
+        default: "",
+        documentation: "Principals that the authorizer allows everything, `User:NAME;…`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "allow.everyone.if.no.acl.found",
+        default: "false",
+        documentation: "Whether the authorizer allows everything on a resource for which there is no ACL.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.disk.stall.timeout.ms",
+        default: "5000",
+        documentation: "How long an operation may wait for the disk, 1000 at least. After that the node is not ready, \
+                        and other nodes take over its partitions and clients until the disk answers again.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.durability",
+        default: "fsync",
+        documentation: "When a write is acknowledged: `fsync` after it is flushed to disk, `os` after it is in the page \
+                        cache of the operating system, as in Apache Kafka.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.max.decompressed.batch.bytes",
+        default: "67108864",
+        documentation: "Maximum size of a produced batch after decompression, in bytes. For a topic with a large \
+                        `max.message.bytes` the limit is 8 times that value, if this is more.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.response.memory.bytes",
+        default: "134217728",
+        documentation: "Memory for the records in Fetch and ShareFetch responses that are not sent yet, in bytes, at \
+                        least 8 MiB. When it runs low, responses get shorter. Records that are sent from their files \
+                        take none of it.",
+        synonyms: &[],
+    },
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses() {
+        for (text, shown) in [
+            ("localhost:1", Some("localhost:1")),
+            (":9092", Some("[::]:9092")),
+            ("[::1]:9", Some("[::1]:9")),
+            ("::1:9", None),
+            ("[]:9", None),
+            ("host", None),
+            ("host:99999", None),
+            ("http://host:1", None),
+        ] {
+            assert_eq!(
+                text.parse::<HostPort>()
+                    .ok()
+                    .map(|it| it.to_string())
+                    .as_deref(),
+                shown,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_unspecified_addresses_are_wildcards() {
+        for (host, expected) in [
+            ("0.0.0.0", true),
+            ("::", true),
+            ("127.0.0.1", false),
+            ("kafka.example", false),
+        ] {
+            let address = HostPort {
+                host: host.to_owned(),
+                port: 9,
+            };
+            assert_eq!(address.is_wildcard(), expected, "{host}");
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Generates `docs/reference/configs.md` from the definitions of the settings.
+
+use std::fmt::Write;
+
+use super::{
+    CLIENT_METRICS_DEFINITIONS, ConfigDefinition, NODE_SETTINGS, UpdateMode, Validator,
+    broker_definitions, broker_synonym, group_definitions, group_synonym, topic_definitions,
+};
+
+const HEAD: &str = "# Settings\n\n\
+    This page is generated from the program by `make docs`.\n\n\
+    You can set a setting in the YAML file (`chronik start --config FILE`), in the environment and on the command line \
+    (`--set name=value`). The environment overrides the file, and the command line overrides both. In the file, Kafka's \
+    settings can also be in a map `config`. The name of the environment variable is `CHRONIK_` and the name of the \
+    setting in capitals, with `_` instead of `.`: `CHRONIK_LOG_RETENTION_MS`. It does \
+    not repeat a leading `chronik.`: `CHRONIK_DURABILITY`. [Listeners](../secure/listeners.md) explains the prefix \
+    `listener.name.NAME.`, and when `KAFKA_` variables are read.\n\n\
+    If a setting is unknown or contradicts another one, the node does not start: it prints an error that names the \
+    setting, and exits with code 2. Some settings have two names, such as `data_dir` and `log.dirs`. It is an error to \
+    give both with different values.\n\n\
+    ```yaml\n\
+    kafka_addr: 0.0.0.0:9092\n\
+    data_dir: /var/lib/chronik\n\
+    config:\n  log.retention.hours: 24\n  num.partitions: 3\n\
+    ```\n";
+
+const BROKER: &str = "\n## Brokers\n\n\
+    Names, types and defaults are Kafka's. *Dynamic* settings can be changed while the broker runs, for one broker or as \
+    the default of all brokers (`kafka-configs --entity-type brokers`).\n";
+
+const TOPIC: &str = "\n## Topics\n\n\
+    You can set these settings when you create a topic, or later with `chronik topic config`. If a topic does not set a \
+    value, the value of the broker setting applies.\n";
+
+const GROUP: &str = "\n## Groups\n\n\
+    You can set these settings for one group with `kafka-configs --entity-type groups`, also before the group exists. \
+    If a group does not set a value, the value of the broker setting applies. They do not apply to classic groups.\n";
+
+const WITHOUT_EFFECT: &str = "\n## Without effect\n\n\
+    Chronik accepts, checks and shows these settings of Apache Kafka, so that configurations and tools made for Kafka \
+    work. They have no effect. If you set one of them, the node logs a warning at start.\n\n";
+
+/// Returns the reference of all settings as Markdown.
+pub fn markdown() -> String {
+    let mut page = String::from(HEAD);
+    page.push_str("\n## The node\n\n| setting | meaning | default | Kafka's name |\n| --- | --- | --- | --- |\n");
+    for setting in NODE_SETTINGS {
+        let synonyms: Vec<String> = setting
+            .synonyms
+            .iter()
+            .map(|name| format!("`{name}`"))
+            .collect();
+        let (name, meaning) = (setting.name, setting.documentation);
+        let _ = writeln!(
+            page,
+            "| `{name}` | {meaning} | {} | {} |",
+            code(setting.default),
+            synonyms.join(", ")
+        );
+    }
+    page.push_str(BROKER);
+    let effective = |table: &'static [ConfigDefinition]| {
+        table.iter().filter(|definition| definition.has_effect())
+    };
+    table(
+        &mut page,
+        effective(broker_definitions()),
+        "dynamic",
+        |definition| match definition.update_mode {
+            UpdateMode::ReadOnly => String::new(),
+            UpdateMode::PerBroker => "per broker".to_owned(),
+            UpdateMode::ClusterWide => "yes".to_owned(),
+        },
+    );
+    page.push_str(TOPIC);
+    let synonym = |name: Option<&str>| name.map_or_else(String::new, code);
+    table(
+        &mut page,
+        effective(topic_definitions()),
+        "broker setting",
+        |it| synonym(broker_synonym(it.name)),
+    );
+    page.push_str(GROUP);
+    table(
+        &mut page,
+        effective(group_definitions()),
+        "broker setting",
+        |it| synonym(group_synonym(it.name).filter(|name| *name != it.name)),
+    );
+    page.push_str(WITHOUT_EFFECT);
+    for (resource_type, definitions) in [
+        ("Brokers", broker_definitions()),
+        ("Topics", topic_definitions()),
+        ("Groups", group_definitions()),
+        ("Client metrics", CLIENT_METRICS_DEFINITIONS),
+    ] {
+        let names: Vec<String> = definitions
+            .iter()
+            .filter(|it| !it.has_effect())
+            .map(|it| format!("`{}`", it.name))
+            .collect();
+        let _ = write!(page, "{resource_type}: {}.\n\n", names.join(", "));
+    }
+    page.truncate(page.trim_end().len());
+    page.push('\n');
+    page
+}
+
+fn table<'a>(
+    page: &mut String,
+    definitions: impl Iterator<Item = &'a ConfigDefinition>,
+    last_column: &str,
+    last_cell: impl Fn(&ConfigDefinition) -> String,
+) {
+    let _ = write!(
+        page,
+        "\n| setting | meaning | type | default | {last_column} |\n| --- | --- | --- | --- | --- |\n"
+    );
+    for definition in definitions {
+        let kind = match definition.validator {
+            Validator::Any => definition.kind.name().to_owned(),
+            validator => format!("{}, {validator}", definition.kind.name()),
+        };
+        let default = definition.default.map_or_else(|| "none".to_owned(), code);
+        let (name, meaning) = (definition.name, definition.documentation);
+        let _ = writeln!(
+            page,
+            "| `{name}` | {meaning} | {kind} | {default} | {} |",
+            last_cell(definition)
+        );
+    }
+}
+
+fn code(text: &str) -> String {
+    if text.is_empty() {
+        String::new()
+    } else {
+        format!("`{text}`")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::security_settings::SECURITY_DEFINITIONS;
+
+    #[test]
+    fn docs_reference_configs_md_is_up_to_date() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/configs.md"
+        );
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(path, markdown()).expect("docs/reference is writable");
+        }
+        let written = std::fs::read_to_string(path).expect("docs/reference/configs.md exists");
+        assert!(
+            written == markdown(),
+            "docs/reference/configs.md is out of date: run `make docs`"
+        );
+    }
+
+    /// Compares names, types, defaults and update modes with the DescribeConfigs responses of
+    /// Apache Kafka 4.4.
+    #[test]
+    fn the_definitions_are_those_of_kafka() {
+        let tables: [(&str, &[ConfigDefinition]); 4] = [
+            ("broker", broker_definitions()),
+            ("client_metrics", CLIENT_METRICS_DEFINITIONS),
+            ("group", group_definitions()),
+            ("topic", topic_definitions()),
+        ];
+        let mut ours = Vec::new();
+        for (resource, definitions) in tables {
+            for it in definitions {
+                let update = if it.update_mode == UpdateMode::ReadOnly {
+                    "read-only"
+                } else {
+                    "dynamic"
+                };
+                let secrecy = if it.sensitive() { "secret" } else { "shown" };
+                let default = match (resource, it.name) {
+                    // Kafka reports the value that applies on the broker.
+                    ("group", "streams.assignor.name") => "sticky",
+                    _ => it.default.unwrap_or("null"),
+                };
+                ours.push([resource, it.name, it.kind.name(), default, update, secrecy].join("\t"));
+            }
+        }
+        let kafkas = include_str!("testdata/kafka-4.4.tsv")
+            .lines()
+            .filter(|line| !line.starts_with('#'));
+        let kafkas = kafkas.map(|line| match line.split('\t').nth(1) {
+            // Unlike Kafka, Chronik cannot change the settings of its listeners while it runs.
+            Some(name)
+                if ["listeners", "listener.security.protocol.map"].contains(&name)
+                    || SECURITY_DEFINITIONS.iter().any(|it| it.name == name) =>
+            {
+                line.replace("dynamic", "read-only")
+            }
+            // With Kafka's default, connections over long distances are slow.
+            Some("socket.receive.buffer.bytes" | "socket.send.buffer.bytes") => {
+                line.replace("102400", "-1")
+            }
+            // With Kafka's default, some clients wait longer when many connect at once.
+            Some("socket.listen.backlog.size") => line.replace("\t50\t", "\t1024\t"),
+            _ => line.to_owned(),
+        });
+        let kafkas: Vec<String> = kafkas.collect();
+        let differing: Vec<_> = ours.iter().filter(|it| !kafkas.contains(it)).collect();
+        assert!(
+            differing.is_empty(),
+            "these differ from Kafka: {differing:#?}"
+        );
+        assert_eq!(ours.len(), kafkas.len());
+    }
+}

@@ -1,0 +1,163 @@
+//! The effective settings of a node: its static configuration, overridden by the dynamic settings
+//! in the metadata image.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use chronik_base::ids::NodeId;
+use chronik_core::log::LogConfig;
+use chronik_core::metadata::{ConfigResource, Image};
+use chronik_core::stream::TopicSettings;
+use parking_lot::Mutex;
+
+use super::{BrokerConfig, ConfigLayers, GroupConfig, NodeConfig, TopicConfig};
+
+/// The effective settings of a node. Broker and topic settings depend on the metadata image, so
+/// their methods take the image that the caller works with.
+pub struct Settings {
+    config: NodeConfig,
+    static_layers: ConfigLayers,
+    cache: Mutex<Option<CachedSettings>>,
+}
+
+/// The settings that were computed from one image.
+struct CachedSettings {
+    image_index: u64,
+    layers: Arc<ConfigLayers>,
+    broker: Arc<BrokerConfig>,
+    /// The settings of groups that set none themselves.
+    default_group: GroupConfig,
+    topics: HashMap<Arc<str>, CachedTopicSettings>,
+}
+
+struct CachedTopicSettings {
+    log_config: Arc<LogConfig>,
+    min_insync_replicas: usize,
+}
+
+impl Settings {
+    pub fn new(config: NodeConfig) -> Self {
+        Self {
+            static_layers: ConfigLayers::from_static(&config),
+            config,
+            cache: Mutex::new(None),
+        }
+    }
+
+    /// The configuration that the node was started with.
+    pub fn config(&self) -> &NodeConfig {
+        &self.config
+    }
+
+    /// The id of this node.
+    pub fn node(&self) -> NodeId {
+        self.config.node_id
+    }
+
+    /// Returns the broker settings without dynamic changes. For use while no image is known yet,
+    /// and for settings that cannot change dynamically.
+    pub fn static_broker_config(&self) -> BrokerConfig {
+        self.static_layers.broker_config()
+    }
+
+    /// Returns the effective broker settings. They are computed once for each image.
+    pub fn broker(&self, image: &Image) -> Arc<BrokerConfig> {
+        self.with_cache(image, |cache| Arc::clone(&cache.broker))
+    }
+
+    /// Returns the broker settings in all their layers.
+    pub fn layers(&self, image: &Image) -> Arc<ConfigLayers> {
+        self.with_cache(image, |cache| Arc::clone(&cache.layers))
+    }
+
+    /// Returns the effective settings of a topic.
+    pub fn topic(&self, image: &Image, topic: &str) -> TopicConfig {
+        topic_config(&self.layers(image), image, topic)
+    }
+
+    /// Returns the effective settings of a group.
+    pub fn group(&self, image: &Image, group: &str) -> GroupConfig {
+        let resource = ConfigResource::Group(group.into());
+        if image.configs(&resource).next().is_none() {
+            return self.with_cache(image, |cache| cache.default_group.clone());
+        }
+        self.layers(image)
+            .group_config(|name| image.config(&resource, name))
+    }
+
+    fn with_cache<T>(&self, image: &Image, read: impl FnOnce(&mut CachedSettings) -> T) -> T {
+        let mut cache = self.cache.lock();
+        if let Some(current) = cache
+            .as_mut()
+            .filter(|cache| cache.image_index == image.index())
+        {
+            return read(current);
+        }
+        let layers = Arc::new(self.static_layers.with_image(image, self.config.node_id));
+        let broker = Arc::new(layers.broker_config());
+        read(cache.insert(CachedSettings {
+            image_index: image.index(),
+            default_group: layers.group_config(|_| None),
+            layers,
+            broker,
+            topics: HashMap::new(),
+        }))
+    }
+
+    fn with_cached_topic<T>(
+        &self,
+        image: &Image,
+        topic: &str,
+        read: impl FnOnce(&CachedTopicSettings) -> T,
+    ) -> T {
+        self.with_cache(image, |cache| {
+            if let Some(settings) = cache.topics.get(topic) {
+                return read(settings);
+            }
+            let config = topic_config(&cache.layers, image, topic);
+            let settings = CachedTopicSettings {
+                log_config: Arc::new(config.log_config(self.config.max_decompressed_batch_bytes)),
+                min_insync_replicas: config.min_insync_replicas.max(1) as usize,
+            };
+            let result = read(&settings);
+            // Callers may ask for any name, so the cache only holds topics that exist.
+            if image.topic(topic).is_some() {
+                cache.topics.insert(topic.into(), settings);
+            }
+            result
+        })
+    }
+}
+
+fn topic_config(layers: &ConfigLayers, image: &Image, topic: &str) -> TopicConfig {
+    let overrides: HashMap<&str, &str> = image
+        .configs(&ConfigResource::Topic(topic.into()))
+        .collect();
+    layers.topic_config(|name| overrides.get(name).copied())
+}
+
+impl TopicSettings for Settings {
+    fn log_config(&self, image: &Image, topic: &str) -> Arc<LogConfig> {
+        self.with_cached_topic(image, topic, |settings| Arc::clone(&settings.log_config))
+    }
+
+    fn min_insync_replicas(&self, image: &Image, topic: &str) -> usize {
+        self.with_cached_topic(image, topic, |settings| settings.min_insync_replicas)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load;
+
+    #[test]
+    fn the_logs_of_all_topics_have_the_nodes_limit_for_decompressed_batches() {
+        let variable = "CHRONIK_MAX_DECOMPRESSED_BATCH_BYTES".to_owned();
+        let config = load(None, [(variable, "1000000000".to_owned())], []).expect("valid");
+        let image = Image::empty("cluster");
+        let log_config = Settings::new(config).log_config(&image, "topic");
+        assert_eq!(log_config.max_decompressed_batch_bytes, 1_000_000_000);
+        assert_eq!(log_config.decompressed_size_limit(), 1_000_000_000);
+    }
+}

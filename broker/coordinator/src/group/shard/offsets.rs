@@ -1,0 +1,181 @@
+//! Requests about committed offsets, and their expiration.
+
+use std::sync::Arc;
+
+use chronik_core::log::Verification;
+use chronik_protocol::ErrorCode;
+
+use super::group::Group;
+use super::writes::{
+    LogWrite, OffsetDeleteResponse, WriteCompletion, delete_offsets, offset_deletion,
+};
+use super::{
+    CommitOffsetsRequest, FetchOffsetsRequest, FetchedOffsets, FetchingMember,
+    GroupCoordinatorShard,
+};
+use crate::group::modern::Committer;
+use crate::group::records::{CommittedOffset, OffsetKey};
+use crate::runtime::{CurrentTime, Producer, Reply, WriteKind, respond};
+
+impl GroupCoordinatorShard {
+    pub(super) fn commit_offsets(
+        &mut self,
+        request: CommitOffsetsRequest,
+        transaction: Option<(Producer, Verification)>,
+        reply: Reply<Result<(), ErrorCode>>,
+        now: CurrentTime,
+    ) {
+        let CommitOffsetsRequest {
+            group: id,
+            generation,
+            member_id,
+            instance_id,
+            offsets,
+            supports_member_epoch,
+        } = request;
+        if generation >= 0 && !self.groups.contains_key(&id) {
+            let error = if supports_member_epoch {
+                ErrorCode::GroupIdNotFound
+            } else {
+                ErrorCode::IllegalGeneration
+            };
+            respond(reply, Err(error));
+            return;
+        }
+        let group = &self.get_or_create(&id, now).group;
+        let committer = Committer {
+            member_id: &member_id,
+            instance_id: instance_id.as_deref(),
+            epoch: generation,
+            is_transactional: transaction.is_some(),
+            supports_member_epoch,
+        };
+        if let Err(error) = group.validate_commit(&committer, &offsets) {
+            respond(reply, Err(error));
+            return;
+        }
+        self.with_group(&id, now, |group, cx| {
+            group.renew_session_after_commit(cx, &member_id);
+        });
+        let (kind, transaction) = match transaction {
+            Some((producer, verification)) => (
+                WriteKind::Transactional(producer, verification),
+                Some(producer.id),
+            ),
+            None => (WriteKind::Deferred, None),
+        };
+        let entry = self.get_or_create(&id, now);
+        for (key, _) in &offsets {
+            entry.offsets.add_pending_commit(key, transaction);
+        }
+        let record =
+            |(key, value): &(OffsetKey, CommittedOffset)| key.record(&id, Some(value.clone()));
+        self.writes.push(LogWrite {
+            kind,
+            records: offsets.iter().map(record).collect(),
+            completion: WriteCompletion::OffsetCommit {
+                group: id,
+                offsets,
+                transaction,
+                reply,
+            },
+        });
+    }
+
+    pub(super) fn validate_fetch(&self, member: &FetchingMember) -> Result<(), ErrorCode> {
+        match self.groups.get(&member.group).map(|entry| &entry.group) {
+            Some(Group::Modern(group)) => {
+                group.validate_fetch(member.member_id.as_deref(), member.epoch)
+            }
+            Some(Group::Classic(_)) | None => Ok(()),
+        }
+    }
+
+    pub(super) fn fetch_offsets(&self, request: FetchOffsetsRequest) -> FetchedOffsets {
+        match request {
+            FetchOffsetsRequest::All { group } => {
+                let offsets = self
+                    .groups
+                    .get(&group)
+                    .into_iter()
+                    .flat_map(|entry| entry.offsets.iter());
+                offsets
+                    .map(|(key, value)| (key.clone(), Some(value.clone())))
+                    .collect()
+            }
+            FetchOffsetsRequest::Some { group, keys } => {
+                let offsets = self.groups.get(&group).map(|entry| &entry.offsets);
+                let with_offset = |key: OffsetKey| {
+                    let value = offsets.and_then(|offsets| offsets.get(&key)).cloned();
+                    (key, value)
+                };
+                keys.into_iter().map(with_offset).collect()
+            }
+        }
+    }
+
+    pub(super) fn delete_offsets(
+        &mut self,
+        id: &Arc<str>,
+        keys: Vec<OffsetKey>,
+        reply: Reply<Result<Vec<ErrorCode>, ErrorCode>>,
+    ) {
+        let Some(entry) = self.existing(id) else {
+            respond(reply, Err(ErrorCode::GroupIdNotFound));
+            return;
+        };
+        if let Err(error) = entry.group.validate_offset_deletion() {
+            respond(reply, Err(error));
+            return;
+        }
+        let is_subscribed = |key: &OffsetKey| entry.group.is_subscribed_to(&key.topic);
+        let error = |key| {
+            if is_subscribed(key) {
+                ErrorCode::GroupSubscribedToTopic
+            } else {
+                ErrorCode::None
+            }
+        };
+        let errors = keys.iter().map(error).collect();
+        let deleted = keys
+            .into_iter()
+            .filter(|key| !is_subscribed(key) && entry.offsets.may_contain(key))
+            .collect();
+        let response = OffsetDeleteResponse { errors, reply };
+        self.writes
+            .push(offset_deletion(id, deleted, Some(response)));
+    }
+
+    pub fn on_topics_deleted(&mut self, topics: &[Arc<str>]) {
+        for (id, entry) in &self.groups {
+            let keys = topics.iter().flat_map(|it| entry.offsets.keys_of_topic(it));
+            delete_offsets(&mut self.writes, id, keys.collect());
+        }
+    }
+
+    /// Deletes the offsets whose retention time is over, and the groups that have neither members
+    /// nor offsets.
+    pub(super) fn expire_offsets(&mut self, now: CurrentTime) {
+        let retention = self.options.offsets_retention;
+        let mut unused_groups = Vec::new();
+        for (id, entry) in &self.groups {
+            let retained_since = |key: &OffsetKey, value: &CommittedOffset| {
+                entry.group.offset_retained_since_ms(&key.topic, value)
+            };
+            let expired = entry
+                .offsets
+                .expired(now.wall_ms, retention, retained_since);
+            let all_expired =
+                expired.len() == entry.offsets.committed_count() && !entry.offsets.has_changes();
+            if entry.group.is_unused() && all_expired {
+                unused_groups.push(id.clone());
+            } else {
+                delete_offsets(&mut self.writes, id, expired);
+            }
+        }
+        for id in &unused_groups {
+            self.write_group_deletion(id, None, now);
+        }
+        self.schedule_expiration(now);
+    }
+}

@@ -1,0 +1,322 @@
+//! Reads partitions until there are enough records for a response, or until the timeout.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_core::log::{LogOffsets, ReadError};
+use chronik_core::stream::{DataWaiter, Partition, PartitionError, ReadRequest};
+use chronik_protocol::fetch::{FetchPartition, FetchedPartitions, PartitionData};
+use chronik_protocol::response_memory::{MAX_READ_BYTES, ResponseMemory, ResponseReservation};
+use chronik_protocol::{Chunk, ErrorCode};
+use tokio::time::{Instant, timeout_at};
+
+use super::preferred_replica::RackAwareReplicaSelector;
+use crate::errors::{ToErrorCode, log_storage_error};
+use crate::offload::OffloadPool;
+use crate::partition_reads::{ChangeNotifier, read_partition};
+
+/// Records of at least this size are sent from their file. Fewer are cheaper to copy, because a
+/// write to the socket can then carry several partitions.
+const MIN_REGION_BYTES: usize = 128 << 10;
+
+/// A partition of the request, with its replica on this node.
+pub(super) struct FetchTarget<'a> {
+    pub(super) fetch: &'a FetchPartition,
+    pub(super) replica: Result<Arc<Partition>, ErrorCode>,
+}
+
+pub(super) struct FetchParams {
+    /// The response is delayed until there are this many bytes.
+    pub(super) min_bytes: usize,
+    pub(super) max_bytes: usize,
+    pub(super) read_committed: bool,
+    /// Whether the client can only fetch from leaders.
+    pub(super) leader_only: bool,
+}
+
+/// A Fetch request that may wait for records.
+pub(super) struct DelayedFetch<'a> {
+    pub(super) targets: Vec<FetchTarget<'a>>,
+    pub(super) params: FetchParams,
+    pub(super) replica_selector: Option<RackAwareReplicaSelector<'a>>,
+    pub(super) memory: &'a ResponseMemory,
+    pub(super) disk_reads: &'a OffloadPool,
+}
+
+/// The records of a partition that were too few for a response. They were counted and dropped,
+/// because they would occupy response memory for the whole wait. The response reads them again.
+#[derive(Clone, Copy)]
+struct CountedRecords {
+    bytes: usize,
+    /// The offset after the last of them.
+    end: i64,
+}
+
+/// The result of reading all partitions once.
+pub(super) struct ReadResult {
+    pub(super) partitions: FetchedPartitions,
+    /// The bytes of all records, including those that were counted before.
+    pub(super) bytes: usize,
+    pub(super) reservation: ResponseReservation,
+    /// The records of each target up to now.
+    counted: Vec<CountedRecords>,
+    /// For each target, the offset that must become readable before it is worth reading again.
+    next_offsets: Vec<Offset>,
+    /// The bytes read since the task last yielded to other connections.
+    bytes_since_yield: usize,
+    /// Whether a batch did not fit into the memory that was left. The other partitions are not read
+    /// then, because most of these reads would be wasted.
+    is_out_of_memory: bool,
+    /// Whether there is something to report at once, such as an error or a diverging log.
+    respond_now: bool,
+}
+
+impl DelayedFetch<'_> {
+    /// Reads until there are `min_bytes`, until there is something to report at once, or until the
+    /// deadline.
+    pub(super) async fn run(&self, deadline: Instant) -> ReadResult {
+        let min_bytes = self.params.min_bytes.min(self.params.max_bytes);
+        let mut counted = self.none_counted();
+        loop {
+            let is_complete = counted.iter().all(|records| records.bytes == 0);
+            let mut result = self.read_all(counted).await;
+            if result.bytes >= min_bytes
+                || result.respond_now
+                || self.targets.is_empty()
+                || Instant::now() >= deadline
+            {
+                if is_complete {
+                    return result;
+                }
+                // Frees its memory before more is reserved.
+                drop(result);
+                return self.read_all(self.none_counted()).await;
+            }
+            let notifier = Arc::new(ChangeNotifier::default());
+            for (target, offset) in self.targets.iter().zip(&result.next_offsets) {
+                if let Ok(partition) = &target.replica {
+                    let waiter: Weak<ChangeNotifier> = Arc::downgrade(&notifier);
+                    partition.when_readable(*offset, self.params.read_committed, waiter);
+                    // The leader may have changed since the read.
+                    if check_epoch(partition, target.fetch, &self.params).is_err() {
+                        notifier.changed();
+                    }
+                }
+            }
+            counted = std::mem::take(&mut result.counted);
+            let empty = Some(result).filter(|result| result.bytes == 0);
+            if timeout_at(deadline, notifier.notified()).await.is_err()
+                && let Some(result) = empty
+            {
+                return result;
+            }
+        }
+    }
+
+    fn none_counted(&self) -> Vec<CountedRecords> {
+        let offsets = self.targets.iter().map(|target| target.fetch.fetch_offset);
+        offsets
+            .map(|end| CountedRecords { bytes: 0, end })
+            .collect()
+    }
+
+    /// Reads the records after those that were counted, from all partitions in the order of the
+    /// request. The first partition with records returns at least one batch, even if it exceeds the
+    /// limits.
+    async fn read_all(&self, counted: Vec<CountedRecords>) -> ReadResult {
+        let mut result = ReadResult {
+            partitions: Vec::with_capacity(self.targets.len()),
+            bytes: counted.iter().map(|it| it.bytes).sum(),
+            reservation: self.memory.reservation(),
+            counted,
+            next_offsets: Vec::with_capacity(self.targets.len()),
+            bytes_since_yield: 0,
+            is_out_of_memory: false,
+            respond_now: false,
+        };
+        for (index, FetchTarget { fetch, replica }) in self.targets.iter().enumerate() {
+            let read = match replica {
+                Ok(partition) => self
+                    .read_partition(partition, fetch, index, &mut result)
+                    .await
+                    .map_err(|error| {
+                        log_storage_error(partition, &error);
+                        error.error_code()
+                    }),
+                Err(error) => Err(*error),
+            };
+            let (data, next_offset) = read.unwrap_or_else(|error| {
+                (
+                    PartitionData::without_records(fetch.index, error),
+                    Offset::FIRST,
+                )
+            });
+            result.respond_now |= data.error != ErrorCode::None
+                || data.diverging_epoch.is_some()
+                || data.preferred_read_replica.is_some();
+            result.next_offsets.push(next_offset);
+            result.partitions.push((fetch.topic.clone(), data));
+        }
+        result.reservation.release_unused();
+        result
+    }
+
+    /// Reads a partition in steps of at most `MAX_READ_BYTES`. `index` is that of its target.
+    /// Returns its data and the offset that must become readable before it is worth reading again.
+    async fn read_partition(
+        &self,
+        partition: &Arc<Partition>,
+        fetch: &FetchPartition,
+        index: usize,
+        result: &mut ReadResult,
+    ) -> Result<(PartitionData, Offset), PartitionError> {
+        let committed = self.params.read_committed;
+        let (mut data, offsets, end) = check_partition(partition, fetch, &self.params)?;
+        let next_offset = Offset::try_from(fetch.fetch_offset).map_or(end, |from| from.max(end));
+        if data.diverging_epoch.is_some() {
+            return Ok((data, next_offset));
+        }
+        data.preferred_read_replica = self
+            .replica_selector
+            .as_ref()
+            .and_then(|selector| selector.preferred_replica(partition, fetch.fetch_offset));
+        if data.preferred_read_replica.is_some() {
+            return Ok((data, next_offset));
+        }
+        data.aborted = committed.then(Vec::new);
+        let CountedRecords {
+            bytes: counted_bytes,
+            end: mut from,
+        } = result.counted[index];
+        let partition_limit = fetch.max_bytes.max(0) as usize;
+        let mut remaining = self
+            .params
+            .max_bytes
+            .saturating_sub(result.bytes)
+            .min(partition_limit.saturating_sub(counted_bytes));
+        loop {
+            // Without records to read, no memory is needed. The read still reports errors.
+            let has_records = (offsets.log_start.get()..end.get()).contains(&from);
+            let at_least_one = result.bytes == 0;
+            let has_room = remaining > 0 && !result.is_out_of_memory;
+            let reserved = if has_records && (has_room || at_least_one) {
+                result.reservation.reserve(remaining.max(1)).await
+            } else {
+                0
+            };
+            let request = ReadRequest {
+                offsets,
+                from,
+                max_bytes: reserved.min(remaining),
+                at_least_one,
+                read_committed: committed,
+                may_block: false,
+                min_region_bytes: Some(MIN_REGION_BYTES),
+            };
+            let read = read_partition(partition, request, self.disk_reads).await;
+            let batches = match read {
+                // The records that were read before the error are valid. The next fetch reports it.
+                Err(_) if !data.records.is_empty() => break,
+                outcome => outcome?,
+            };
+            let copied_bytes: usize = batches.data.iter().map(Bytes::len).sum();
+            if !result.reservation.add_read(copied_bytes) {
+                // Only the first batch can be larger than its reservation.
+                drop(batches);
+                result.reservation.wait_for(copied_bytes).await;
+                continue;
+            }
+            let mut bytes = copied_bytes;
+            data.records
+                .extend(batches.data.into_iter().map(Chunk::Memory));
+            if let Some(region) = batches.region {
+                result.reservation.add_region(region.len());
+                bytes += region.len();
+                data.records.push(Chunk::File(region));
+            }
+            result.bytes += bytes;
+            result.counted[index].bytes += bytes;
+            result.bytes_since_yield += bytes;
+            remaining = remaining.saturating_sub(bytes);
+            if let Some(aborted) = &mut data.aborted {
+                aborted.extend(batches.aborted);
+            }
+            if result.bytes_since_yield >= MAX_READ_BYTES / 2 {
+                result.bytes_since_yield = 0;
+                tokio::task::yield_now().await;
+            }
+            let Some(next) = batches.end else {
+                result.is_out_of_memory |=
+                    has_records && result.bytes > 0 && reserved < remaining.min(MAX_READ_BYTES);
+                break;
+            };
+            from = next.get();
+            result.counted[index].end = from;
+            if remaining == 0 || next >= end {
+                break;
+            }
+        }
+        // There is more, but it does not fit. So it is no use to wait for `min_bytes`.
+        result.respond_now |= result.bytes > 0 && from < end.get();
+        if let Some(aborted) = data.aborted.as_mut().filter(|_| data.records.len() > 1) {
+            aborted.sort_unstable_by_key(|(producer, first)| (first.get(), producer.get()));
+            aborted.dedup();
+        }
+        Ok((data, next_offset))
+    }
+}
+
+/// Checks whether this replica may answer, and the leader epoch in the client's metadata.
+fn check_epoch(
+    partition: &Partition,
+    fetch: &FetchPartition,
+    params: &FetchParams,
+) -> Result<LeaderEpoch, PartitionError> {
+    let epoch = Some(fetch.current_leader_epoch);
+    if params.leader_only {
+        partition.check_leader(epoch)
+    } else {
+        partition.check_replica(epoch)
+    }
+}
+
+/// Checks the leader epochs of the client. Returns the data of the partition without records, the
+/// offsets of the log, and the end of the records that can be read.
+fn check_partition(
+    partition: &Partition,
+    fetch: &FetchPartition,
+    params: &FetchParams,
+) -> Result<(PartitionData, LogOffsets, Offset), PartitionError> {
+    check_epoch(partition, fetch, params)?;
+    let offsets = partition.offsets();
+    let end = if params.read_committed {
+        offsets.last_stable
+    } else {
+        offsets.high_watermark
+    };
+    let mut data = PartitionData {
+        high_watermark: offsets.high_watermark.get(),
+        last_stable_offset: offsets.last_stable.get(),
+        log_start_offset: offsets.log_start.get(),
+        ..PartitionData::without_records(fetch.index, ErrorCode::None)
+    };
+    if fetch.fetch_offset >= end.get() && !partition.receives_records() {
+        return Err(PartitionError::NotLeader);
+    }
+    if let Ok(last_epoch) = LeaderEpoch::try_from(fetch.last_fetched_epoch) {
+        let (epoch, epoch_end) =
+            partition
+                .log()
+                .end_offset_for_epoch(last_epoch)
+                .ok_or(ReadError::OutOfRange {
+                    offset: fetch.fetch_offset,
+                    start: offsets.log_start,
+                    end: offsets.high_watermark,
+                })?;
+        if epoch < last_epoch || epoch_end.get() < fetch.fetch_offset {
+            data.diverging_epoch = Some((epoch.get(), epoch_end.get()));
+        }
+    }
+    Ok((data, offsets, end))
+}

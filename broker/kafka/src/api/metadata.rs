@@ -1,0 +1,610 @@
+//! Metadata (KIP-4, KIP-430, KIP-516): the brokers, and the topics with their partitions and
+//! leaders.
+
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use chronik_base::ids::NodeId;
+use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::security::acl::AclOperation;
+use chronik_base::security::authorizer::Resource;
+use chronik_coordinator::OFFSETS_TOPIC;
+use chronik_core::metadata::{Image, Node, PartitionRegistration, Topic};
+use chronik_protocol::message;
+use chronik_protocol::{ErrorCode, StrBytes, Uuid};
+use kafka_wire::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_wire::{MetadataRequest, MetadataResponse};
+
+use crate::RequestContext;
+use crate::authorization::Access;
+use crate::controller_client::{ControllerClient, RequestDeadline};
+use crate::group_requests::topic;
+use crate::listener_view::ListenerView;
+use crate::topics::{check_name, create_if_missing, is_internal};
+
+static CREATE_FAILURES: RateLimitedLog = RateLimitedLog::new("topics that could not be created");
+
+/// The timeout for creating missing topics. The response waits for them. Topics that are still
+/// missing then are created when the client asks again.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// First version whose clients know `ListenerNotFound`.
+const LISTENER_NOT_FOUND_VERSION: i16 = 6;
+
+/// Creates missing topics if that is enabled. As in Kafka, they only appear in the next response.
+pub async fn handle(context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+    let controller = ControllerClient::with_quota(context);
+    let image = controller.metadata.image();
+    let (access, view) = (context.access(), ListenerView::new(context, &image));
+    let mut response = respond(controller, access, view, &request, context.version);
+    // Producers name their topics. librdkafka's admin client names none before it asks all brokers.
+    let names_topics = request.topics.as_ref().is_some_and(|it| !it.is_empty());
+    if names_topics && context.session.is_librdkafka.load(Ordering::Relaxed) {
+        context.broker.fenced_brokers.wait_for_probes(&image).await;
+        let now = context.broker.clock.monotonic();
+        let recent = context.broker.fenced_brokers.recently_alive(now);
+        let is_listed = |node: &Node| node.fenced && recent.contains(&node.id);
+        response
+            .brokers
+            .extend(brokers(view, context.version, is_listed));
+    }
+    let deadline = RequestDeadline::after(CREATE_TIMEOUT);
+    let missing = topics_to_create(controller, access, &image, &request, context.version);
+    for name in &missing {
+        if deadline.has_passed() {
+            break;
+        }
+        if *name == OFFSETS_TOPIC {
+            // The group coordinator creates this topic when it looks up a group.
+            let lookup = context.broker.groups.runtime.find_coordinator("");
+            deadline.wait_for(lookup).await;
+        } else if let Err(error) = create_if_missing(controller, name, deadline).await
+            && let Some(line) = CREATE_FAILURES.line()
+        {
+            let (code, message) = (error.code, error.message);
+            tracing::warn!(topic = %name, ?code, message, left_out = line.left_out(), "failed to create a topic");
+        }
+    }
+    if !missing.is_empty() {
+        deadline.wait_until_applied(&context.broker).await;
+    }
+    response
+}
+
+/// Whether the request and the settings ask for missing topics to be created.
+fn creates_topics(
+    controller: ControllerClient<'_>,
+    image: &Image,
+    request: &MetadataRequest,
+    version: i16,
+) -> bool {
+    (version < 4 || request.allow_auto_topic_creation)
+        && controller.settings.broker(image).auto_create_topics_enable
+}
+
+/// Returns the missing topics that may be created for the request.
+fn topics_to_create<'a>(
+    controller: ControllerClient<'_>,
+    access: Access<'_>,
+    image: &Image,
+    request: &'a MetadataRequest,
+    version: i16,
+) -> Vec<&'a str> {
+    if !creates_topics(controller, image, request, version)
+        || request_error(request, version).is_some()
+    {
+        return Vec::new();
+    }
+    let mut seen = HashSet::new();
+    let named = request
+        .topics
+        .iter()
+        .flatten()
+        .filter(|topic| topic.topic_id.is_zero())
+        .filter_map(|it| it.name.as_ref());
+    named
+        .map(StrBytes::as_str)
+        .filter(|name| image.topic(name).is_none() && check_name(name).is_ok())
+        .filter(|name| *name == OFFSETS_TOPIC || !is_internal(name))
+        .filter(|name| seen.insert(*name))
+        // The denials are in the response.
+        .filter(|name| access.allows(AclOperation::Describe, Resource::Topic(name)))
+        .filter(|name| {
+            [Resource::Cluster, Resource::Topic(name)]
+                .into_iter()
+                .any(|resource| access.allows(AclOperation::Create, resource))
+        })
+        .collect()
+}
+
+fn respond(
+    controller: ControllerClient<'_>,
+    access: Access<'_>,
+    view: ListenerView<'_>,
+    request: &MetadataRequest,
+    version: i16,
+) -> MetadataResponse {
+    if let Some(code) = request_error(request, version) {
+        return rejected(request, code, version);
+    }
+    let image = view.image;
+    let builder = ResponseBuilder {
+        access,
+        view,
+        creates_topics: creates_topics(controller, image, request, version),
+        version,
+        with_operations: request.include_topic_authorized_operations,
+    };
+    // In version 0, an empty list stands for all topics.
+    let named = request
+        .topics
+        .as_ref()
+        .filter(|named| version > 0 || !named.is_empty());
+    let topics = match named {
+        None => image
+            .topics()
+            .filter(|topic| access.allows(AclOperation::Describe, Resource::Topic(&topic.name)))
+            .map(|topic| builder.topic(topic))
+            .collect(),
+        Some(named) => {
+            let mut seen = HashSet::new();
+            let once = |topic: &&kafka_wire::metadata_request::MetadataRequestTopic| {
+                seen.insert((
+                    topic.topic_id,
+                    topic.name.clone().filter(|_| topic.topic_id.is_zero()),
+                ))
+            };
+            named
+                .iter()
+                .filter(once)
+                .map(|topic| builder.requested_topic(topic))
+                .collect()
+        }
+    };
+    let mut response = message!(MetadataResponse {
+        brokers: brokers(view, version, |node| !node.fenced),
+        topics
+    });
+    if version >= 1 {
+        response.controller_id = view.controller_id(controller.metadata.leader());
+    }
+    if version >= 2 {
+        response.cluster_id = Some(image.cluster_id().into());
+    }
+    if (8..=10).contains(&version) && request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = access.cluster_operations();
+    }
+    response
+}
+
+/// Returns an error if the request has topic ids before version 12, or a topic without name and id.
+fn request_error(request: &MetadataRequest, version: i16) -> Option<ErrorCode> {
+    let topics = request.topics.as_deref().unwrap_or_default();
+    if (10..12).contains(&version)
+        && topics
+            .iter()
+            .any(|topic| topic.name.is_none() || !topic.topic_id.is_zero())
+    {
+        return Some(ErrorCode::InvalidRequest);
+    }
+    // Kafka fails on this with an internal error, and reports it to the client.
+    topics
+        .iter()
+        .any(|topic| topic.name.is_none() && topic.topic_id.is_zero())
+        .then_some(ErrorCode::UnknownServerError)
+}
+
+fn rejected(request: &MetadataRequest, code: ErrorCode, version: i16) -> MetadataResponse {
+    let topics = request.topics.iter().flatten().map(|topic| {
+        message!(MetadataResponseTopic {
+            error_code: code.code(),
+            name: Some(topic.name.clone().unwrap_or_default()),
+            topic_id: topic.topic_id,
+        })
+    });
+    let mut response = message!(MetadataResponse {
+        topics: topics.collect()
+    });
+    if version >= 13 {
+        response.error_code = code.code();
+    }
+    response
+}
+
+/// Returns the brokers that have the listener and meet the condition.
+fn brokers(
+    view: ListenerView<'_>,
+    version: i16,
+    is_listed: impl Fn(&Node) -> bool,
+) -> Vec<MetadataResponseBroker> {
+    let listed = view.nodes().filter(|(node, _)| is_listed(node));
+    listed
+        .map(|(node, (host, port))| {
+            let mut broker = message!(MetadataResponseBroker {
+                node_id: node.id.get(),
+                host: host.into(),
+                port: i32::from(port),
+            });
+            if version >= 1 {
+                broker.rack = node.rack.as_deref().map(Into::into);
+            }
+            broker
+        })
+        .collect()
+}
+
+/// Builds topics with the fields that the version has.
+struct ResponseBuilder<'a> {
+    access: Access<'a>,
+    view: ListenerView<'a>,
+    creates_topics: bool,
+    version: i16,
+    with_operations: bool,
+}
+
+impl ResponseBuilder<'_> {
+    fn requested_topic(
+        &self,
+        requested: &kafka_wire::metadata_request::MetadataRequestTopic,
+    ) -> MetadataResponseTopic {
+        let (image, access) = (self.view.image, self.access);
+        if !requested.topic_id.is_zero() {
+            let topic = topic(image, "", requested.topic_id, true).and_then(|topic| {
+                access.authorize_topic(AclOperation::Describe, &topic.name)?;
+                Ok(self.topic(topic))
+            });
+            return topic.unwrap_or_else(|error| {
+                message!(MetadataResponseTopic {
+                    error_code: error.code(),
+                    topic_id: requested.topic_id,
+                    name: None,
+                })
+            });
+        }
+        let name = requested.name.clone().unwrap_or_default();
+        let found = image.topic(&name);
+        let mut allowed = access.authorize_topic(AclOperation::Describe, &name);
+        if found.is_none() && self.creates_topics {
+            allowed = allowed.and_then(|()| access.authorize_topic_creation(&name));
+        }
+        if let Err(error) = allowed {
+            return message!(MetadataResponseTopic {
+                error_code: error.code(),
+                name: Some(name)
+            });
+        }
+        if let Some(topic) = found {
+            return self.topic(topic);
+        }
+        let code = match check_name(&name) {
+            Ok(()) => ErrorCode::UnknownTopicOrPartition,
+            Err(error) => error.code,
+        };
+        let mut topic = message!(MetadataResponseTopic {
+            error_code: code.code(),
+            name: Some(name.clone())
+        });
+        if self.version >= 1 {
+            topic.is_internal = is_internal(&name);
+        }
+        topic
+    }
+
+    fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
+        let partitions = topic.partitions.iter().enumerate();
+        let mut shown = message!(MetadataResponseTopic {
+            name: Some(StrBytes::from(&*topic.name)),
+            partitions: partitions
+                .map(|(index, partition)| self.partition(index, partition))
+                .collect(),
+        });
+        if self.version >= 1 {
+            shown.is_internal = is_internal(&topic.name);
+        }
+        if self.version >= 10 {
+            shown.topic_id = Uuid::from_bytes(topic.id.to_bytes());
+        }
+        if self.version >= 8 && self.with_operations {
+            shown.topic_authorized_operations =
+                self.access.operations(Resource::Topic(&topic.name));
+        }
+        shown
+    }
+
+    fn partition(
+        &self,
+        index: usize,
+        partition: &PartitionRegistration,
+    ) -> MetadataResponsePartition {
+        let leader = self.view.leader(partition);
+        let ids = |nodes: &[NodeId]| -> Vec<i32> {
+            // Clients of version 0 assume that all listed replicas are alive.
+            nodes
+                .iter()
+                .filter(|id| self.version > 0 || self.view.is_online(**id))
+                .map(|id| id.get())
+                .collect()
+        };
+        let (replicas, isr) = (ids(&partition.replicas), ids(&partition.isr));
+        let missing = replicas.len() < partition.replicas.len() || isr.len() < partition.isr.len();
+        let code = match leader {
+            Err(_) if self.version < LISTENER_NOT_FOUND_VERSION => ErrorCode::LeaderNotAvailable,
+            Err(error) => error,
+            Ok(_) if missing => ErrorCode::ReplicaNotAvailable,
+            Ok(_) => ErrorCode::None,
+        };
+        let mut shown = message!(MetadataResponsePartition {
+            error_code: code.code(),
+            partition_index: index as i32,
+            leader_id: leader.map_or(-1, NodeId::get),
+            replica_nodes: replicas,
+            isr_nodes: isr,
+        });
+        if self.version >= 5 {
+            shown.offline_replicas = self.view.offline_replicas(partition);
+        }
+        if self.version >= 7 {
+            shown.leader_epoch = partition.leader_epoch.get();
+        }
+        shown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::ids::TopicId;
+    use chronik_core::metadata::{Command, MetadataPlane, NewTopic};
+    use chronik_protocol::EncodeResponse;
+    use kafka_wire::ApiVersionsRequest;
+    use kafka_wire::metadata_request::MetadataRequestTopic;
+
+    use super::*;
+    use crate::api::api_versions;
+    use crate::test_controller::TestController;
+    use crate::testing::TestBroker;
+
+    fn named(name: &str) -> MetadataRequestTopic {
+        message!(MetadataRequestTopic {
+            name: Some(name.into())
+        })
+    }
+
+    fn with_id(id: [u8; 16]) -> MetadataRequestTopic {
+        message!(MetadataRequestTopic {
+            topic_id: Uuid::from_bytes(id),
+            name: None
+        })
+    }
+
+    fn send(
+        controller: &TestController,
+        topics: Option<Vec<MetadataRequestTopic>>,
+        version: i16,
+    ) -> MetadataResponse {
+        let request = message!(MetadataRequest { topics });
+        respond(
+            controller.client(),
+            Access::UNRESTRICTED,
+            ListenerView::unnamed(&controller.image()),
+            &request,
+            version,
+        )
+    }
+
+    fn topic_errors(response: &MetadataResponse) -> Vec<(Option<&str>, i16)> {
+        response
+            .topics
+            .iter()
+            .map(|topic| (topic.name.as_deref(), topic.error_code))
+            .collect()
+    }
+
+    #[tokio::test]
+    async fn null_asks_for_all_topics_and_an_empty_list_for_none() {
+        let controller = TestController::new(&[]);
+        controller.create("t", 2).await;
+        assert_eq!(topic_errors(&send(&controller, None, 1)), [(Some("t"), 0)]);
+        assert_eq!(topic_errors(&send(&controller, Some(vec![]), 1)), []);
+        assert_eq!(
+            topic_errors(&send(&controller, Some(vec![]), 0)),
+            [(Some("t"), 0)]
+        );
+    }
+
+    #[tokio::test]
+    async fn errors_by_topic() {
+        let controller = TestController::new(&[]);
+        controller.create("t", 1).await;
+        let id = controller
+            .image()
+            .topic("t")
+            .expect("created")
+            .id
+            .to_bytes();
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        let invalid = ErrorCode::InvalidTopicException.code();
+        let topics = vec![
+            named("none"),
+            named("a/b"),
+            named(""),
+            named("t"),
+            named("t"),
+        ];
+        let response = send(&controller, Some(topics), 4);
+        assert_eq!(
+            topic_errors(&response),
+            [
+                (Some("none"), unknown),
+                (Some("a/b"), invalid),
+                (Some(""), invalid),
+                (Some("t"), 0)
+            ]
+        );
+        let response = send(&controller, Some(vec![with_id(id), with_id([9; 16])]), 12);
+        assert_eq!(
+            topic_errors(&response),
+            [(Some("t"), 0), (None, ErrorCode::UnknownTopicId.code())]
+        );
+        let response = send(&controller, Some(vec![with_id([0; 16])]), 13);
+        assert_eq!(
+            topic_errors(&response),
+            [(Some(""), ErrorCode::UnknownServerError.code())]
+        );
+        assert_eq!((response.error_code, response.controller_id), (-1, -1));
+        assert_eq!(
+            topic_errors(&send(&controller, Some(vec![with_id(id)]), 10))[0].1,
+            ErrorCode::InvalidRequest.code()
+        );
+    }
+
+    #[test]
+    fn only_what_may_be_created_is() {
+        let controller = TestController::new(&[]);
+        let mut request = message!(MetadataRequest {
+            topics: Some(vec![named("a/b"), named("new"), named("new")])
+        });
+        let names = |controller: &TestController, request: &MetadataRequest, version| {
+            topics_to_create(
+                controller.client(),
+                Access::UNRESTRICTED,
+                &controller.image(),
+                request,
+                version,
+            )
+            .len()
+        };
+        request.allow_auto_topic_creation = true;
+        assert_eq!(
+            topics_to_create(
+                controller.client(),
+                Access::UNRESTRICTED,
+                &controller.image(),
+                &request,
+                4
+            ),
+            ["new"]
+        );
+        request.allow_auto_topic_creation = false;
+        assert_eq!(names(&controller, &request, 4), 0);
+        assert_eq!(names(&controller, &request, 3), 1);
+        assert_eq!(
+            names(
+                &TestController::new(&[("auto.create.topics.enable", "false")]),
+                &request,
+                3
+            ),
+            0
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_waits_only_for_a_while_for_topics_that_cannot_be_created() {
+        let broker = TestBroker::without_metadata_leader();
+        let topics = [OFFSETS_TOPIC, "a", "b"].map(named);
+        let request = message!(MetadataRequest {
+            topics: Some(topics.to_vec()),
+            allow_auto_topic_creation: true,
+        });
+        let since = tokio::time::Instant::now();
+        let response = handle(&broker.context::<MetadataRequest>(4), request).await;
+        assert_eq!(since.elapsed().as_secs(), CREATE_TIMEOUT.as_secs());
+        assert_eq!(response.topics.len(), 3);
+    }
+
+    #[tokio::test]
+    async fn a_partition_whose_leader_died_has_none() {
+        let controller = TestController::new(&[]);
+        controller.create("t", 1).await;
+        let epoch = controller
+            .image()
+            .node(NodeId::FIRST)
+            .expect("registered")
+            .epoch;
+        let fence = Command::FenceNode {
+            node: NodeId::FIRST,
+            epoch,
+        };
+        controller.metadata.propose(fence).await.expect("applied");
+        let response = send(&controller, None, 9);
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!(
+            (partition.error_code, partition.leader_id),
+            (ErrorCode::LeaderNotAvailable.code(), -1)
+        );
+        assert_eq!(partition.offline_replicas, [0]);
+        assert!(response.brokers.is_empty());
+        let response = send(&controller, None, 0);
+        assert!(response.topics[0].partitions[0].replica_nodes.is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_librdkafka_is_told_of_a_fenced_broker_and_only_with_named_topics() {
+        let test = TestBroker::start();
+        test.node.create("t", 1);
+        let (broker, node) = (&test.broker, NodeId::FIRST);
+        let image = broker.metadata.image();
+        broker.fenced_brokers.update(&image, Duration::ZERO).await;
+        let epoch = image.node(node).expect("registered").epoch;
+        test.node.command(Command::FenceNode { node, epoch });
+        for (software, topics, is_listed) in [
+            ("librdkafka", Some(vec![named("t")]), true),
+            ("librdkafka", Some(vec![]), false),
+            ("librdkafka", None, false),
+            ("apache-kafka-java", Some(vec![named("t")]), false),
+        ] {
+            let context = test.context::<MetadataRequest>(12);
+            let versions = message!(ApiVersionsRequest {
+                client_software_name: software.into(),
+                client_software_version: "1".into(),
+            });
+            api_versions::handle(&context, versions).await;
+            let response = handle(&context, message!(MetadataRequest { topics })).await;
+            assert_eq!(response.brokers.len(), usize::from(is_listed), "{software}");
+            assert_eq!(response.controller_id, -1);
+            for topic in response.topics {
+                assert_eq!(topic.partitions[0].leader_id, -1);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn every_version_can_be_encoded() {
+        let controller = TestController::new(&[]);
+        let topic = NewTopic {
+            name: OFFSETS_TOPIC.to_owned(),
+            id: TopicId::random(),
+            assignment: vec![vec![NodeId::FIRST]],
+            configs: vec![],
+        };
+        controller.apply(Command::CreateTopic(topic)).await;
+        for version in 0..=13 {
+            let topics = Some(vec![
+                named("__consumer_offsets"),
+                named("none"),
+                named("a/b"),
+            ]);
+            let request = message!(MetadataRequest {
+                topics,
+                include_cluster_authorized_operations: true,
+                include_topic_authorized_operations: true,
+            });
+            let response = respond(
+                controller.client(),
+                Access::UNRESTRICTED,
+                ListenerView::unnamed(&controller.image()),
+                &request,
+                version,
+            );
+            assert_eq!(
+                response.topics[0].topic_authorized_operations == 0b1101_1111_1000,
+                version >= 8
+            );
+            response
+                .encode(version)
+                .unwrap_or_else(|error| panic!("v{version}: {error}"));
+        }
+    }
+}

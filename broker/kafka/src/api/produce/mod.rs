@@ -1,0 +1,342 @@
+//! Produce: appends the records to the log, and responds when every partition is acknowledged.
+//!
+//! The records are appended before the next request of the connection starts, so the batches of an
+//! idempotent producer reach the log in order. Later requests are handled while this one waits for
+//! the disk and for followers.
+
+mod batch;
+mod delayed_produce;
+mod response;
+mod transaction;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::security::acl::AclOperation;
+use chronik_core::log::{AppendOrigin, Offloadable, TopicCounter};
+use chronik_core::stream::{Acks, AppendReceipt, AppendRequest, Partition, PartitionError};
+use chronik_core::wal::Admission;
+use chronik_protocol::fields::TopicRef;
+use chronik_protocol::produce::{PartitionRecords, PartitionResponse, ProduceRequest};
+use chronik_protocol::{DecodeError, ErrorCode};
+use futures::FutureExt;
+use smallvec::SmallVec;
+
+pub use self::delayed_produce::DelayedProduce;
+use self::delayed_produce::{AckCountdown, AppendedRequest};
+use self::response::{PartitionOutcome, failed_check_response, rejected_response};
+use crate::RequestContext;
+use crate::errors::ToErrorCode;
+use crate::replica_lookup::find_replica;
+use crate::request_handler::StartedRequest;
+use crate::topics::is_internal;
+
+/// How long a request waits at least for the flush on this node. In Kafka the timeout of a request
+/// does not apply to the append itself, so a leader that is the only in-sync replica never times
+/// out, even with a timeout of 0. Here the same holds for its flush.
+const MIN_FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// As in Kafka, only clients with this `client.id` can write to internal topics. It is for tools
+/// that repair them.
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// Handles a Produce request. The records are usually appended before this returns. If the WAL is
+/// full, if a batch takes long to decompress, or if it is a transaction's first batch in its
+/// partition, the returned future appends the remaining records.
+pub fn handle(
+    context: RequestContext,
+    body: Bytes,
+) -> Result<StartedRequest<DelayedProduce>, DecodeError> {
+    let bytes = body.len();
+    let request = ProduceRequest::decode(body, context.version)?;
+    context.throttle.record_produce(bytes, request.acks != 0);
+    let transactional_id = request.transactional_id.clone();
+    let mut appender = RequestAppender::new(context, request);
+    if let Some(verifier) = transactional_id.and_then(|id| appender.check_transaction(&id)) {
+        return Ok(StartedRequest::Deferred(Box::pin(
+            appender.verify_and_append(verifier),
+        )));
+    }
+    while let Some(batch) = appender.next_batch() {
+        let wal = &appender.context.broker.wal;
+        let delayed = match wal.admit(batch.records.len()).now_or_never() {
+            Some(admission) => appender.append(batch, admission),
+            None => Some(batch),
+        };
+        if let Some(batch) = delayed {
+            return Ok(StartedRequest::Deferred(Box::pin(
+                appender.append_remaining(batch),
+            )));
+        }
+    }
+    Ok(StartedRequest::Pipelined(appender.finish()))
+}
+
+/// Counts the request in the metrics of the partition's topic.
+fn count_request(partition: &Partition, has_failed: bool) {
+    let metrics = partition.log().topic_metrics();
+    metrics.add(TopicCounter::ProduceRequests, 1);
+    if has_failed {
+        metrics.add(TopicCounter::FailedProduceRequests, 1);
+    }
+}
+
+/// Appends the records of one request, partition by partition.
+struct RequestAppender {
+    context: RequestContext,
+    /// `None` if the request has an invalid value.
+    acks: Option<Acks>,
+    /// How long to wait for followers.
+    timeout: Duration,
+    /// Whether a batch waits for followers, and the timeout is below `MIN_FLUSH_TIMEOUT`. The
+    /// timeout then applies as it is.
+    needs_followers: bool,
+    /// An error that applies to all partitions.
+    request_error: Option<ErrorCode>,
+    /// Each topic with the number of its partitions.
+    topics: SmallVec<[(TopicRef, usize); 1]>,
+    partitions: smallvec::IntoIter<[PartitionRecords; 1]>,
+    /// The index of the current topic, and the number of its remaining partitions.
+    topic: (usize, usize),
+    /// Partitions that were checked in advance, because the request has a transactional id.
+    checked: VecDeque<Result<PartitionBatch, PartitionResponse>>,
+    outcomes: SmallVec<[PartitionOutcome; 1]>,
+    countdown: Arc<AckCountdown>,
+}
+
+/// A batch that has passed the checks of the request.
+struct PartitionBatch {
+    index: i32,
+    partition: Arc<Partition>,
+    records: Bytes,
+    acks: Acks,
+    origin: AppendOrigin,
+    /// Whether appending the batch would block the network thread for too long.
+    is_slow: bool,
+}
+
+impl RequestAppender {
+    fn new(context: RequestContext, request: ProduceRequest) -> Self {
+        let acks = match request.acks {
+            0 => Some(Acks::None),
+            1 => Some(Acks::Leader),
+            -1 => Some(Acks::All),
+            _ => None,
+        };
+        let version = context.version;
+        let is_transactional = |records: &PartitionRecords| {
+            batch::single_batch(version, records.records.as_ref())
+                .is_ok_and(|batch| batch.is_transactional)
+        };
+        let is_denied = |id| {
+            context
+                .access()
+                .authorize_transactional_id(AclOperation::Write, id)
+                .is_err()
+        };
+        let is_unauthorized = request.partitions.iter().any(is_transactional)
+            && request.transactional_id.as_deref().is_none_or(is_denied);
+        let first_topic = request.topics.first().map_or(0, |(_, count)| *count);
+        Self {
+            context,
+            acks,
+            timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
+            needs_followers: false,
+            checked: VecDeque::new(),
+            request_error: is_unauthorized.then_some(ErrorCode::TransactionalIdAuthorizationFailed),
+            // The names are slices of the request's buffer, which is free while this waits for
+            // acknowledgements.
+            topics: request
+                .topics
+                .into_iter()
+                .map(|(topic, partitions)| (topic.into_copy(), partitions))
+                .collect(),
+            partitions: request.partitions.into_iter(),
+            topic: (0, first_topic),
+            outcomes: SmallVec::new(),
+            countdown: AckCountdown::new(),
+        }
+    }
+
+    /// Returns the next batch to append. Partitions that fail the checks are skipped, and get their
+    /// outcome here.
+    fn next_batch(&mut self) -> Option<PartitionBatch> {
+        loop {
+            match self.checked.pop_front().or_else(|| self.check_next())? {
+                Ok(batch) => return Some(batch),
+                Err(response) => self.outcomes.push(PartitionOutcome::Rejected(response)),
+            }
+        }
+    }
+
+    fn check_next(&mut self) -> Option<Result<PartitionBatch, PartitionResponse>> {
+        let records = self.partitions.next()?;
+        let topic = self.advance_topic();
+        let checked = self.check(&self.topics[topic].0, &records);
+        Some(checked.map_err(|error| failed_check_response(records.index, error)))
+    }
+
+    /// Counts a partition of the current topic, and returns the index of that topic.
+    fn advance_topic(&mut self) -> usize {
+        while self.topic.1 == 0 {
+            self.topic.0 += 1;
+            self.topic.1 = self.topics[self.topic.0].1;
+        }
+        self.topic.1 -= 1;
+        self.topic.0
+    }
+
+    /// Makes the checks that Kafka makes before it appends to the log, in the same order.
+    fn check(
+        &self,
+        topic: &TopicRef,
+        records: &PartitionRecords,
+    ) -> Result<PartitionBatch, ErrorCode> {
+        if let Some(error) = self.request_error {
+            return Err(error);
+        }
+        self.context
+            .access()
+            .authorize_topic_ref(AclOperation::Write, topic)?;
+        let partition = find_replica(&self.context.broker, topic, records.index)?;
+        let batch = self.check_batch(&partition, records);
+        let (batch, acks) = batch.inspect_err(|_| count_request(&partition, true))?;
+        Ok(PartitionBatch {
+            index: records.index,
+            partition,
+            records: batch,
+            acks,
+            origin: AppendOrigin::Client,
+            is_slow: false,
+        })
+    }
+
+    fn check_batch(
+        &self,
+        partition: &Partition,
+        records: &PartitionRecords,
+    ) -> Result<(Bytes, Acks), ErrorCode> {
+        let batch = batch::single_batch(self.context.version, records.records.as_ref())?;
+        let acks = self.acks.ok_or(ErrorCode::InvalidRequiredAcks)?;
+        if is_internal(partition.topic()) && self.context.client_id.as_str() != ADMIN_CLIENT_ID {
+            return Err(ErrorCode::InvalidTopicException);
+        }
+        Ok((batch.bytes, acks))
+    }
+
+    /// Appends a batch. Returns it if that would take long, unless it is known to be slow.
+    fn append(&mut self, batch: PartitionBatch, admission: Admission) -> Option<PartitionBatch> {
+        let PartitionBatch {
+            index,
+            partition,
+            records,
+            acks,
+            origin,
+            is_slow,
+        } = batch;
+        let appended = partition.append(AppendRequest {
+            records,
+            acks,
+            origin,
+            admission,
+            may_block: is_slow,
+        });
+        let accepted = match appended {
+            Ok(Offloadable::NeedsOffload(records)) => {
+                return Some(PartitionBatch {
+                    index,
+                    partition,
+                    records,
+                    acks,
+                    origin,
+                    is_slow: true,
+                });
+            }
+            Ok(Offloadable::Done(receipt)) => Ok(receipt),
+            Err(error) => Err(error),
+        };
+        self.add_outcome(index, partition, acks, accepted);
+        None
+    }
+
+    fn add_outcome(
+        &mut self,
+        index: i32,
+        partition: Arc<Partition>,
+        acks: Acks,
+        accepted: Result<AppendReceipt, PartitionError>,
+    ) {
+        // A client that asked the wrong node looks for the leader. That is no failure.
+        let has_failed = accepted
+            .as_ref()
+            .is_err_and(|error| error.error_code() != ErrorCode::NotLeaderOrFollower);
+        count_request(&partition, has_failed);
+        self.outcomes.push(match accepted {
+            Err(error) => {
+                let log_start_offset = partition.offsets().log_start.get();
+                PartitionOutcome::Rejected(rejected_response(index, &error, log_start_offset))
+            }
+            Ok(accepted) => {
+                if acks != Acks::None {
+                    self.needs_followers |= acks == Acks::All
+                        && self.timeout < MIN_FLUSH_TIMEOUT
+                        && !partition.is_alone_in_sync();
+                    let slot = self.countdown.add();
+                    partition.when_acked(&accepted, acks, Arc::clone(&self.countdown) as _, slot);
+                }
+                PartitionOutcome::Appended {
+                    index,
+                    partition,
+                    accepted,
+                }
+            }
+        });
+    }
+
+    /// Appends `batch` and all batches after it. Waits for room in the WAL, and offloads slow
+    /// batches. It asks for room for one batch at a time, so no request waits for room while it
+    /// holds some.
+    async fn append_remaining(mut self, batch: PartitionBatch) -> DelayedProduce {
+        let broker = Arc::clone(&self.context.broker);
+        let mut next = Some(batch);
+        while let Some(batch) = next {
+            let admission = broker.wal.admit(batch.records.len()).await;
+            let slow = if batch.is_slow {
+                let append = move || {
+                    let throttle = self.context.throttle.clone();
+                    let slow = throttle.measure_offloaded(|| self.append(batch, admission));
+                    (self, slow)
+                };
+                let (appender, slow) = broker.offload.cpu.run(append).await;
+                self = appender;
+                slow
+            } else {
+                self.append(batch, admission)
+            };
+            next = slow.or_else(|| self.next_batch());
+        }
+        self.finish()
+    }
+
+    fn finish(self) -> DelayedProduce {
+        // Not at the response, because the next request may start before that.
+        self.context.throttle.finish();
+        let timeout = if self.needs_followers {
+            self.timeout
+        } else {
+            self.timeout.max(MIN_FLUSH_TIMEOUT)
+        };
+        DelayedProduce::new(AppendedRequest {
+            context: self.context,
+            topics: self.topics,
+            outcomes: self.outcomes,
+            acks: self.countdown,
+            timeout: (self.acks != Some(Acks::None)).then_some(timeout),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

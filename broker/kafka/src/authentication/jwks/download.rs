@@ -1,0 +1,267 @@
+//! Reads a key set from a file, or over HTTP or HTTPS, within a limited time and size.
+
+use std::error::Error;
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::io::blocking;
+use chronik_base::io::net::tls::trust::{ServerVerifier, TrustStore};
+use chronik_base::security::jwt::{InvalidKeySet, KeySet};
+use chronik_config::{JwksEndpoint, JwksTrust};
+use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
+use hyper::header::{ACCEPT, USER_AGENT};
+use hyper::{Request, StatusCode, Uri};
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use rustls::ClientConfig;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest document or file of certificates.
+const MAX_BYTES: usize = 1 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub(in crate::authentication) enum DownloadError {
+    #[error("cannot read {0}: {1}")]
+    File(String, #[source] std::io::Error),
+    #[error("cannot load the trusted certificates: {0}")]
+    Trust(String),
+    #[error("{0}")]
+    Request(String),
+    #[error("the server answered {0}")]
+    Status(StatusCode),
+    #[error("it is longer than {MAX_BYTES} bytes")]
+    TooLong,
+    #[error("no complete answer within {} s", TIMEOUT.as_secs())]
+    TimedOut,
+    #[error(transparent)]
+    Invalid(#[from] InvalidKeySet),
+}
+
+pub(in crate::authentication) async fn download(
+    endpoint: &JwksEndpoint,
+) -> Result<KeySet, DownloadError> {
+    let document = async {
+        match endpoint.clone() {
+            JwksEndpoint::File(path) => blocking(move || read_file(&path)).await,
+            JwksEndpoint::Http { url, trust } => {
+                let is_https = url.scheme_str() == Some("https");
+                let tls = blocking(move || tls_config(is_https.then_some(&trust))).await?;
+                get(url, tls).await
+            }
+        }
+    };
+    let document = tokio::time::timeout(TIMEOUT, document).await;
+    Ok(KeySet::parse(
+        &document.map_err(|_| DownloadError::TimedOut)??,
+    )?)
+}
+
+fn read_file(path: &Path) -> Result<Bytes, DownloadError> {
+    let mut content = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut content))
+        .map_err(|error| DownloadError::File(path.display().to_string(), error))?;
+    if content.len() > MAX_BYTES {
+        return Err(DownloadError::TooLong);
+    }
+    Ok(content.into())
+}
+
+/// Reads the certificates for each download, so that they can be replaced. `trust` is `None` for
+/// HTTP, which must also work on a system without certificates.
+fn tls_config(trust: Option<&JwksTrust>) -> Result<ClientConfig, DownloadError> {
+    fn invalid(error: impl Error) -> DownloadError {
+        DownloadError::Trust(error.to_string())
+    }
+    let trust = match trust {
+        None => TrustStore::default(),
+        Some(JwksTrust::System) => system_trust()?,
+        Some(JwksTrust::File(path)) => TrustStore::from_pem(&read_file(path)?).map_err(invalid)?,
+        Some(JwksTrust::Pem(text)) => TrustStore::from_pem(text.as_bytes()).map_err(invalid)?,
+    };
+    let verifier = ServerVerifier {
+        trust: Arc::new(trust),
+        checks_host_name: true,
+    };
+    Ok(verifier
+        .client_builder(rustls::DEFAULT_VERSIONS)
+        .with_no_client_auth())
+}
+
+fn system_trust() -> Result<TrustStore, DownloadError> {
+    let found = rustls_native_certs::load_native_certs();
+    if found.certs.is_empty() {
+        let cause = found.errors.first().map(|why| format!(" ({why})"));
+        let cause = cause.unwrap_or_default();
+        return Err(DownloadError::Trust(format!("the system has none{cause}")));
+    }
+    Ok(TrustStore::new(found.certs))
+}
+
+/// Redirects are not followed: only the configured server decides which keys are trusted.
+async fn get(url: Uri, tls: ClientConfig) -> Result<Bytes, DownloadError> {
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(tls)
+        .https_or_http()
+        .enable_http1()
+        .build();
+    let client = Client::builder(TokioExecutor::new())
+        .pool_max_idle_per_host(0)
+        .build(connector);
+    let request = Request::get(url)
+        .header(ACCEPT, "application/jwk-set+json, application/json")
+        .header(USER_AGENT, concat!("chronik/", env!("CARGO_PKG_VERSION")))
+        .body(Empty::<Bytes>::new())
+        .expect("the URL and the headers are valid");
+    let response = client.request(request).await;
+    let response = response.map_err(|error| request_error(&error))?;
+    if response.status() != StatusCode::OK {
+        return Err(DownloadError::Status(response.status()));
+    }
+    match Limited::new(response.into_body(), MAX_BYTES)
+        .collect()
+        .await
+    {
+        Ok(body) => Ok(body.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => Err(DownloadError::TooLong),
+        Err(error) => Err(request_error(&*error)),
+    }
+}
+
+/// The client's errors have their cause only in their sources.
+fn request_error(error: &(dyn Error + 'static)) -> DownloadError {
+    let chain = std::iter::successors(Some(error), |&error| error.source());
+    let texts: Vec<String> = chain.map(ToString::to_string).collect();
+    DownloadError::Request(texts.join(": "))
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::io::net::tls::testing::Authority;
+    use chronik_base::io::pem;
+    use chronik_base::security::jwt::testing::TestIssuer;
+    use rustls::ServerConfig;
+    use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, response: String) {
+        let mut stream = BufReader::new(stream);
+        let mut request = String::new();
+        while stream.read_line(&mut request).await.unwrap() > 2 {}
+        assert!(
+            request.starts_with("GET /keys?a=b HTTP/1.1\r\n"),
+            "{request}"
+        );
+        // The client stops reading a response that is too long.
+        let _ = stream.write_all(response.as_bytes()).await;
+        let _ = stream.shutdown().await;
+    }
+
+    /// Downloads from a server that answers one request.
+    async fn download_from(
+        tls: Option<(ServerConfig, JwksTrust)>,
+        status: &str,
+        body: &str,
+    ) -> Result<KeySet, DownloadError> {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}/keys?a=b", socket.local_addr().unwrap());
+        let (server, trust) = tls.unzip();
+        let endpoint = JwksEndpoint::Http {
+            url: url.parse().unwrap(),
+            trust: trust.unwrap_or(JwksTrust::System),
+        };
+        let response = format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{body}");
+        let server = tokio::spawn(async move {
+            let (stream, _) = socket.accept().await.unwrap();
+            let Some(config) = server else {
+                return answer(stream, response).await;
+            };
+            if let Ok(stream) = TlsAcceptor::from(Arc::new(config)).accept(stream).await {
+                answer(stream, response).await;
+            }
+        });
+        let keys = download(&endpoint).await;
+        server.abort();
+        keys
+    }
+
+    #[tokio::test]
+    async fn only_a_short_key_set_with_status_200_is_accepted() {
+        let issuer = TestIssuer::new("k");
+        let keys = download_from(None, "200 OK", &issuer.jwks()).await;
+        assert_eq!(keys.unwrap(), issuer.key_set());
+        for (status, body, error) in [
+            ("302 Found", issuer.jwks(), "the server answered 302 Found"),
+            ("200 OK", "<html>".to_owned(), "not a JSON Web Key Set"),
+            (
+                "200 OK",
+                " ".repeat(MAX_BYTES) + &issuer.jwks(),
+                "longer than",
+            ),
+        ] {
+            let found = download_from(None, status, &body).await.unwrap_err();
+            assert!(found.to_string().contains(error), "{found}");
+        }
+    }
+
+    #[tokio::test]
+    async fn https_needs_a_trusted_certificate_for_the_host() {
+        let issuer = TestIssuer::new("k");
+        let params = |host: &str| rcgen::CertificateParams::new([host.to_owned()]).unwrap();
+        let certify = |host: &str| Authority::self_signed(params(host));
+        let own = |holder: &Authority| (holder.pem(), holder.key_pem());
+        let (right, other_key, other_host) =
+            (certify("127.0.0.1"), certify("127.0.0.1"), certify("a"));
+        let authority = Authority::new();
+        for ((served, key), trusted, is_accepted) in [
+            (own(&right), &right, true),
+            (authority.sign(&params("127.0.0.1")), &authority, true),
+            (own(&other_key), &right, false),
+            (own(&other_host), &other_host, false),
+            // It is no CA, so it can't issue itself this name.
+            (other_host.sign(&params("127.0.0.1")), &other_host, false),
+        ] {
+            let key = pem::private_key(key.as_bytes()).unwrap();
+            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let server = ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_no_client_auth()
+                .with_single_cert(pem::certificates(served.as_bytes()).unwrap(), key)
+                .unwrap();
+            let tls = Some((server, JwksTrust::Pem(trusted.pem())));
+            match download_from(tls, "200 OK", &issuer.jwks()).await {
+                Ok(keys) => assert!(is_accepted && keys == issuer.key_set()),
+                Err(error) => {
+                    assert!(
+                        !is_accepted && error.to_string().contains("certificate"),
+                        "{error}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_server_that_never_answers_is_given_up() {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = JwksEndpoint::Http {
+            url: format!("http://{}/", socket.local_addr().unwrap())
+                .parse()
+                .unwrap(),
+            trust: JwksTrust::System,
+        };
+        assert!(matches!(
+            download(&endpoint).await,
+            Err(DownloadError::TimedOut)
+        ));
+    }
+}

@@ -1,0 +1,115 @@
+//! SASL on client connections (KIP-43, KIP-152, KIP-368).
+//!
+//! `login` runs on a new connection, before any other request is read. `reauthentication` renews or
+//! ends the session later. Both pass the client's messages to an `Authenticator`, which drives the
+//! mechanisms of `security::sasl`. `jwks` downloads the keys that sign tokens.
+
+mod address_locks;
+mod audit;
+mod authenticator;
+mod jwks;
+mod login;
+mod metrics;
+mod reauthentication;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use chronik_config::SaslConfig;
+use tokio::sync::Semaphore;
+
+use self::address_locks::AddressLocks;
+use self::jwks::SigningKeys;
+use self::login::{LOGIN_TIMEOUT, MAX_LARGE_FRAMES};
+pub(super) use self::metrics::AuthenticationMetrics;
+pub(super) use self::reauthentication::Reauthentication;
+use super::Broker;
+use super::api::Api;
+use super::metrics::{ListenerMetrics, ReasonLabel};
+
+/// Authenticates the clients of one listener.
+pub(super) struct SaslAcceptor {
+    /// The name of the listener, for logs and metrics.
+    listener: String,
+    config: SaslConfig,
+    broker: Arc<Broker>,
+    metrics: Arc<ListenerMetrics>,
+    keys: SigningKeys,
+    /// Limits the memory of clients that have not logged in.
+    large_frames: Semaphore,
+    /// An address has one password hashed at a time.
+    hashing: AddressLocks,
+}
+
+impl SaslAcceptor {
+    pub(super) fn new(
+        listener: &str,
+        config: SaslConfig,
+        broker: Arc<Broker>,
+        metrics: Arc<ListenerMetrics>,
+    ) -> Arc<Self> {
+        metrics.authentication.add_listener(listener, &config);
+        Arc::new(Self {
+            listener: listener.to_owned(),
+            config,
+            broker,
+            metrics,
+            keys: SigningKeys::default(),
+            large_frames: Semaphore::new(MAX_LARGE_FRAMES),
+            hashing: AddressLocks::default(),
+        })
+    }
+
+    /// Keeps the keys that sign tokens up to date. Must run for as long as the listener does.
+    pub(super) async fn refresh_keys(&self) -> Infallible {
+        let Some(config) = &self.config.jwks else {
+            return std::future::pending().await;
+        };
+        let download = || async {
+            let keys = jwks::download(&config.endpoint).await;
+            let metrics = &self.metrics.authentication;
+            metrics.key_set_downloaded(&self.listener, keys.is_ok());
+            keys
+        };
+        self.keys.refresh(config, download).await
+    }
+}
+
+/// Why SASL ends a connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AuthenticationError {
+    /// The audit log has the cause.
+    #[error("authentication failed")]
+    Failed,
+    #[error("the client did not log in within {} s", LOGIN_TIMEOUT.as_secs())]
+    TimedOut,
+    #[error("the client sent too many requests without logging in")]
+    TooManyRequests,
+    #[error(
+        "{0:?} request before a login: this listener requires SASL, and the client seems not to use it"
+    )]
+    NotAuthenticated(&'static Api),
+    #[error("unexpected {0:?} request during a SASL exchange")]
+    UnexpectedRequest(&'static Api),
+    #[error("a SASL request is longer than sasl.server.max.receive.size")]
+    RequestTooLong,
+    #[error("the session has expired, and the client did not authenticate again")]
+    SessionExpired,
+}
+
+impl AuthenticationError {
+    /// The label in the metrics.
+    pub(super) fn label(&self) -> ReasonLabel {
+        match self {
+            Self::Failed => ReasonLabel::Authentication,
+            Self::TimedOut => ReasonLabel::Slow,
+            Self::TooManyRequests
+            | Self::NotAuthenticated(_)
+            | Self::UnexpectedRequest(_)
+            | Self::RequestTooLong => ReasonLabel::BadRequest,
+            Self::SessionExpired => ReasonLabel::SessionExpired,
+        }
+    }
+}

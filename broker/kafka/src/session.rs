@@ -1,0 +1,48 @@
+//! What is known about the client of a connection.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use chronik_base::security::Principal;
+use chronik_core::metadata::ListenerId;
+
+use super::authentication::Reauthentication;
+use super::authorization::DecisionCache;
+use super::throttling::ConnectionThrottle;
+
+/// The client of a connection. It exists from the end of the authentication on, and all requests
+/// of the connection share it.
+#[derive(Debug)]
+pub struct Session {
+    /// The listener that accepted the connection.
+    pub listener: ListenerId,
+    /// The address of the client.
+    pub peer: SocketAddr,
+    pub principal: Principal,
+    /// Set by ApiVersions. See [`super::fenced_brokers`].
+    pub(super) is_librdkafka: AtomicBool,
+    /// `None` unless the session expires.
+    pub(super) reauthentication: Option<Reauthentication>,
+    pub(super) decisions: DecisionCache,
+    pub(super) throttle: ConnectionThrottle,
+}
+
+impl Session {
+    pub fn new(listener: ListenerId, peer: SocketAddr, principal: Principal) -> Self {
+        Self {
+            listener,
+            peer,
+            principal,
+            is_librdkafka: AtomicBool::new(false),
+            reauthentication: None,
+            decisions: DecisionCache::default(),
+            throttle: ConnectionThrottle::default(),
+        }
+    }
+
+    /// A client of a node that has one plaintext listener.
+    pub fn anonymous(peer: SocketAddr) -> Arc<Self> {
+        Arc::new(Self::new(ListenerId::UNNAMED, peer, Principal::anonymous()))
+    }
+}

@@ -1,0 +1,148 @@
+//! A complete broker on a test node, for the tests of the APIs that read and write records.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use chronik_base::ids::TopicId;
+use chronik_base::security::quota::{QuotaAlteration, QuotaEntity};
+use chronik_coordinator::Coordinators;
+use chronik_core::metadata::controller::ProbeResult;
+use chronik_core::metadata::testing::{InMemoryMetadata, LeaderlessMetadata, TestMember};
+use chronik_core::metadata::{ClusterVersion, Command, MetadataPlane};
+use chronik_core::stream::testing::{NODE, TestNode};
+use chronik_protocol::response_memory::ResponseMemory;
+pub use chronik_protocol::testing::decoded;
+use chronik_protocol::{StrBytes, Uuid};
+use kafka_wire::KafkaRequest;
+use kafka_wire_core::{ApiVersion, KafkaEncode};
+
+use super::authorization::AuditLog;
+use super::fenced_brokers::FencedBrokers;
+use super::fetch_session::FetchSessionCache;
+use super::offload::OffloadPools;
+use super::session::Session;
+use super::throttling::{RequestThrottle, Throttler};
+use super::{Broker, RequestContext, api};
+use crate::share_partition::SharePartitions;
+
+/// A broker whose WAL is flushed by the test. Must be created within a runtime.
+pub struct TestBroker {
+    pub node: TestNode,
+    pub broker: Arc<Broker>,
+    pub coordinators: Coordinators,
+}
+
+impl TestBroker {
+    pub fn start() -> Self {
+        Self::with(&[])
+    }
+
+    pub fn with(settings: &[(&str, &str)]) -> Self {
+        let node = TestNode::stepped();
+        let metadata = Arc::clone(&node.plane);
+        Self::on(node, metadata, settings)
+    }
+
+    /// A broker that cannot change any metadata.
+    pub fn without_metadata_leader() -> Self {
+        let node = TestNode::stepped();
+        let metadata = Arc::new(LeaderlessMetadata(Arc::clone(&node.plane)));
+        Self::on(node, metadata, &[])
+    }
+
+    /// A broker whose cluster was not upgraded yet.
+    pub fn at_first_version() -> Self {
+        let metadata = InMemoryMetadata::at(ClusterVersion::FIRST);
+        Self::on(TestNode::stepped(), metadata, &[])
+    }
+
+    fn on(node: TestNode, metadata: Arc<dyn MetadataPlane>, settings: &[(&str, &str)]) -> Self {
+        let context = chronik_coordinator::testing::context(&node, Arc::clone(&metadata), settings);
+        let (settings, clock) = (Arc::clone(&context.settings), Arc::clone(&context.clock));
+        let coordinators = Coordinators::start(&context);
+        let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
+        let throttler = Throttler::new(
+            &*metadata,
+            &settings.static_broker_config(),
+            Arc::clone(&clock),
+        );
+        let response_memory = ResponseMemory::new(settings.config().response_memory_bytes);
+        let broker = Broker {
+            node: NODE,
+            groups: Arc::clone(&coordinators.groups),
+            transactions: Arc::clone(&coordinators.transactions),
+            share_groups: Arc::clone(&coordinators.share_groups),
+            shares,
+            producer_ids: coordinators.producer_ids.clone(),
+            metadata,
+            quorum: TestMember::for_nodes(&node.plane, [NODE].into_iter()).remove(0),
+            partitions: Arc::clone(&node.partitions),
+            logs: Arc::clone(&node.logs),
+            wal: Arc::clone(&node.wal),
+            settings,
+            withdrawn: tokio::sync::watch::channel(false).1,
+            audit: AuditLog::default(),
+            fetch_sessions: Arc::new(FetchSessionCache::new(10)),
+            offload: OffloadPools::default(),
+            response_memory,
+            fenced_brokers: FencedBrokers::probing_as(ProbeResult::Refused),
+            throttler,
+            clock,
+        };
+        Self {
+            node,
+            broker: Arc::new(broker),
+            coordinators,
+        }
+    }
+
+    /// Sets or removes a quota. `entity` has its types and names.
+    pub fn set_quota(&self, entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) {
+        let alteration = QuotaEntity::from_parts(entity.iter().copied())
+            .and_then(|entity| QuotaAlteration::validate(entity, key, value))
+            .expect("the test's quota is valid");
+        self.node
+            .command(Command::AlterClientQuotas(vec![alteration]));
+    }
+
+    /// Handles a request that waits for its records to be flushed.
+    pub async fn flushed<T>(&self, request: impl Future<Output = T>) -> T {
+        let flush = async {
+            loop {
+                self.node.flush();
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            response = request => response,
+            () = flush => unreachable!("it has no end"),
+        }
+    }
+
+    /// The context of a request of type `R`.
+    pub fn context<R: KafkaRequest>(&self, version: i16) -> RequestContext {
+        RequestContext {
+            broker: Arc::clone(&self.broker),
+            api: api::find(R::API_KEY.value()).expect("the API is served"),
+            version,
+            throttle: RequestThrottle::default(),
+            client_id: StrBytes::default(),
+            session: Session::anonymous(SocketAddr::from((Ipv4Addr::LOCALHOST, 9))),
+        }
+    }
+}
+
+/// Encodes a request as a client does.
+pub fn encoded(request: &impl KafkaEncode, version: i16) -> Bytes {
+    let mut bytes = BytesMut::new();
+    request
+        .encode_into(&mut bytes, ApiVersion::new(version))
+        .expect("the test's request fits the version");
+    bytes.freeze()
+}
+
+/// Converts a topic id to its type on the wire.
+pub fn wire_id(id: TopicId) -> Uuid {
+    Uuid::from_bytes(id.to_bytes())
+}

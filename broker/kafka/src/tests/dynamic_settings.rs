@@ -1,0 +1,52 @@
+//! Settings that can change while the broker runs must also take effect then.
+
+use chronik_config::{ConfigLayers, UpdateMode, broker_definitions};
+
+use crate::limits::ConnectionLimits;
+
+/// Shows everything that is derived from the settings again after each change.
+fn applied(layers: &ConfigLayers) -> String {
+    let broker = layers.broker_config();
+    format!(
+        "{:?} {:?} {:?} {:?} {}",
+        layers.topic_config(|_| None),
+        layers.group_config(|_| None),
+        broker.log_manager_options(),
+        ConnectionLimits::from_settings(&broker),
+        // Read for each batch that begins a transaction. `transactions.rs` tests its effect.
+        broker.transaction_partition_verification_enable,
+    )
+}
+
+#[test]
+fn every_dynamic_setting_applies_at_once() {
+    const VALUES: [&str; 9] = [
+        "7",
+        "1048577",
+        "0.25",
+        "true",
+        "false",
+        "gzip",
+        "compact",
+        "LogAppendTime",
+        "127.0.0.1:7",
+    ];
+    let layers = ConfigLayers::default();
+    let before = applied(&layers);
+    let dynamic = broker_definitions()
+        .iter()
+        .filter(|it| it.has_effect() && it.update_mode != UpdateMode::ReadOnly);
+    let mut count = 0;
+    for setting in dynamic {
+        let changes = |value: &str| {
+            let changed = [(setting.name.to_owned(), value.to_owned())].into();
+            applied(&layers.with_dynamic([].into(), changed)) != before
+        };
+        let valid = VALUES
+            .into_iter()
+            .filter(|value| setting.parse(value).is_ok());
+        assert!(valid.clone().any(changes), "{} is inert", setting.name);
+        count += 1;
+    }
+    assert!(count > 20, "only {count} settings are dynamic");
+}

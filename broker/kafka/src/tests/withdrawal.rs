@@ -1,0 +1,36 @@
+//! A node whose disk has stalled, and that others have replaced, sends its clients away.
+
+use super::manual_handler::{BLOCKING, ECHO, JOIN, PRODUCE, Server, frame};
+use crate::limits::ConnectionLimits;
+
+#[tokio::test]
+async fn waiting_requests_and_new_connections_end_at_once_until_the_node_is_back() {
+    // Without spare descriptors, the connections must close themselves.
+    let server = Server::start(ConnectionLimits {
+        max_descriptors: 0,
+        ..ConnectionLimits::default()
+    });
+    let (mut producer, mut member) = (server.client().await, server.client().await);
+    producer.send(&frame(PRODUCE, 0, 1, b"a")).await;
+    member.send(&frame(JOIN, 0, 1, b"b")).await;
+    server.handler.wait_for_event("+a").await;
+    server.handler.wait_for_event("+b").await;
+    server.handler.set_withdrawn(true);
+    producer.wait_for_close().await;
+    member.wait_for_close().await;
+    server.client().await.wait_for_close().await;
+    server.wait_for_connections(0).await;
+    server.handler.set_withdrawn(false);
+    server.client().await.check_works().await;
+}
+
+#[tokio::test]
+async fn a_connection_ends_although_its_thread_waits_for_the_disk() {
+    let server = Server::start(ConnectionLimits::default());
+    let _hung = server.handler.disk().lock().await;
+    let mut client = server.client().await;
+    client.send(&frame(ECHO, 0, 1, BLOCKING)).await;
+    server.handler.wait_for_event("+blocking").await;
+    server.handler.set_withdrawn(true);
+    client.wait_for_close().await;
+}

@@ -1,0 +1,97 @@
+//! The dynamic broker settings that apply to all nodes. The operator sets them under its lease.
+
+use std::collections::BTreeSet;
+
+use chronik_config::check::{ConfigOverrides, check_broker};
+use chronik_config::{Settings, UpdateMode, broker_definitions};
+use chronik_core::metadata::{ConfigChange, ConfigResource, Image};
+use tonic::Status;
+
+use super::proto::{DescribeConfigsResponse, NodesConfig, SetConfigsRequest};
+
+/// This setting always has a value in the metadata (KIP-966).
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
+/// Describes all broker settings, ordered by name.
+pub fn describe(image: &Image) -> DescribeConfigsResponse {
+    let current = overrides(image, &ConfigResource::BrokerDefault);
+    let config = |definition: &chronik_config::ConfigDefinition| NodesConfig {
+        name: definition.name.to_owned(),
+        value: current
+            .get(definition.name)
+            .filter(|_| !definition.sensitive())
+            .cloned(),
+        is_set: current.contains_key(definition.name),
+        dynamic: definition.update_mode == UpdateMode::ClusterWide,
+        has_effect: definition.has_effect(),
+    };
+    let mut configs: Vec<NodesConfig> = broker_definitions().iter().map(config).collect();
+    configs.sort_by(|one, other| one.name.cmp(&other.name));
+    DescribeConfigsResponse { configs }
+}
+
+/// Returns the changes that a request makes. Settings that already have the requested value are
+/// left out.
+pub fn changes(
+    settings: &Settings,
+    image: &Image,
+    request: &SetConfigsRequest,
+) -> Result<Vec<ConfigChange>, Status> {
+    let contradictory: BTreeSet<&String> = request
+        .reset
+        .iter()
+        .filter(|name| request.values.contains_key(*name))
+        .collect();
+    if let Some(name) = contradictory.first() {
+        return Err(Status::invalid_argument(format!(
+            "change settings: the request both sets and resets {name}; do only one"
+        )));
+    }
+    let current = overrides(image, &ConfigResource::BrokerDefault);
+    let mut wanted = current.clone();
+    for name in &request.reset {
+        // It can't be removed, so it gets the value of this node's static configuration.
+        if name == MIN_INSYNC_REPLICAS {
+            wanted.insert(
+                name.clone(),
+                settings
+                    .static_broker_config()
+                    .min_insync_replicas
+                    .to_string(),
+            );
+        } else {
+            wanted.remove(name);
+        }
+    }
+    wanted.extend(
+        request
+            .values
+            .iter()
+            .map(|(name, value)| (name.clone(), value.clone())),
+    );
+    check_broker(&settings.layers(image), &wanted, true)
+        .map_err(|why| Status::invalid_argument(why.to_string()))?;
+    Ok(difference(&current, &wanted))
+}
+
+/// The changes that turn the current settings into the wanted ones.
+pub(super) fn difference(current: &ConfigOverrides, wanted: &ConfigOverrides) -> Vec<ConfigChange> {
+    let removed = current
+        .keys()
+        .filter(|name| !wanted.contains_key(*name))
+        .map(|name| (name.clone(), None));
+    let set = wanted
+        .iter()
+        .filter(|(name, value)| current.get(*name) != Some(*value));
+    removed
+        .chain(set.map(|(name, value)| (name.clone(), Some(value.clone()))))
+        .collect()
+}
+
+/// The settings that are set for a resource in the metadata.
+pub(super) fn overrides(image: &Image, resource: &ConfigResource) -> ConfigOverrides {
+    image
+        .configs(resource)
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}

@@ -1,0 +1,105 @@
+//! Unhealthy partitions: offline, below their minimum ISR, or under-replicated.
+
+use std::cmp::Reverse;
+
+use chronik_base::ids::NodeId;
+use chronik_core::metadata::{Image, PartitionRegistration};
+
+use super::proto::{self, PartitionHealth};
+
+/// The maximum number of partitions in a response. The others are only counted.
+const MAX_LISTED_PARTITIONS: usize = 1000;
+
+/// The problems of a partition. Several can be true at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct PartitionProblems {
+    /// The number of in-sync replicas that acks=all needs.
+    minimum: usize,
+    under_replicated: bool,
+    under_minimum: bool,
+    offline: bool,
+}
+
+impl PartitionProblems {
+    fn of(partition: &PartitionRegistration, min_insync: usize) -> Self {
+        let minimum = partition.minimum_isr(min_insync);
+        // A replica that a reassignment adds is not a problem while it is not in sync.
+        let adding = partition
+            .adding()
+            .filter(|node| !partition.isr.contains(node))
+            .count();
+        Self {
+            minimum,
+            under_replicated: partition.isr.len() + adding < partition.replicas.len(),
+            under_minimum: partition.isr.len() < minimum,
+            offline: partition.leader.is_none(),
+        }
+    }
+
+    /// The worst problem, or `None` for a healthy partition.
+    fn worst(self) -> Option<PartitionHealth> {
+        match self {
+            Self { offline: true, .. } => Some(PartitionHealth::Offline),
+            Self {
+                under_minimum: true,
+                ..
+            } => Some(PartitionHealth::UnderMinimum),
+            Self {
+                under_replicated: true,
+                ..
+            } => Some(PartitionHealth::UnderReplicated),
+            _ => None,
+        }
+    }
+}
+
+/// Counts all partitions, and those with each problem.
+pub fn partition_counts(image: &Image) -> proto::PartitionCounts {
+    let mut counts = proto::PartitionCounts {
+        topics: image.topic_count() as u32,
+        ..Default::default()
+    };
+    for topic in image.topics() {
+        let min_insync = image.min_insync_replicas(&topic.name);
+        for partition in &topic.partitions {
+            let problems = PartitionProblems::of(partition, min_insync);
+            counts.partitions += 1;
+            counts.under_replicated += u32::from(problems.under_replicated);
+            counts.under_minimum += u32::from(problems.under_minimum);
+            counts.at_minimum += u32::from(partition.isr.len() == problems.minimum);
+            counts.offline += u32::from(problems.offline);
+            counts.reassigning += u32::from(partition.reassignment.is_some());
+            counts.not_preferred +=
+                u32::from(partition.leader.is_some() && !partition.is_led_by_preferred());
+        }
+    }
+    counts
+}
+
+/// Lists the unhealthy partitions, the worst first.
+pub fn unhealthy_partitions(image: &Image) -> proto::ListUnhealthyPartitionsResponse {
+    let mut partitions = Vec::new();
+    for topic in image.topics() {
+        let min_insync = image.min_insync_replicas(&topic.name);
+        for (id, partition) in topic.indexed() {
+            let problems = PartitionProblems::of(partition, min_insync);
+            let Some(worst) = problems.worst() else {
+                continue;
+            };
+            partitions.push(proto::UnhealthyPartition {
+                topic: topic.name.to_string(),
+                partition: id.partition.get(),
+                health: worst.into(),
+                leader: partition.leader.map(NodeId::get),
+                replicas: partition.replicas.iter().map(|node| node.get()).collect(),
+                in_sync: partition.isr.iter().map(|node| node.get()).collect(),
+                minimum: problems.minimum as u32,
+            });
+        }
+    }
+    // The sort is stable, so partitions with the same problem stay in the order of their topics.
+    partitions.sort_by_key(|partition| Reverse(partition.health));
+    let total = partitions.len() as u32;
+    partitions.truncate(MAX_LISTED_PARTITIONS);
+    proto::ListUnhealthyPartitionsResponse { partitions, total }
+}

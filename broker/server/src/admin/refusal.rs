@@ -1,0 +1,217 @@
+//! Explains errors to the people who read them in `chronik cluster` or in the operator's status.
+//! Each message says what was attempted, why it failed, and what to do.
+//!
+//! Advice with a command has the form "see: chronik cluster nodes". The command line appends
+//! the address of the cluster.
+
+use std::fmt::Display;
+
+use chronik_core::metadata::{ClusterVersion, Image, MembershipError, ProposeError, Refused};
+use tonic::{Code, Status};
+
+use super::describe::widest_topic;
+use super::proto;
+
+/// Explains why a command was not committed. `attempt` says what the request was to do, as in
+/// "drain node 3".
+pub(super) fn proposal_error(attempt: &str, why: &ProposeError) -> Status {
+    let (code, advice) = match why {
+        ProposeError::TimedOut => (
+            Code::DeadlineExceeded,
+            "a majority of the voters must be up (see: chronik cluster voters); the request may still take effect, so check before you repeat it",
+        ),
+        ProposeError::LeaderChanged => (Code::Unavailable, "repeat the request"),
+        ProposeError::TooLarge { .. } => (Code::InvalidArgument, "split it into several requests"),
+        ProposeError::Stopping => (Code::Unavailable, "send the request to another node"),
+    };
+    Status::new(code, format!("{attempt}: {why}; {advice}"))
+}
+
+/// Explains why a request is invalid.
+pub(super) fn invalid(attempt: &str, why: impl Display) -> Status {
+    Status::invalid_argument(format!("{attempt}: {why}"))
+}
+
+/// Explains why a command was refused.
+pub(super) fn refusal(attempt: &str, why: Refused) -> Status {
+    let (code, advice) = match why {
+        Refused::UnknownTopic | Refused::UnknownPartition => {
+            (Code::NotFound, "see: chronik topic list")
+        }
+        Refused::UnknownNode => (Code::NotFound, "see: chronik cluster nodes"),
+        Refused::UnknownMember => (Code::NotFound, "see: chronik cluster voters"),
+        Refused::NotDraining => (Code::NotFound, "see: chronik cluster status"),
+        Refused::NoReassignment => (Code::NotFound, "see: chronik cluster reassign"),
+        Refused::InvalidAssignment => (
+            Code::InvalidArgument,
+            "name registered nodes, each only once, and at least one that is alive",
+        ),
+        Refused::StaleOperatorLease => (
+            Code::PermissionDenied,
+            "acquire a new lease before any other request",
+        ),
+        Refused::StaleBrokerEpoch
+        | Refused::PartitionEpochChanged
+        | Refused::PartitionCountChanged => (
+            Code::Aborted,
+            "check the current state and repeat the request",
+        ),
+        Refused::AnotherStop => (
+            Code::FailedPrecondition,
+            "wait until that node is back or its stop grant has ended",
+        ),
+        Refused::UnsafeStop => (
+            Code::FailedPrecondition,
+            "wait until all replicas are in sync; see: chronik cluster status",
+        ),
+        Refused::NodeAlive => (Code::FailedPrecondition, "stop it first"),
+        Refused::NodeNotEmpty => (
+            Code::FailedPrecondition,
+            "drain it first; see: chronik cluster drain",
+        ),
+        Refused::TooFewNodes => (
+            Code::FailedPrecondition,
+            "add a node, or lower the replication factor of the largest topics",
+        ),
+        Refused::VotersDown => (
+            Code::FailedPrecondition,
+            "start the voters that are down, or demote them first",
+        ),
+        Refused::LastVoter => (
+            Code::FailedPrecondition,
+            "promote another node first; see: chronik cluster voters promote",
+        ),
+        Refused::MemberLeaving => (Code::FailedPrecondition, "wait until it is removed"),
+        Refused::NotEnoughInSync => (
+            Code::FailedPrecondition,
+            "wait until the replicas are in sync",
+        ),
+        Refused::ClusterVersionTooOld => (
+            Code::FailedPrecondition,
+            "raise the cluster's version first; see: chronik cluster upgrade",
+        ),
+        Refused::UnsupportedClusterVersion => (
+            Code::FailedPrecondition,
+            "upgrade every node first; the version can't be lowered",
+        ),
+        other => return Status::failed_precondition(format!("{attempt}: {other}")),
+    };
+    Status::new(code, format!("{attempt}: {why}; {advice}"))
+}
+
+/// Explains why a drain was refused. If the cluster has too few nodes for a topic, the message
+/// names the topic.
+pub(super) fn drain_refusal(attempt: &str, why: Refused, image: &Image) -> Status {
+    let status = refusal(attempt, why);
+    match widest_topic(image).filter(|_| why == Refused::TooFewNodes) {
+        Some(proto::ReplicatedTopic {
+            topic,
+            replication_factor,
+        }) => Status::new(
+            status.code(),
+            format!(
+                "{}: {topic} has {replication_factor} replicas",
+                status.message()
+            ),
+        ),
+        None => status,
+    }
+}
+
+/// Refuses to raise the cluster version while nodes may not understand it, and names them.
+pub(super) fn check_cluster_version(
+    attempt: &str,
+    image: &Image,
+    version: ClusterVersion,
+) -> Result<(), Status> {
+    let old = image.nodes_older_than(version).map(|node| {
+        let state = if node.fenced { " is down and" } else { "" };
+        format!(
+            "node {}{state} supports up to {}",
+            node.id, node.newest_version
+        )
+    });
+    let unknown = image
+        .unregistered_members()
+        .map(|member| format!("node {} has not finished joining", member.node));
+    let obstacles: Vec<String> = old.chain(unknown).collect();
+    if obstacles.is_empty() || version <= image.cluster_version() {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!(
+        "{attempt}: {}; run the new release on each, or remove it; see: chronik cluster nodes",
+        obstacles.join(", ")
+    )))
+}
+
+/// Explains why the Raft group did not change, or could not be asked.
+pub(super) fn membership_error(attempt: &str, why: &MembershipError) -> Status {
+    let (code, advice) = match why {
+        MembershipError::NotAVoter(_) => (
+            Code::FailedPrecondition,
+            "promote it first; see: chronik cluster voters promote",
+        ),
+        MembershipError::Unfinished(_) => (Code::DeadlineExceeded, "see: chronik cluster voters"),
+        MembershipError::NoLeader => (
+            Code::Unavailable,
+            "a majority of the voters must be up; see: chronik cluster voters",
+        ),
+        MembershipError::Stopping => (Code::Unavailable, "send the request to another node"),
+    };
+    Status::new(code, format!("{attempt}: {why}; {advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_core::metadata::testing::Cluster;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_says_what_was_attempted_why_and_what_to_do() {
+        let status = refusal("drain node 3", Refused::TooFewNodes);
+        let message = "drain node 3: too few nodes would be left for a topic's replicas; add a node, or lower the \
+                       replication factor of the largest topics";
+        assert_eq!(
+            (status.code(), status.message()),
+            (Code::FailedPrecondition, message)
+        );
+    }
+
+    #[test]
+    fn a_refused_drain_names_the_topic_with_most_replicas() {
+        let mut cluster = Cluster::of(3);
+        cluster.create("wide", 1, &[&[0, 1, 2]], 2);
+        let message = |why| {
+            drain_refusal("drain node 2", why, &cluster.image())
+                .message()
+                .to_owned()
+        };
+        assert!(
+            message(Refused::TooFewNodes).ends_with("of the largest topics: wide has 3 replicas")
+        );
+        assert!(!message(Refused::UnknownNode).contains("wide"));
+    }
+
+    /// An operator that has lost its lease must not take this for an error that passes by itself.
+    #[test]
+    fn a_stale_lease_has_a_code_of_its_own() {
+        for (why, code) in [
+            (Refused::StaleOperatorLease, Code::PermissionDenied),
+            (Refused::UnknownNode, Code::NotFound),
+            (Refused::UnsafeStop, Code::FailedPrecondition),
+            (Refused::PartitionEpochChanged, Code::Aborted),
+            (Refused::InvalidAssignment, Code::InvalidArgument),
+        ] {
+            assert_eq!(refusal("it", why).code(), code, "{why}");
+        }
+        assert_eq!(
+            proposal_error("it", &ProposeError::TimedOut).code(),
+            Code::DeadlineExceeded
+        );
+        assert_eq!(
+            membership_error("it", &MembershipError::NoLeader).code(),
+            Code::Unavailable
+        );
+    }
+}

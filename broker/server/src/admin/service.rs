@@ -1,0 +1,449 @@
+//! The admin service, with one function for each RPC. The functions check requests; the answers are
+//! made in the other modules.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use chronik_base::ids::NodeId;
+use chronik_base::io::clock::Clock;
+use chronik_config::{Settings, check_file, environment};
+use chronik_core::metadata::quorum::QuorumView;
+use chronik_core::metadata::{
+    ClusterVersion, Command, ConfigResource, Image, Membership, Outcome, Refused,
+};
+use futures::Stream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status};
+use uuid::Uuid;
+
+use super::caller::requester;
+use super::drain_watch::DrainWatch;
+use super::nodes::OtherNodes;
+use super::proposals::node_id;
+use super::proto;
+use super::proto::admin_server::Admin;
+use super::refusal::{check_cluster_version, drain_refusal, membership_error, refusal};
+use super::replica_sizes::LocalReplicas;
+use super::{configs, describe, health, progress, stops};
+
+/// The longest name of an operator, in bytes.
+const MAX_HOLDER_BYTES: usize = 256;
+
+/// What the service needs from its node.
+pub struct AdminOptions {
+    pub node: NodeId,
+    /// The UUID of the node's data folder.
+    pub directory: Uuid,
+    /// A clock that started with the process. It gives the process's uptime.
+    pub clock: Arc<dyn Clock>,
+    /// This node's access to the metadata and to its Raft group.
+    pub metadata: Arc<dyn Membership>,
+    /// Asks the Raft leader how far the members are.
+    pub quorum: Arc<dyn QuorumView>,
+    pub replicas: Arc<dyn LocalReplicas>,
+    pub nodes: Arc<dyn OtherNodes>,
+    pub settings: Arc<Settings>,
+    /// Ends watches when the node stops.
+    pub stop: CancellationToken,
+}
+
+/// The admin service of one node. It is cheap to clone.
+#[derive(Clone)]
+pub struct AdminService {
+    pub(super) options: Arc<AdminOptions>,
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[expect(clippy::unnecessary_wraps, reason = "each call ends in an answer")]
+fn answer<T>(message: T) -> Answer<T> {
+    Ok(Response::new(message))
+}
+
+impl AdminService {
+    pub fn new(options: AdminOptions) -> Self {
+        Self {
+            options: Arc::new(options),
+        }
+    }
+
+    /// This node's image of the metadata.
+    pub(super) fn image(&self) -> Arc<Image> {
+        self.options.metadata.image()
+    }
+
+    /// The progress of a node's drain.
+    async fn drain(&self, node: NodeId) -> Result<proto::Drain, Status> {
+        let image = self.image();
+        let not_draining = || {
+            refusal(
+                &format!("describe the drain of node {node}"),
+                Refused::NotDraining,
+            )
+        };
+        if image.drain(node).is_none() {
+            return Err(not_draining());
+        }
+        progress::drain(&image, &self.replica_sizes(&image).await, node).ok_or_else(not_draining)
+    }
+}
+
+#[tonic::async_trait]
+impl Admin for AdminService {
+    async fn describe_cluster(
+        &self,
+        request: Request<proto::DescribeClusterRequest>,
+    ) -> Answer<proto::DescribeClusterResponse> {
+        if request.into_inner().latest {
+            self.catch_up("describe the cluster").await?;
+        }
+        answer(self.cluster_description().await)
+    }
+
+    async fn describe_raft(
+        &self,
+        _request: Request<proto::DescribeRaftRequest>,
+    ) -> Answer<proto::RaftGroup> {
+        answer(describe::raft_group(
+            &self.image(),
+            &self.options.metadata.status(),
+        ))
+    }
+
+    async fn list_unhealthy_partitions(
+        &self,
+        _request: Request<proto::ListUnhealthyPartitionsRequest>,
+    ) -> Answer<proto::ListUnhealthyPartitionsResponse> {
+        answer(health::unhealthy_partitions(&self.image()))
+    }
+
+    async fn describe_node(
+        &self,
+        _request: Request<proto::DescribeNodeRequest>,
+    ) -> Answer<proto::DescribeNodeResponse> {
+        answer(self.node_description())
+    }
+
+    async fn promote_voter(
+        &self,
+        request: Request<proto::PromoteVoterRequest>,
+    ) -> Answer<proto::PromoteVoterResponse> {
+        self.promote(request.into_inner()).await?;
+        answer(proto::PromoteVoterResponse {})
+    }
+
+    async fn demote_voter(
+        &self,
+        request: Request<proto::DemoteVoterRequest>,
+    ) -> Answer<proto::DemoteVoterResponse> {
+        self.demote(request.into_inner()).await?;
+        answer(proto::DemoteVoterResponse {})
+    }
+
+    async fn remove_node(
+        &self,
+        request: Request<proto::RemoveNodeRequest>,
+    ) -> Answer<proto::RemoveNodeResponse> {
+        let request = request.into_inner();
+        self.remove(node_id(request.node)?, request.operator_epoch)
+            .await?;
+        answer(proto::RemoveNodeResponse {})
+    }
+
+    async fn transfer_raft_leadership(
+        &self,
+        request: Request<proto::TransferRaftLeadershipRequest>,
+    ) -> Answer<proto::TransferRaftLeadershipResponse> {
+        let request = request.into_inner();
+        let attempt = "transfer the Raft leadership";
+        self.check_lease(attempt, request.operator_epoch).await?;
+        let to = match request.to {
+            Some(to) => node_id(to)?,
+            None => self.successor(attempt).await?,
+        };
+        self.options
+            .metadata
+            .transfer_leadership(to)
+            .await
+            .map_err(|why| membership_error(attempt, &why))?;
+        answer(proto::TransferRaftLeadershipResponse { leader: to.get() })
+    }
+
+    async fn drain_node(
+        &self,
+        request: Request<proto::DrainNodeRequest>,
+    ) -> Answer<proto::DrainNodeResponse> {
+        let request = request.into_inner();
+        let node = node_id(request.node)?;
+        let attempt = format!("drain node {node}");
+        self.try_propose(&attempt, request.operator_epoch, Command::BeginDrain(node))
+            .await?
+            .map_err(|why| drain_refusal(&attempt, why, &self.image()))?;
+        answer(proto::DrainNodeResponse {
+            drain: Some(self.drain(node).await?),
+        })
+    }
+
+    async fn cancel_drain(
+        &self,
+        request: Request<proto::CancelDrainRequest>,
+    ) -> Answer<proto::CancelDrainResponse> {
+        let request = request.into_inner();
+        let node = node_id(request.node)?;
+        let attempt = format!("cancel the drain of node {node}");
+        self.propose(&attempt, request.operator_epoch, Command::CancelDrain(node))
+            .await?;
+        answer(proto::CancelDrainResponse {})
+    }
+
+    async fn describe_drain(
+        &self,
+        request: Request<proto::DescribeDrainRequest>,
+    ) -> Answer<proto::Drain> {
+        answer(self.drain(node_id(request.into_inner().node)?).await?)
+    }
+
+    type WatchDrainStream = Pin<Box<dyn Stream<Item = Result<proto::Drain, Status>> + Send>>;
+
+    async fn watch_drain(
+        &self,
+        request: Request<proto::WatchDrainRequest>,
+    ) -> Answer<Self::WatchDrainStream> {
+        let node = node_id(request.into_inner().node)?;
+        if self.image().drain(node).is_none() {
+            return Err(refusal(
+                &format!("watch the drain of node {node}"),
+                Refused::NotDraining,
+            ));
+        }
+        answer(Box::pin(DrainWatch::stream(self.clone(), node)))
+    }
+
+    async fn fill_nodes(
+        &self,
+        request: Request<proto::FillNodesRequest>,
+    ) -> Answer<proto::FillNodesResponse> {
+        let results = self.fill(request.into_inner()).await?;
+        answer(proto::FillNodesResponse { results })
+    }
+
+    async fn reassign_partitions(
+        &self,
+        request: Request<proto::ReassignPartitionsRequest>,
+    ) -> Answer<proto::ReassignPartitionsResponse> {
+        let results = self.reassign(request.into_inner()).await?;
+        answer(proto::ReassignPartitionsResponse { results })
+    }
+
+    async fn list_reassignments(
+        &self,
+        request: Request<proto::ListReassignmentsRequest>,
+    ) -> Answer<proto::ListReassignmentsResponse> {
+        let image = self.image();
+        let sizes = self.replica_sizes(&image).await;
+        let reassignments = progress::reassignments(&image, &sizes, &request.into_inner().topics);
+        answer(proto::ListReassignmentsResponse { reassignments })
+    }
+
+    async fn describe_replicas(
+        &self,
+        _request: Request<proto::DescribeReplicasRequest>,
+    ) -> Answer<proto::DescribeReplicasResponse> {
+        answer(self.own_replica_sizes(&self.image()))
+    }
+
+    async fn set_throttle(
+        &self,
+        request: Request<proto::SetThrottleRequest>,
+    ) -> Answer<proto::SetThrottleResponse> {
+        let request = request.into_inner();
+        if request.bytes_per_second == Some(0) {
+            return Err(Status::invalid_argument(
+                "throttle reassignments: with 0 bytes per second they would never finish; cancel them instead",
+            ));
+        }
+        let command = Command::SetThrottle(request.bytes_per_second);
+        self.propose("throttle reassignments", request.operator_epoch, command)
+            .await?;
+        answer(proto::SetThrottleResponse {})
+    }
+
+    async fn elect_leaders(
+        &self,
+        request: Request<proto::ElectLeadersRequest>,
+    ) -> Answer<proto::ElectLeadersResponse> {
+        let results = self.elect(request.into_inner()).await?;
+        answer(proto::ElectLeadersResponse { results })
+    }
+
+    async fn is_safe_to_stop(
+        &self,
+        request: Request<proto::IsSafeToStopRequest>,
+    ) -> Answer<proto::IsSafeToStopResponse> {
+        let node = node_id(request.into_inner().node)?;
+        let attempt = format!("check whether node {node} can stop");
+        self.catch_up(&attempt).await?;
+        let image = self.image();
+        image
+            .node(node)
+            .ok_or_else(|| refusal(&attempt, Refused::UnknownNode))?;
+        answer(stops::stop_safety(&image, node))
+    }
+
+    async fn prepare_stop(
+        &self,
+        request: Request<proto::PrepareStopRequest>,
+    ) -> Answer<proto::PrepareStopResponse> {
+        let grant = self.grant_stop(request.into_inner()).await?;
+        answer(proto::PrepareStopResponse { grant })
+    }
+
+    async fn cancel_stop(
+        &self,
+        request: Request<proto::CancelStopRequest>,
+    ) -> Answer<proto::CancelStopResponse> {
+        self.revoke_stop(request.into_inner()).await?;
+        answer(proto::CancelStopResponse {})
+    }
+
+    async fn describe_configs(
+        &self,
+        _request: Request<proto::DescribeConfigsRequest>,
+    ) -> Answer<proto::DescribeConfigsResponse> {
+        answer(configs::describe(&self.image()))
+    }
+
+    async fn check_config_file(
+        &self,
+        request: Request<proto::CheckConfigFileRequest>,
+    ) -> Answer<proto::CheckConfigFileResponse> {
+        let checked = check_file(&request.into_inner().content, environment());
+        let error = checked.err().map(|error| error.to_string());
+        answer(proto::CheckConfigFileResponse { error })
+    }
+
+    async fn set_configs(
+        &self,
+        request: Request<proto::SetConfigsRequest>,
+    ) -> Answer<proto::SetConfigsResponse> {
+        let request = request.into_inner();
+        let attempt = "change settings";
+        // The changes are found by a comparison with the image, which must be as new as the
+        // cluster's.
+        self.catch_up(attempt).await?;
+        let changes = configs::changes(&self.options.settings, &self.image(), &request)?;
+        let changed = changes.iter().map(|(name, _)| name.clone()).collect();
+        if !request.validate_only && !changes.is_empty() {
+            let command = Command::SetConfigs {
+                resource: ConfigResource::BrokerDefault,
+                changes,
+            };
+            self.propose(attempt, request.operator_epoch, command)
+                .await?;
+        }
+        answer(proto::SetConfigsResponse { changed })
+    }
+
+    async fn list_users(
+        &self,
+        _request: Request<proto::ListUsersRequest>,
+    ) -> Answer<proto::ListUsersResponse> {
+        answer(self.users().await?)
+    }
+
+    async fn set_user_password(
+        &self,
+        request: Request<proto::SetUserPasswordRequest>,
+    ) -> Answer<proto::SetUserPasswordResponse> {
+        answer(
+            self.set_password(&requester(&request), request.into_inner())
+                .await?,
+        )
+    }
+
+    async fn describe_acls(
+        &self,
+        request: Request<proto::DescribeAclsRequest>,
+    ) -> Answer<proto::DescribeAclsResponse> {
+        answer(self.matching_acls(request.into_inner()).await?)
+    }
+
+    async fn alter_acls(
+        &self,
+        request: Request<proto::AlterAclsRequest>,
+    ) -> Answer<proto::AlterAclsResponse> {
+        answer(
+            self.change_acls(&requester(&request), request.into_inner())
+                .await?,
+        )
+    }
+
+    async fn set_user_quotas(
+        &self,
+        request: Request<proto::SetUserQuotasRequest>,
+    ) -> Answer<proto::SetUserQuotasResponse> {
+        answer(
+            self.set_quotas(&requester(&request), request.into_inner())
+                .await?,
+        )
+    }
+
+    async fn apply_topic(
+        &self,
+        request: Request<proto::ApplyTopicRequest>,
+    ) -> Answer<proto::ApplyTopicResponse> {
+        answer(self.create_or_change_topic(request.into_inner()).await?)
+    }
+
+    async fn delete_topic(
+        &self,
+        request: Request<proto::DeleteTopicRequest>,
+    ) -> Answer<proto::DeleteTopicResponse> {
+        answer(self.delete_topic_if_present(request.into_inner()).await?)
+    }
+
+    async fn set_cluster_version(
+        &self,
+        request: Request<proto::SetClusterVersionRequest>,
+    ) -> Answer<proto::SetClusterVersionResponse> {
+        let request = request.into_inner();
+        let version = ClusterVersion::new(request.version).ok_or_else(|| {
+            Status::invalid_argument(
+                "raise the cluster's version: 0 is not a version, they begin at 1",
+            )
+        })?;
+        let attempt = format!("raise the cluster's version to {version}");
+        self.catch_up(&attempt).await?;
+        check_cluster_version(&attempt, &self.image(), version)?;
+        self.propose(
+            &attempt,
+            request.operator_epoch,
+            Command::SetClusterVersion(version),
+        )
+        .await?;
+        answer(proto::SetClusterVersionResponse {})
+    }
+
+    async fn acquire_operator_lease(
+        &self,
+        request: Request<proto::AcquireOperatorLeaseRequest>,
+    ) -> Answer<proto::AcquireOperatorLeaseResponse> {
+        let holder = request.into_inner().holder;
+        if holder.is_empty() || holder.len() > MAX_HOLDER_BYTES {
+            return Err(Status::invalid_argument(format!(
+                "acquire the operator lease: the holder's name must have 1 to {MAX_HOLDER_BYTES} bytes"
+            )));
+        }
+        match self
+            .propose(
+                "acquire the operator lease",
+                None,
+                Command::AcquireOperatorLease { holder },
+            )
+            .await?
+        {
+            Outcome::Leased(epoch) => answer(proto::AcquireOperatorLeaseResponse { epoch }),
+            other => unreachable!("the outcome of a lease is its epoch, not {other:?}"),
+        }
+    }
+}

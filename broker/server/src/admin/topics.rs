@@ -1,0 +1,273 @@
+//! Creates, changes and deletes topics. A request is checked as a whole before anything changes.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use chronik_base::ids::{NodeId, PartitionIndex, TopicId};
+use chronik_base::io::blocking;
+use chronik_config::Settings;
+use chronik_config::check::{ConfigOverrides, check_topic};
+use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, place_in};
+use chronik_core::metadata::topic_names::{
+    CLUSTER_METADATA, check_collision, check_name, is_internal,
+};
+use chronik_core::metadata::{
+    Command, ConfigResource, FullDisks, Image, Move, NewTopic, Refused, Topic,
+};
+use tonic::Status;
+
+use super::partition_requests::MAX_MOVES_PER_COMMAND;
+use super::proto::{
+    ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest, DeleteTopicResponse,
+};
+use super::refusal::{invalid, refusal};
+use super::replica_plan::{CandidateNode, plan_replicas};
+use super::service::AdminService;
+
+impl AdminService {
+    pub(super) async fn create_or_change_topic(
+        &self,
+        request: ApplyTopicRequest,
+    ) -> Result<ApplyTopicResponse, Status> {
+        let (name, epoch) = (request.topic.clone(), request.operator_epoch);
+        let attempt = format!("apply topic {name}");
+        check_topic_name(&attempt, &name)?;
+        let planner = TopicPlanner {
+            image: self.latest_image(&attempt, epoch).await?,
+            settings: Arc::clone(&self.options.settings),
+            full_disks: self.options.metadata.full_disks(),
+            attempt: attempt.clone(),
+            request,
+        };
+        let created = planner.image.topic(&name).is_none();
+        let commands = blocking(move || planner.commands()).await?;
+        let changed = !commands.is_empty();
+        for command in commands {
+            if matches!(command, Command::BeginReassignment(_)) {
+                let outcomes = self.propose_each(&attempt, epoch, command).await?;
+                let all: Result<(), Refused> = outcomes.into_iter().collect();
+                all.map_err(|why| refusal(&attempt, why))?;
+            } else {
+                self.propose(&attempt, epoch, command).await?;
+            }
+        }
+        let image = self.image();
+        let topic = image
+            .topic(&name)
+            .ok_or_else(|| refusal(&attempt, Refused::UnknownTopic))?;
+        let reassigning = topic
+            .partitions
+            .iter()
+            .filter(|it| it.reassignment.is_some());
+        Ok(ApplyTopicResponse {
+            topic_id: URL_SAFE_NO_PAD.encode(topic.id.to_bytes()),
+            partitions: topic.partitions.len() as u32,
+            replication_factor: replication_factor(topic) as u32,
+            reassigning: reassigning.count() as u32,
+            created,
+            changed,
+        })
+    }
+
+    pub(super) async fn delete_topic_if_present(
+        &self,
+        request: DeleteTopicRequest,
+    ) -> Result<DeleteTopicResponse, Status> {
+        let attempt = format!("delete topic {}", request.topic);
+        check_topic_name(&attempt, &request.topic)?;
+        let parse = |text: String| {
+            parse_topic_id(&text)
+                .ok_or_else(|| invalid(&attempt, format!("{text:?} is not a topic id")))
+        };
+        let id = request.topic_id.map(parse).transpose()?;
+        let image = self.latest_image(&attempt, request.operator_epoch).await?;
+        let topic = image.topic(&request.topic);
+        let Some(topic) = topic.filter(|topic| id.is_none_or(|id| id == topic.id)) else {
+            return Ok(DeleteTopicResponse { deleted: false });
+        };
+        if !self.options.settings.broker(&image).delete_topic_enable {
+            return Err(Status::failed_precondition(format!(
+                "{attempt}: delete.topic.enable is false"
+            )));
+        }
+        let command = Command::DeleteTopic(topic.id);
+        match self
+            .try_propose(&attempt, request.operator_epoch, command)
+            .await?
+        {
+            Ok(_) => Ok(DeleteTopicResponse { deleted: true }),
+            // Another request has deleted it in the meantime.
+            Err(Refused::UnknownTopic) => Ok(DeleteTopicResponse { deleted: false }),
+            Err(why) => Err(refusal(&attempt, why)),
+        }
+    }
+}
+
+fn check_topic_name(attempt: &str, name: &str) -> Result<(), Status> {
+    if is_internal(name) || name == CLUSTER_METADATA {
+        return Err(invalid(
+            attempt,
+            "it is an internal topic, which the brokers manage",
+        ));
+    }
+    check_name(name).map_err(|why| invalid(attempt, why))
+}
+
+fn parse_topic_id(text: &str) -> Option<TopicId> {
+    TopicId::from_bytes(URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()?)
+}
+
+/// The replicas of the first partition, after its reassignment.
+fn replication_factor(topic: &Topic) -> usize {
+    topic.partitions.first().map_or(1, |it| it.target().len())
+}
+
+/// Finds the commands that make a topic what a request describes.
+struct TopicPlanner {
+    request: ApplyTopicRequest,
+    attempt: String,
+    image: Arc<Image>,
+    settings: Arc<Settings>,
+    full_disks: Arc<FullDisks>,
+}
+
+impl TopicPlanner {
+    fn commands(&self) -> Result<Vec<Command>, Status> {
+        if self.request.partitions == Some(0) {
+            return Err(invalid(&self.attempt, "a topic needs at least 1 partition"));
+        }
+        if self.request.replication_factor == Some(0) {
+            return Err(invalid(
+                &self.attempt,
+                "a partition needs at least 1 replica",
+            ));
+        }
+        let Some(topic) = self.image.topic(&self.request.topic) else {
+            return Ok(vec![Command::CreateTopic(self.new_topic()?)]);
+        };
+        let mut commands = Vec::from_iter(self.config_change(topic)?);
+        commands.extend(self.new_partitions(topic)?);
+        let moves = self.moves(topic)?;
+        let chunks = moves.chunks(MAX_MOVES_PER_COMMAND);
+        commands.extend(chunks.map(|moves| Command::BeginReassignment(moves.to_vec())));
+        Ok(commands)
+    }
+
+    fn new_topic(&self) -> Result<NewTopic, Status> {
+        let request = &self.request;
+        check_collision(&self.image, &request.topic).map_err(|why| invalid(&self.attempt, why))?;
+        let configs = self.wanted_configs(ConfigOverrides::new())?;
+        let defaults = self.settings.broker(&self.image);
+        let or_default = |given: Option<u32>, default: i32| {
+            given.map_or(default.max(0) as usize, |given| given as usize)
+        };
+        Ok(NewTopic {
+            name: request.topic.clone(),
+            id: TopicId::random(),
+            assignment: self.place(
+                or_default(request.partitions, defaults.num_partitions),
+                or_default(
+                    request.replication_factor,
+                    defaults.default_replication_factor,
+                ),
+            )?,
+            configs: configs.into_iter().collect(),
+        })
+    }
+
+    /// The topic's settings after the request.
+    fn wanted_configs(&self, mut configs: ConfigOverrides) -> Result<ConfigOverrides, Status> {
+        for name in &self.request.reset {
+            if self.request.configs.contains_key(name) {
+                let why = format!("the request both sets and resets {name}; do only one");
+                return Err(invalid(&self.attempt, why));
+            }
+            configs.remove(name);
+        }
+        configs.extend(self.request.configs.clone());
+        check_topic(&self.settings.layers(&self.image), &configs)
+            .map_err(|why| invalid(&self.attempt, why))?;
+        Ok(configs)
+    }
+
+    fn config_change(&self, topic: &Topic) -> Result<Option<Command>, Status> {
+        let resource = ConfigResource::Topic(Arc::clone(&topic.name));
+        let current = super::configs::overrides(&self.image, &resource);
+        let changes = super::configs::difference(&current, &self.wanted_configs(current.clone())?);
+        Ok((!changes.is_empty()).then_some(Command::SetConfigs { resource, changes }))
+    }
+
+    fn new_partitions(&self, topic: &Topic) -> Result<Option<Command>, Status> {
+        let existing = topic.partitions.len();
+        let wanted = self.request.partitions.map_or(existing, |it| it as usize);
+        if wanted < existing {
+            let why = format!(
+                "it has {existing} partitions, and partitions can't be removed; ask for {existing} or more"
+            );
+            return Err(invalid(&self.attempt, why));
+        }
+        if wanted == existing {
+            return Ok(None);
+        }
+        let replicas = self.request.replication_factor;
+        let replicas = replicas.map_or_else(|| replication_factor(topic), |it| it as usize);
+        Ok(Some(Command::CreatePartitions {
+            topic: topic.id,
+            existing: PartitionIndex::new(existing as i32),
+            assignment: self.place(wanted - existing, replicas)?,
+        }))
+    }
+
+    fn place(&self, partitions: usize, replicas: usize) -> Result<Vec<Vec<NodeId>>, Status> {
+        if partitions as i64 > MAX_NEW_PARTITIONS {
+            let why = format!("a request can create at most {MAX_NEW_PARTITIONS} partitions");
+            return Err(invalid(&self.attempt, why));
+        }
+        place_in(
+            &self.image,
+            &self.full_disks,
+            partitions,
+            replicas,
+            rand::random::<u32>() as usize,
+        )
+        .map_err(|why| Status::failed_precondition(format!("{}: {why}", self.attempt)))
+    }
+
+    /// The moves of the partitions that have another number of replicas than the requested one.
+    fn moves(&self, topic: &Topic) -> Result<Vec<Move>, Status> {
+        let Some(wanted) = self.request.replication_factor.map(|it| it as usize) else {
+            return Ok(vec![]);
+        };
+        if topic
+            .partitions
+            .iter()
+            .all(|it| it.target().len() == wanted)
+        {
+            return Ok(vec![]);
+        }
+        // A node that restarts keeps its replicas.
+        let candidates = self.image.nodes_for_replicas().map(|node| CandidateNode {
+            node: node.id.get(),
+            rack: node.rack.as_deref().map(str::to_owned),
+            last_resort: node.fenced || self.full_disks.contains(&node.id),
+        });
+        let current: Vec<Vec<i32>> = topic
+            .partitions
+            .iter()
+            .map(|it| it.target().iter().map(|node| node.get()).collect())
+            .collect();
+        let planned = plan_replicas(&current, &candidates.collect::<Vec<_>>(), Some(wanted))
+            .map_err(|why| Status::failed_precondition(format!("{}: {why}", self.attempt)))?;
+        let moves = topic
+            .indexed()
+            .zip(planned)
+            .filter(|((_, registration), _)| registration.target().len() != wanted)
+            .map(|((partition, registration), target)| Move {
+                partition,
+                target: target.into_iter().map(NodeId::new).collect(),
+                partition_epoch: Some(registration.partition_epoch),
+            });
+        Ok(moves.collect())
+    }
+}

@@ -1,0 +1,190 @@
+//! The command line: one module per command, and what the commands share: global flags, output
+//! formats and exit codes.
+
+mod access;
+mod acl;
+mod address_flags;
+mod args;
+mod bench;
+mod certificate;
+mod cluster;
+mod completions;
+mod consume;
+mod delete;
+mod dev;
+mod dump;
+mod escape;
+mod exit;
+mod group;
+mod json_record;
+mod man;
+mod output;
+mod produce;
+mod progress;
+pub mod reference;
+mod replica_moves;
+mod start;
+mod topic;
+mod transaction;
+mod user;
+mod version;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use address_flags::AddressFlags;
+use args::GlobalArgs;
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+pub use exit::Failure;
+
+/// A Kafka-compatible broker and its command-line tools.
+#[derive(Debug, Parser)]
+#[command(
+    name = "chronik",
+    version,
+    propagate_version = true,
+    max_term_width = 120,
+    arg_required_else_help = true
+)]
+#[command(after_help = "Exit codes: 0 success, 1 failure, 2 wrong usage or configuration.")]
+struct Cli {
+    #[command(flatten)]
+    global: GlobalArgs,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Start a broker node
+    Start(start::StartArgs),
+    /// Run a development cluster on this machine
+    Dev(dev::DevArgs),
+    /// List, create, describe, configure, reassign and delete topics
+    #[command(subcommand)]
+    Topic(topic::TopicCommand),
+    /// Write each line of standard input to a topic as a record
+    Produce(produce::ProduceArgs),
+    /// Print the records of a topic
+    Consume(consume::ConsumeArgs),
+    /// List, describe, reset and delete consumer groups
+    #[command(subcommand)]
+    Group(group::GroupCommand),
+    /// List, describe and abort transactions, and find those that hang
+    #[command(subcommand)]
+    Transaction(transaction::TransactionCommand),
+    /// List, create and delete users, and change their passwords
+    User(user::UserArgs),
+    /// List, add and remove ACLs, which say what each user may do
+    Acl(acl::AclArgs),
+    /// Show the cluster's status and administer its nodes
+    Cluster(cluster::ClusterArgs),
+    /// Print the contents of segment, index and journal files
+    Dump(dump::DumpArgs),
+    /// Copy one node's certificate out of a shared folder, and keep the copy up to date (on
+    /// Kubernetes, a container beside each node runs this)
+    Certificate(certificate::CertificateArgs),
+    /// Measure the throughput and latency of a cluster
+    #[command(subcommand)]
+    Bench(bench::BenchCommand),
+    /// Print a shell completion script
+    #[command(after_help = "To enable completion in bash: source <(chronik completions bash)")]
+    Completions(completions::CompletionsArgs),
+    /// Write the manual pages of all commands to a folder
+    #[command(after_help = "To read one: man -l DIR/chronik.1")]
+    Man(man::ManArgs),
+    /// Print the version
+    Version,
+}
+
+/// Runs a command line and returns its exit code.
+pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let parsed = command()
+        .try_get_matches_from(arguments)
+        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
+    let (mut cli, matches) = match parsed {
+        Ok(parsed) => parsed,
+        Err(usage) => return exit::print_usage(&usage),
+    };
+    cli.global.has_default_bootstrap =
+        matches.value_source("bootstrap") == Some(ValueSource::DefaultValue);
+    let flags = AddressFlags {
+        bootstrap: cli.global.bootstrap_flag(),
+        admin: match &cli.command {
+            Command::Cluster(args) => args.admin_flag(),
+            Command::User(args) => args.access.admin_flag(),
+            Command::Acl(args) => args.access.admin_flag(),
+            _ => String::new(),
+        },
+    };
+    let outcome = args::check_paths(&matches)
+        .and_then(|()| cluster::check_address(&matches))
+        .and_then(|()| dispatch(cli));
+    exit::report(outcome, &flags)
+}
+
+/// The definition of the whole command line. [`run`] parses with it, and the completions and the reference
+/// are generated from it.
+fn command() -> clap::Command {
+    Cli::command()
+}
+
+fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
+    match command {
+        Command::Start(args) => start::run(args),
+        Command::Dev(args) => block_on(dev::run(args)),
+        Command::Topic(command) => block_on(topic::run(command, &global)),
+        Command::Produce(args) => block_on(produce::run(args, &global)),
+        Command::Consume(args) => block_on(consume::run(args, &global)),
+        Command::Group(command) => block_on(group::run(command, &global)),
+        Command::Transaction(command) => block_on(transaction::run(command, &global)),
+        Command::User(args) => block_on(user::run(args, &global)),
+        Command::Acl(args) => block_on(acl::run(args, &global)),
+        Command::Cluster(args) => block_on(cluster::run(args, &global)),
+        Command::Dump(args) => dump::run(&args, &global),
+        Command::Certificate(args) => block_on(certificate::run(args)),
+        Command::Bench(command) => block_on(bench::run(command, &global)),
+        Command::Completions(args) => completions::run(&args),
+        Command::Man(args) => man::run(&args),
+        Command::Version => version::run(&global),
+    }
+}
+
+/// Runs an asynchronous command. One thread is enough for it.
+fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|why| Failure::Failed(format!("can't start the async runtime: {why}")))?;
+    let outcome = runtime.block_on(command);
+    // A thread that is blocked on standard input must not keep the process alive.
+    runtime.shutdown_background();
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        command().debug_assert();
+    }
+
+    #[test]
+    fn wrong_usage_is_rejected() {
+        let parses =
+            |arguments: &[&str]| Cli::try_parse_from([&["chronik"], arguments].concat()).is_ok();
+        assert!(!parses(&["topic", "create"]));
+        assert!(!parses(&[
+            "topic",
+            "create",
+            "t",
+            "--config",
+            "no-equals-sign"
+        ]));
+        assert!(parses(&["topic", "create", "t", "--config", "a=b=c"]));
+        assert!(!parses(&["group", "reset", "g"]));
+    }
+}

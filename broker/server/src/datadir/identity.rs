@@ -1,0 +1,177 @@
+//! `node.json`: the identity of a data folder.
+
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use chronik_base::ids::NodeId;
+use chronik_base::io::disk::Disk;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::files::{is_empty, read, replace};
+use super::{DataDirError, WAL_DIR};
+
+/// The format of a folder until its cluster has version 2. Every release can read it.
+const FIRST_FORMAT: u32 = 1;
+/// The newest format that this program can read. A folder has the format with the number of its
+/// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
+pub const FORMAT_VERSION: u32 = 4;
+
+pub(super) const IDENTITY_FILE: &str = "node.json";
+
+/// The node and the cluster to which a data folder belongs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataDirIdentity {
+    /// The cluster id, as clients see it.
+    pub cluster_id: String,
+    pub node: NodeId,
+    /// Identifies the folder itself. A folder that was emptied or replaced gets a new id.
+    pub directory: Uuid,
+}
+
+/// The contents of `node.json`.
+#[derive(Serialize, Deserialize)]
+struct IdentityFile {
+    format_version: u32,
+    cluster_id: String,
+    node_id: i32,
+    directory_id: Uuid,
+    /// Whether the node has formed or joined a cluster. If so, the folder must contain its
+    /// metadata.
+    formed: bool,
+}
+
+/// The part of `node.json` that is the same in all versions.
+#[derive(Deserialize)]
+struct FormatOnly {
+    format_version: u32,
+}
+
+/// Creates the identity of a new folder, which must be empty. Does not write it.
+pub(super) fn new_identity(
+    disk: &dyn Disk,
+    path: &Path,
+    node: NodeId,
+    cluster_id: Option<&str>,
+    mut new_uuid: impl FnMut() -> Uuid,
+) -> Result<DataDirIdentity, DataDirError> {
+    if !is_empty(disk, &path.join(WAL_DIR))? {
+        return Err(DataDirError::NoIdentity(path.to_owned()));
+    }
+    // The same format as Kafka's UUIDs. An id must not start with a dash, because it would look
+    // like an option on a command line.
+    let mut new_cluster_id = || loop {
+        let text = URL_SAFE_NO_PAD.encode(new_uuid().as_bytes());
+        if !text.starts_with('-') {
+            return text;
+        }
+    };
+    let cluster_id = cluster_id.map_or_else(&mut new_cluster_id, str::to_owned);
+    Ok(DataDirIdentity {
+        cluster_id,
+        node,
+        directory: new_uuid(),
+    })
+}
+
+/// Checks that the folder belongs to this node, and to this cluster if one is given.
+pub(super) fn check_identity(
+    path: &Path,
+    found: &DataDirIdentity,
+    node: NodeId,
+    cluster_id: Option<&str>,
+) -> Result<(), DataDirError> {
+    if found.node != node {
+        return Err(DataDirError::OtherNode {
+            path: path.to_owned(),
+            found: found.node,
+            given: node,
+        });
+    }
+    match cluster_id {
+        Some(given) if given != found.cluster_id => Err(DataDirError::OtherCluster {
+            path: path.to_owned(),
+            found: found.cluster_id.clone(),
+            given: given.to_owned(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Reads `node.json`, if it exists. Returns the identity, and whether the node has formed or joined
+/// a cluster.
+pub(super) fn read_identity(
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<Option<(DataDirIdentity, bool)>, DataDirError> {
+    let Some(file) = read_file(disk, dir)? else {
+        return Ok(None);
+    };
+    let node = NodeId::try_from(file.node_id).map_err(|error| damaged(dir, error))?;
+    Ok(Some((
+        DataDirIdentity {
+            cluster_id: file.cluster_id,
+            node,
+            directory: file.directory_id,
+        },
+        file.formed,
+    )))
+}
+
+fn read_file(disk: &dyn Disk, dir: &Path) -> Result<Option<IdentityFile>, DataDirError> {
+    let Some(bytes) = read(disk, &dir.join(IDENTITY_FILE))? else {
+        return Ok(None);
+    };
+    let format: FormatOnly = serde_json::from_slice(&bytes).map_err(|error| damaged(dir, error))?;
+    if format.format_version > FORMAT_VERSION {
+        return Err(DataDirError::NewerFormat {
+            path: dir.to_owned(),
+            found: format.format_version,
+        });
+    }
+    serde_json::from_slice(&bytes)
+        .map(Some)
+        .map_err(|error| damaged(dir, error))
+}
+
+fn damaged(dir: &Path, what: impl std::fmt::Display) -> DataDirError {
+    DataDirError::Damaged {
+        path: dir.join(IDENTITY_FILE),
+        what: what.to_string(),
+    }
+}
+
+/// Replaces `node.json` atomically and durably.
+pub(super) fn write_identity(
+    disk: &dyn Disk,
+    dir: &Path,
+    identity: &DataDirIdentity,
+    formed: bool,
+) -> Result<(), DataDirError> {
+    let file = IdentityFile {
+        format_version: FIRST_FORMAT,
+        cluster_id: identity.cluster_id.clone(),
+        node_id: identity.node.get(),
+        directory_id: identity.directory,
+        formed,
+    };
+    write_file(disk, dir, &file)
+}
+
+/// Gives an open data folder at least this format, so that older releases refuse it before they
+/// change a file. Blocks on the disk.
+pub fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), DataDirError> {
+    let mut file = read_file(disk, dir)?.ok_or_else(|| DataDirError::NoIdentity(dir.to_owned()))?;
+    if file.format_version >= format {
+        return Ok(());
+    }
+    file.format_version = format;
+    write_file(disk, dir, &file)
+}
+
+fn write_file(disk: &dyn Disk, dir: &Path, file: &IdentityFile) -> Result<(), DataDirError> {
+    let mut text = serde_json::to_vec_pretty(file).expect("strings and numbers are always JSON");
+    text.push(b'\n');
+    replace(disk, dir, IDENTITY_FILE, &text)
+}

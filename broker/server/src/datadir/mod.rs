@@ -1,0 +1,656 @@
+//! The data folder: its identity, its lock, and whether its last use ended with a clean shutdown.
+//!
+//! `node.json` contains the identity: a directory id that is created with the folder, the node and
+//! the cluster to which the folder belongs, and whether the node has been part of a cluster. The
+//! folder is refused if it belongs to another node or cluster, has the format of a newer version,
+//! or is in use.
+
+mod files;
+mod identity;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::io::disk::{Disk, create_dir_durably};
+use chronik_core::wal::Durability;
+use uuid::Uuid;
+
+use self::files::{is_empty, read, replace};
+pub use self::identity::{DataDirIdentity, FORMAT_VERSION, raise_format};
+use self::identity::{IDENTITY_FILE, check_identity, new_identity, read_identity, write_identity};
+
+const LOCK_FILE: &str = ".lock";
+const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
+/// This file exists while acknowledged records may not be on disk.
+const UNFLUSHED_FILE: &str = "unflushed";
+/// This file exists if the node found its cluster by the quorum variables of Kafka's images.
+const QUORUM_MARK_FILE: &str = "kafka-quorum";
+const WAL_DIR: &str = "wal";
+/// Name of the metadata log's folder, which is among those of the topics.
+pub(crate) const META: &str = "__meta";
+
+/// Why a data folder can't be used. Each message is one line with the path of the folder.
+#[derive(Debug, thiserror::Error)]
+pub enum DataDirError {
+    #[error("the data folder {0} is in use by another process")]
+    InUse(PathBuf),
+    #[error(
+        "the data folder {path} has format {found}, written by a newer version; this one reads up to {FORMAT_VERSION}"
+    )]
+    NewerFormat { path: PathBuf, found: u32 },
+    #[error("the data folder {path} belongs to node {found}, not to node {given}")]
+    OtherNode {
+        path: PathBuf,
+        found: NodeId,
+        given: NodeId,
+    },
+    #[error("the data folder {path} belongs to cluster {found}, not to cluster {given}")]
+    OtherCluster {
+        path: PathBuf,
+        found: String,
+        given: String,
+    },
+    /// The folder contains data, but `node.json` is missing.
+    #[error(
+        "the data folder {0} holds data but no node.json: the file was lost, or this is not a data folder"
+    )]
+    NoIdentity(PathBuf),
+    /// The node was part of a cluster, but the folder contains no metadata.
+    #[error(
+        "the data folder {0} holds no metadata, but its node was part of a cluster: the data was lost or is not mounted"
+    )]
+    NoMetadata(PathBuf),
+    /// A file in the folder is damaged.
+    #[error("{path} is damaged: {what}")]
+    Damaged { path: PathBuf, what: String },
+    #[error("{action} {path}: {source}")]
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+}
+
+fn io_error<'a>(
+    action: &'static str,
+    path: &'a Path,
+) -> impl FnOnce(io::Error) -> DataDirError + 'a {
+    move |source| DataDirError::Io {
+        action,
+        path: path.to_owned(),
+        source,
+    }
+}
+
+/// What a folder shows of its node without being opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FoundNode {
+    /// Whether it has any log. A node that still waits for its cluster has none.
+    pub has_data: bool,
+    /// See [`DataDir::set_quorum_mark`].
+    pub has_quorum_mark: bool,
+}
+
+/// Returns `None` if no node has used the folder. Changes nothing.
+pub fn find_node(disk: &dyn Disk, path: &Path) -> Result<Option<FoundNode>, DataDirError> {
+    let has = |name| {
+        disk.exists(&path.join(name))
+            .map_err(io_error("look in", path))
+    };
+    let found = FoundNode {
+        has_data: !is_empty(disk, &path.join(WAL_DIR))?,
+        has_quorum_mark: has(QUORUM_MARK_FILE)?,
+    };
+    Ok((found.has_data || has(IDENTITY_FILE)?).then_some(found))
+}
+
+/// An open data folder. It is locked against other processes until this is dropped.
+pub struct DataDir {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    identity: DataDirIdentity,
+    formed: bool,
+    clean_shutdown: Option<BrokerEpoch>,
+    identity_state: IdentityState,
+    /// Whether an earlier run may have left acknowledged records unflushed: the `unflushed` file was
+    /// there when this run began.
+    unflushed: bool,
+    _lock: Box<dyn Send + Sync>,
+}
+
+/// Whether the folder has an identity on disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum IdentityState {
+    /// `node.json` is up to date.
+    Written,
+    /// `node.json` does not exist, or its node was never part of a cluster. Then it must be written
+    /// again.
+    Unwritten,
+    /// This start has created the folder, and not written `node.json` yet.
+    NewFolder,
+}
+
+impl DataDir {
+    /// Opens the folder, and creates it if it does not exist. Checks `cluster_id` if the folder has
+    /// one already. If neither exists, creates a new one. `new_uuid` returns random UUIDs.
+    ///
+    /// Changes no existing file. So if the start fails before `begin_use`, the mark of a clean
+    /// shutdown stays, and a new folder is removed again.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        node: NodeId,
+        cluster_id: Option<&str>,
+        new_uuid: impl FnMut() -> Uuid,
+    ) -> Result<Self, DataDirError> {
+        let made = !disk.exists(path).map_err(io_error("look for", path))?;
+        create_dir_durably(disk.as_ref(), path).map_err(io_error("create", path))?;
+        let lock_path = path.join(LOCK_FILE);
+        let lock = disk.lock(&lock_path).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => DataDirError::InUse(path.to_owned()),
+            _ => io_error("lock", &lock_path)(error),
+        })?;
+        let (identity, formed, identity_state) = match read_identity(disk.as_ref(), path)? {
+            // The node was never part of a cluster, so its ids may change: the ones before may have
+            // been a mistake.
+            Some((found, false)) if is_empty(disk.as_ref(), &path.join(WAL_DIR))? => {
+                let cluster_id = cluster_id.map_or(found.cluster_id, str::to_owned);
+                (
+                    DataDirIdentity {
+                        cluster_id,
+                        node,
+                        directory: found.directory,
+                    },
+                    false,
+                    IdentityState::Unwritten,
+                )
+            }
+            Some((identity, formed)) => {
+                check_identity(path, &identity, node, cluster_id)?;
+                (identity, formed, IdentityState::Written)
+            }
+            None => {
+                let identity = new_identity(disk.as_ref(), path, node, cluster_id, new_uuid)?;
+                (
+                    identity,
+                    false,
+                    if made {
+                        IdentityState::NewFolder
+                    } else {
+                        IdentityState::Unwritten
+                    },
+                )
+            }
+        };
+        let path = path.to_owned();
+        let unflushed = disk
+            .exists(&path.join(UNFLUSHED_FILE))
+            .map_err(io_error("look in", &path))?;
+        let mut dir = Self {
+            disk,
+            path,
+            identity,
+            formed,
+            clean_shutdown: None,
+            identity_state,
+            unflushed,
+            _lock: lock,
+        };
+        if formed && is_empty(dir.disk.as_ref(), &dir.meta_dir())? {
+            return Err(DataDirError::NoMetadata(dir.path.clone()));
+        }
+        dir.clean_shutdown = dir.read_clean_shutdown()?;
+        Ok(dir)
+    }
+
+    /// Must be called before anything else is written to the folder. Writes the identity of a new
+    /// folder, and whether this run acknowledges unflushed records. Removes the mark of a clean
+    /// shutdown, which is valid for one start only.
+    pub fn begin_use(&mut self, durability: Durability) -> Result<(), DataDirError> {
+        if self.identity_state != IdentityState::Written {
+            write_identity(self.disk.as_ref(), &self.path, &self.identity, false)?;
+            self.identity_state = IdentityState::Written;
+        }
+        if durability == Durability::Os && !self.unflushed {
+            replace(
+                self.disk.as_ref(),
+                &self.path,
+                UNFLUSHED_FILE,
+                b"acknowledged before it was flushed\n",
+            )?;
+        }
+        if self.clean_shutdown.is_none() {
+            return Ok(());
+        }
+        self.remove(CLEAN_SHUTDOWN_FILE)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn identity(&self) -> &DataDirIdentity {
+        &self.identity
+    }
+
+    /// Whether its node has formed or joined a cluster.
+    pub fn is_formed(&self) -> bool {
+        self.formed
+    }
+
+    /// Records that the node has formed or joined a cluster. From now on it does not start without
+    /// metadata, so call this only after the metadata is durable.
+    pub fn set_formed(&mut self) -> Result<(), DataDirError> {
+        self.formed = true;
+        write_identity(self.disk.as_ref(), &self.path, &self.identity, true)
+    }
+
+    /// Records whether the node finds its cluster by the quorum variables of Kafka's images. Without the
+    /// mark, a later start can't tell it from a node that an earlier release started alone with the
+    /// same variables. Call this before the node forms or joins a cluster.
+    pub fn set_quorum_mark(&self, has_quorum_variables: bool) -> Result<(), DataDirError> {
+        let has_mark = self.disk.exists(&self.path.join(QUORUM_MARK_FILE));
+        match (
+            has_mark.map_err(io_error("look in", &self.path))?,
+            has_quorum_variables,
+        ) {
+            (false, true) => replace(
+                self.disk.as_ref(),
+                &self.path,
+                QUORUM_MARK_FILE,
+                b"the cluster was found by Kafka's quorum variables\n",
+            ),
+            (true, false) if !self.formed => self.remove(QUORUM_MARK_FILE),
+            _ => Ok(()),
+        }
+    }
+
+    /// The broker epoch of the last run, if it ended with a clean shutdown. `None` at the first
+    /// start and after a crash.
+    pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
+        self.clean_shutdown
+    }
+
+    /// Whether a power loss may have taken acknowledged records: some were not flushed, and the
+    /// last run did not end with a clean shutdown.
+    pub fn acked_may_be_lost(&self) -> bool {
+        self.unflushed && self.clean_shutdown.is_none()
+    }
+
+    /// Records that no acknowledged record is unflushed any more. Call this after the cluster was
+    /// informed about possible losses and all existing data was flushed, if the node now flushes
+    /// before it acknowledges.
+    pub fn set_flushed(&mut self) -> Result<(), DataDirError> {
+        if !std::mem::take(&mut self.unflushed) {
+            return Ok(());
+        }
+        self.remove(UNFLUSHED_FILE)
+    }
+
+    /// Records a clean shutdown in this broker epoch. Must be the last write, after everything was
+    /// flushed.
+    pub fn set_clean_shutdown(&self, epoch: BrokerEpoch) -> Result<(), DataDirError> {
+        replace(
+            self.disk.as_ref(),
+            &self.path,
+            CLEAN_SHUTDOWN_FILE,
+            format!("{epoch}\n").as_bytes(),
+        )
+    }
+
+    /// The folder that contains the logs and the commit journal.
+    pub fn wal_dir(&self) -> PathBuf {
+        self.path.join(WAL_DIR)
+    }
+
+    /// The folder of the metadata log.
+    pub fn meta_dir(&self) -> PathBuf {
+        self.path.join(WAL_DIR).join(META)
+    }
+
+    /// Removes a folder that this start has created and not used. Removing the lock file is safe,
+    /// because a process that gets the lock checks that the file still has this name
+    /// ([`Disk::lock`]).
+    fn remove_unused(&self) -> Result<(), DataDirError> {
+        let lock = self.path.join(LOCK_FILE);
+        self.disk
+            .remove_file(&lock)
+            .map_err(io_error("remove", &lock))?;
+        if is_empty(self.disk.as_ref(), &self.path)? {
+            self.disk
+                .remove_dir_all(&self.path)
+                .map_err(io_error("remove", &self.path))?;
+        }
+        Ok(())
+    }
+
+    /// Removes a file, durably.
+    fn remove(&self, name: &str) -> Result<(), DataDirError> {
+        let path = self.path.join(name);
+        self.disk
+            .remove_file(&path)
+            .map_err(io_error("remove", &path))?;
+        self.disk
+            .sync_dir(&self.path)
+            .map_err(io_error("sync", &self.path))
+    }
+
+    fn read_clean_shutdown(&self) -> Result<Option<BrokerEpoch>, DataDirError> {
+        let path = self.path.join(CLEAN_SHUTDOWN_FILE);
+        let Some(text) = read(self.disk.as_ref(), &path)? else {
+            return Ok(None);
+        };
+        let number: Option<i64> = std::str::from_utf8(&text)
+            .ok()
+            .and_then(|text| text.trim().parse().ok());
+        let epoch = number.and_then(|number| BrokerEpoch::try_from(number).ok());
+        let damaged = || DataDirError::Damaged {
+            path,
+            what: "it contains no broker epoch".to_owned(),
+        };
+        epoch.ok_or_else(damaged).map(Some)
+    }
+}
+
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        if self.identity_state == IdentityState::NewFolder
+            && let Err(why) = self.remove_unused()
+        {
+            tracing::warn!(%why, "failed to remove an unused data folder");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::io::disk::sim::SimDisk;
+
+    use super::*;
+
+    const NODE: NodeId = NodeId::new(3);
+
+    fn path() -> &'static Path {
+        Path::new("/srv/data")
+    }
+
+    fn open_as(
+        disk: &SimDisk,
+        node: NodeId,
+        cluster_id: Option<&str>,
+    ) -> Result<DataDir, DataDirError> {
+        // The first UUID would result in a cluster id that starts with a dash.
+        let mut drawn = 0xfa_u128 << 120;
+        let new_uuid = || {
+            drawn += 1 << 120;
+            Uuid::from_u128(drawn)
+        };
+        DataDir::open(Arc::new(disk.clone()), path(), node, cluster_id, new_uuid)
+    }
+
+    fn open(disk: &SimDisk) -> Result<DataDir, DataDirError> {
+        open_as(disk, NODE, None)
+    }
+
+    fn used_as(disk: &SimDisk, cluster_id: Option<&str>) -> Result<DataDir, DataDirError> {
+        let mut dir = open_as(disk, NODE, cluster_id)?;
+        dir.begin_use(Durability::Fsync)?;
+        Ok(dir)
+    }
+
+    fn used(disk: &SimDisk) -> Result<DataDir, DataDirError> {
+        used_as(disk, None)
+    }
+
+    fn refusal(result: Result<DataDir, DataDirError>) -> String {
+        result.err().expect("the folder is refused").to_string()
+    }
+
+    fn form(disk: &SimDisk) -> DataDir {
+        form_as(disk, None)
+    }
+
+    fn form_as(disk: &SimDisk, cluster_id: Option<&str>) -> DataDir {
+        let mut dir = used_as(disk, cluster_id).expect("a new folder");
+        disk.create_dir_all(&dir.meta_dir()).expect("no faults");
+        replace(disk, &dir.meta_dir(), "log", b"metadata").expect("no faults");
+        dir.set_formed().expect("no faults");
+        dir
+    }
+
+    #[test]
+    fn the_identity_is_born_once_and_survives_a_power_loss() {
+        let disk = SimDisk::new();
+        let dir = used(&disk).expect("a new folder");
+        let born = dir.identity().clone();
+        assert_eq!(born.cluster_id.len(), 22, "as Kafka writes UUIDs");
+        drop(dir);
+        let disk = disk.crash(1);
+        let dir = open(&disk).expect("the same folder");
+        assert_eq!(*dir.identity(), born);
+        assert!(!dir.is_formed());
+    }
+
+    #[test]
+    fn a_folder_in_use_is_refused() {
+        let disk = SimDisk::new();
+        let dir = open(&disk).expect("a new folder");
+        assert_eq!(
+            refusal(open(&disk)),
+            "the data folder /srv/data is in use by another process"
+        );
+        drop(dir);
+        open(&disk).expect("free again");
+    }
+
+    #[test]
+    fn a_folder_keeps_the_first_format_until_it_is_raised() {
+        let format = |disk: &SimDisk| {
+            let text = read(disk, &path().join(IDENTITY_FILE)).expect("no faults");
+            let file: serde_json::Value =
+                serde_json::from_slice(&text.expect("written")).expect("JSON");
+            file["format_version"].clone()
+        };
+        let disk = SimDisk::new();
+        let identity = form(&disk).identity().clone();
+        assert_eq!(format(&disk), 1);
+        raise_format(&disk, path(), 2).expect("no faults");
+        let disk = disk.crash(1);
+        let dir = used(&disk).expect("its own");
+        assert_eq!((dir.identity(), dir.is_formed()), (&identity, true));
+        assert_eq!(format(&disk), 2);
+        for raised_to in [3, 2] {
+            raise_format(&disk, path(), raised_to).expect("no faults");
+            assert_eq!(format(&disk), 3);
+        }
+    }
+
+    #[test]
+    fn a_newer_format_is_refused_whatever_else_it_holds() {
+        let disk = SimDisk::new();
+        drop(used(&disk).expect("a new folder"));
+        replace(
+            &disk,
+            path(),
+            IDENTITY_FILE,
+            br#"{"format_version": 5, "anything": []}"#,
+        )
+        .expect("no faults");
+        let text = "the data folder /srv/data has format 5, written by a newer version; this one reads up to 4";
+        assert_eq!(refusal(open(&disk)), text);
+    }
+
+    #[test]
+    fn a_folder_that_was_never_part_of_a_cluster_takes_the_ids_that_are_given() {
+        let disk = SimDisk::new();
+        let directory = used_as(&disk, Some("bleu"))
+            .expect("a new folder")
+            .identity()
+            .directory;
+        let mut dir =
+            open_as(&disk, NodeId::new(4), Some("blue")).expect("it was never part of a cluster");
+        dir.begin_use(Durability::Fsync).expect("no faults");
+        let given = DataDirIdentity {
+            cluster_id: "blue".to_owned(),
+            node: NodeId::new(4),
+            directory,
+        };
+        assert_eq!(*dir.identity(), given);
+        drop(dir);
+        assert_eq!(
+            *open_as(&disk.crash(8), NodeId::new(4), None)
+                .expect("its own")
+                .identity(),
+            given
+        );
+    }
+
+    #[test]
+    fn a_folder_of_another_node_or_cluster_is_refused() {
+        let disk = SimDisk::new();
+        drop(form_as(&disk, Some("blue")));
+        let text = "the data folder /srv/data belongs to node 3, not to node 4";
+        assert_eq!(refusal(open_as(&disk, NodeId::new(4), None)), text);
+        let text = "the data folder /srv/data belongs to cluster blue, not to cluster green";
+        assert_eq!(refusal(open_as(&disk, NODE, Some("green"))), text);
+        open_as(&disk, NODE, Some("blue")).expect("its own");
+    }
+
+    #[test]
+    fn a_formed_node_without_metadata_refuses_to_start() {
+        let disk = SimDisk::new();
+        let meta_dir = form(&disk).meta_dir();
+        assert!(open(&disk).expect("whole").is_formed());
+        disk.remove_dir_all(&meta_dir).expect("no faults");
+        assert!(matches!(open(&disk), Err(DataDirError::NoMetadata(_))));
+    }
+
+    #[test]
+    fn data_without_an_identity_is_refused() {
+        let disk = SimDisk::new();
+        drop(form(&disk));
+        disk.remove_file(&path().join(IDENTITY_FILE))
+            .expect("no faults");
+        assert!(matches!(open(&disk), Err(DataDirError::NoIdentity(_))));
+        replace(&disk, path(), IDENTITY_FILE, b"{").expect("no faults");
+        assert!(matches!(open(&disk), Err(DataDirError::Damaged { .. })));
+    }
+
+    #[test]
+    fn a_clean_shutdown_counts_for_one_start() {
+        let disk = SimDisk::new();
+        let dir = used(&disk).expect("a new folder");
+        assert_eq!(dir.clean_shutdown(), None);
+        dir.set_clean_shutdown(BrokerEpoch::new(17))
+            .expect("no faults");
+        drop(dir);
+        assert_eq!(
+            open(&disk.crash(2)).expect("its own").clean_shutdown(),
+            Some(BrokerEpoch::new(17))
+        );
+        let disk = disk.kill();
+        let mut dir = open(&disk).expect("its own");
+        assert_eq!(dir.clean_shutdown(), Some(BrokerEpoch::new(17)));
+        dir.begin_use(Durability::Fsync).expect("no faults");
+        assert_eq!(
+            open(&disk.crash(3)).expect("its own").clean_shutdown(),
+            None,
+            "this start may have crashed"
+        );
+    }
+
+    #[test]
+    fn what_was_acknowledged_unflushed_may_be_lost_whatever_the_next_run_does() {
+        let disk = SimDisk::new();
+        let mut dir = open(&disk).expect("a new folder");
+        dir.begin_use(Durability::Os).expect("no faults");
+        assert!(!dir.acked_may_be_lost(), "there was nothing before");
+        drop(dir);
+        let disk = disk.crash(4);
+        drop(used(&disk).expect("its own"));
+        let disk = disk.crash(5);
+        let mut dir = used(&disk).expect("its own");
+        assert!(
+            dir.acked_may_be_lost(),
+            "the run between did not come so far as to tell anybody"
+        );
+        dir.set_flushed().expect("no faults");
+        drop(dir);
+        assert!(!open(&disk.crash(6)).expect("its own").acked_may_be_lost());
+    }
+
+    #[test]
+    fn a_clean_stop_loses_nothing_that_was_acknowledged() {
+        let disk = SimDisk::new();
+        let mut dir = open(&disk).expect("a new folder");
+        dir.begin_use(Durability::Os).expect("no faults");
+        dir.set_clean_shutdown(BrokerEpoch::new(17))
+            .expect("no faults");
+        drop(dir);
+        let mut dir = open(&disk.crash(7)).expect("its own");
+        dir.begin_use(Durability::Os).expect("no faults");
+        assert!(!dir.acked_may_be_lost());
+    }
+
+    #[test]
+    fn a_start_that_fails_before_it_changes_anything_leaves_the_mark() {
+        let disk = SimDisk::new();
+        used(&disk)
+            .expect("a new folder")
+            .set_clean_shutdown(BrokerEpoch::new(17))
+            .expect("no faults");
+        drop(open(&disk).expect("its own"));
+        assert_eq!(
+            open(&disk).expect("its own").clean_shutdown(),
+            Some(BrokerEpoch::new(17))
+        );
+    }
+
+    #[test]
+    fn a_crash_at_any_point_of_the_first_start_leaves_a_folder_that_starts() {
+        for point in 1.. {
+            let disk = SimDisk::new();
+            disk.crash_at(point);
+            let finished = used(&disk).is_ok();
+            for seed in 0..8 {
+                used(&disk.crash(seed)).expect("whatever was written, the folder starts");
+            }
+            if finished {
+                assert!(point > 10, "the crash points were passed");
+                break;
+            }
+        }
+    }
+
+    #[test]
+    fn a_start_that_fails_before_it_uses_the_folder_leaves_none_that_it_made() {
+        let disk = SimDisk::new();
+        drop(open(&disk).expect("a new folder"));
+        assert!(!disk.exists(path()).expect("no faults"), "nothing is left");
+        disk.create_dir_all(path()).expect("no faults");
+        drop(open(&disk).expect("an empty folder"));
+        assert!(
+            disk.exists(path()).expect("no faults"),
+            "it was there before"
+        );
+        assert!(
+            !disk.exists(&path().join(IDENTITY_FILE)).expect("no faults"),
+            "and is anybody's"
+        );
+        drop(used(&disk).expect("an empty folder"));
+        assert!(
+            disk.exists(&path().join(IDENTITY_FILE)).expect("no faults"),
+            "now it is this node's"
+        );
+    }
+
+    #[test]
+    fn a_refused_start_removes_nothing_of_the_folder_that_another_uses() {
+        let disk = SimDisk::new();
+        let _used = open(&disk).expect("a new folder");
+        assert!(matches!(open(&disk), Err(DataDirError::InUse(_))));
+        assert!(disk.exists(&path().join(LOCK_FILE)).expect("no faults"));
+    }
+}

@@ -1,0 +1,250 @@
+//! Metrics of the disk, of the logs, of the message WAL, and of the Raft log.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use chronik_core::log::LogManager;
+use chronik_core::metadata::DiskState;
+use chronik_core::raft::RaftNode;
+use chronik_core::raft::stats::COMMIT_BUCKETS_US;
+use chronik_core::wal::{FSYNC_BUCKETS_US, GroupCommitWal};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+
+use super::encode::{encode_counter, encode_duration_histogram, encode_gauge};
+use crate::node::DiskWatchdog;
+
+pub(super) struct DiskCollector(Arc<DiskWatchdog>);
+
+impl DiskCollector {
+    pub(super) fn new(disk: &Arc<DiskWatchdog>) -> Self {
+        Self(disk.clone())
+    }
+}
+
+impl fmt::Debug for DiskCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DiskCollector")
+    }
+}
+
+impl Collector for DiskCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let encoder = &mut encoder;
+        let oldest = (
+            "chronik_disk_oldest_operation_seconds",
+            "Time for which the oldest running disk operation has been waiting",
+        );
+        let age = self.0.oldest_operation().map(|it| it.age);
+        encode_gauge(encoder, oldest, age.unwrap_or_default().as_secs_f64())?;
+        let stalled = (
+            "chronik_disk_stalled",
+            "1 while a disk operation takes longer than chronik.disk.stall.timeout.ms, otherwise 0",
+        );
+        let is_stalled = self.0.state() == DiskState::Stalled;
+        encode_gauge(encoder, stalled, f64::from(u8::from(is_stalled)))?;
+        let stalls = ("chronik_disk_stalls", "Times that the disk has stalled");
+        encode_counter(encoder, stalls, self.0.stalls() as f64)
+    }
+}
+
+pub(super) struct LogsCollector(Arc<LogManager>);
+
+impl LogsCollector {
+    pub(super) fn new(logs: &Arc<LogManager>) -> Self {
+        Self(logs.clone())
+    }
+}
+
+impl fmt::Debug for LogsCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LogsCollector")
+    }
+}
+
+impl Collector for LogsCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let logs = self.0.counters();
+        let counters = [
+            (
+                "chronik_log_segments_rolled",
+                "New log segments",
+                &logs.segments_rolled,
+            ),
+            (
+                "chronik_log_segments_deleted",
+                "Log segments deleted by retention or DeleteRecords",
+                &logs.segments_deleted,
+            ),
+            (
+                "chronik_log_compaction_read_bytes",
+                "Bytes read by compaction",
+                &logs.compaction_bytes_read,
+            ),
+            (
+                "chronik_log_compaction_written_bytes",
+                "Bytes written by compaction",
+                &logs.compaction_bytes_written,
+            ),
+            (
+                "chronik_log_appends_refused",
+                "Appends that were queued and then taken back, because the disk was full or no file descriptor was free",
+                &logs.appends_refused,
+            ),
+        ];
+        for (name, help, value) in counters {
+            encode_counter(
+                &mut encoder,
+                (name, help),
+                value.load(Ordering::Relaxed) as f64,
+            )?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct WalCollector(Arc<GroupCommitWal>);
+
+impl WalCollector {
+    pub(super) fn new(wal: &Arc<GroupCommitWal>) -> Self {
+        Self(wal.clone())
+    }
+}
+
+impl fmt::Debug for WalCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("WalCollector")
+    }
+}
+
+impl Collector for WalCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let stats = self.0.stats();
+        let encoder = &mut encoder;
+        let counters = [
+            (
+                "chronik_wal_commits",
+                "Commit rounds of the message WAL, each with one fsync of the journal",
+                stats.rounds,
+            ),
+            (
+                "chronik_wal_inline_commits",
+                "Commit rounds that ran on the thread that had received the records",
+                stats.inline_rounds,
+            ),
+            (
+                "chronik_wal_stalled_inline_commits",
+                "Inline commits that took so long that another thread served the waiting connections",
+                stats.stalled_inline_rounds,
+            ),
+            (
+                "chronik_wal_appends",
+                "Appends committed by the message WAL",
+                stats.appends,
+            ),
+            (
+                "chronik_wal_journal_bytes",
+                "Bytes written to the journal, including padding",
+                stats.journalled_bytes,
+            ),
+            (
+                "chronik_wal_direct_sync_bytes",
+                "Bytes synced in their segment instead of being written to the journal",
+                stats.directly_synced_bytes,
+            ),
+            (
+                "chronik_wal_refused_appends",
+                "Times that the WAL began to refuse appends to a segment, because the disk was full or no file descriptor was free",
+                stats.refused,
+            ),
+            (
+                "chronik_wal_background_syncs",
+                "Background passes that synced segments",
+                stats.sync_passes,
+            ),
+        ];
+        for (name, help, value) in counters {
+            encode_counter(encoder, (name, help), value as f64)?;
+        }
+        let queue = (
+            "chronik_wal_queue_bytes",
+            "Bytes that wait to be committed by the message WAL",
+        );
+        encode_gauge(encoder, queue, stats.queue_bytes as f64)?;
+        let full = (
+            "chronik_wal_disk_full",
+            "1 while appends are rejected because the disk is full, otherwise 0",
+        );
+        encode_gauge(encoder, full, f64::from(u8::from(self.0.is_full())))?;
+        let fsyncs = (
+            "chronik_wal_fsync_seconds",
+            "Duration of an fsync of the journal in seconds",
+        );
+        encode_duration_histogram(
+            encoder,
+            fsyncs,
+            &FSYNC_BUCKETS_US,
+            &stats.fsyncs,
+            stats.fsync_us,
+        )
+    }
+}
+
+pub(super) struct RaftCollector(Arc<RaftNode>);
+
+impl RaftCollector {
+    pub(super) fn new(raft: &Arc<RaftNode>) -> Self {
+        Self(raft.clone())
+    }
+}
+
+impl fmt::Debug for RaftCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RaftCollector")
+    }
+}
+
+impl Collector for RaftCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let stats = self.0.stats();
+        let encoder = &mut encoder;
+        encode_gauge(
+            encoder,
+            ("chronik_raft_term", "Current Raft term"),
+            stats.term() as f64,
+        )?;
+        let applied = (
+            "chronik_raft_applied_index",
+            "Index of the last Raft log entry that this node has applied",
+        );
+        encode_gauge(encoder, applied, stats.applied() as f64)?;
+        encode_counter(
+            encoder,
+            (
+                "chronik_raft_snapshots",
+                "Snapshots of the metadata that this node has written",
+            ),
+            stats.snapshots() as f64,
+        )?;
+        encode_counter(
+            encoder,
+            (
+                "kafka_controller_controllerstats_uncleanleaderelections",
+                "Unclean elections of partition leaders while this node was the controller",
+            ),
+            stats.unclean_elections() as f64,
+        )?;
+        let commits = (
+            "chronik_raft_commit_seconds",
+            "Time from the proposal of a metadata command until it is applied, in seconds",
+        );
+        encode_duration_histogram(
+            encoder,
+            commits,
+            &COMMIT_BUCKETS_US,
+            &stats.commit_buckets(),
+            stats.commit_us(),
+        )
+    }
+}

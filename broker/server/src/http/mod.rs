@@ -1,0 +1,179 @@
+//! The HTTP server of a node: liveness, readiness, metrics and the log level.
+
+mod connections;
+pub mod metrics;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use axum::Router;
+use axum::extract::{ConnectInfo, DefaultBodyLimit, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use chronik_base::io::net::tls::acceptor::ReloadingAcceptor;
+use chronik_base::logging::LogLevelHandle;
+use connections::HttpLimits;
+use metrics::{ExpositionFormat, NodeMetrics};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::node::DiskWatchdog;
+
+/// Far more than a log filter needs.
+const MAX_BODY_BYTES: usize = 16 << 10;
+
+/// The states of the broker that `/readyz` tells apart. Kafka's `BrokerState` has more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum BrokerState {
+    /// Recovers its logs, and does not accept clients yet.
+    Starting,
+    /// Accepts clients.
+    Ready,
+    /// Finishes the requests in progress, and does not accept new ones.
+    Stopping,
+}
+
+/// Shares the state of the broker with `/readyz`.
+#[derive(Debug, Default)]
+pub struct Readiness(AtomicU8);
+
+impl Readiness {
+    pub fn set(&self, state: BrokerState) {
+        self.0.store(state as u8, Ordering::Release);
+    }
+
+    pub fn get(&self) -> BrokerState {
+        match self.0.load(Ordering::Acquire) {
+            0 => BrokerState::Starting,
+            1 => BrokerState::Ready,
+            _ => BrokerState::Stopping,
+        }
+    }
+}
+
+/// The data behind the HTTP routes.
+#[derive(Clone)]
+pub struct HttpState {
+    pub readiness: Arc<Readiness>,
+    /// Empty while the node starts.
+    pub metrics: Arc<OnceLock<NodeMetrics>>,
+    /// Empty while the node starts.
+    pub disk: Arc<OnceLock<Arc<DiskWatchdog>>>,
+    pub log_level: LogLevelHandle,
+}
+
+/// Serves HTTP requests until `stop` is cancelled. Responses in progress then get a short time to
+/// finish.
+pub async fn serve(
+    listener: TcpListener,
+    tls: Option<Arc<ReloadingAcceptor>>,
+    state: HttpState,
+    stop: CancellationToken,
+) {
+    connections::serve(listener, tls, router(state), HttpLimits::default(), stop).await;
+}
+
+fn router(state: HttpState) -> Router {
+    Router::new()
+        .route("/livez", get(|| async { "alive\n" }))
+        .route("/readyz", get(get_readiness))
+        .route("/metrics", get(get_metrics))
+        .route("/log-level", get(get_log_level).put(put_log_level))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .with_state(state)
+}
+
+async fn get_readiness(State(state): State<HttpState>) -> Response {
+    match state.readiness.get() {
+        BrokerState::Ready => match state.disk.get().and_then(|disk| disk.problem()) {
+            None => "ready\n".into_response(),
+            Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n").into_response(),
+        },
+        BrokerState::Starting => (StatusCode::SERVICE_UNAVAILABLE, "starting\n").into_response(),
+        BrokerState::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response(),
+    }
+}
+
+async fn get_metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {
+    let Some(metrics) = state.metrics.get() else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "starting\n").into_response();
+    };
+    // A client may split the list of accepted formats over several headers.
+    let accept = headers.get_all(header::ACCEPT).iter();
+    let accept: Vec<&str> = accept.filter_map(|value| value.to_str().ok()).collect();
+    let format = ExpositionFormat::negotiate(&accept.join(","));
+    match metrics.encode(format).await {
+        Ok(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
+        Err(error) => (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            format!("cannot encode the metrics: {error}\n"),
+        )
+            .into_response(),
+    }
+}
+
+async fn get_log_level(State(state): State<HttpState>) -> String {
+    state.log_level.filter() + "\n"
+}
+
+/// Changes the log level. Only clients on the same machine can do that, because the HTTP server has
+/// no authentication.
+async fn put_log_level(
+    State(state): State<HttpState>,
+    ConnectInfo(client): ConnectInfo<SocketAddr>,
+    filter: String,
+) -> Response {
+    if !is_same_machine(client.ip()) {
+        return (
+            StatusCode::FORBIDDEN,
+            "the log level can only be changed from the same machine\n",
+        )
+            .into_response();
+    }
+    let before = state.log_level.filter();
+    match state.log_level.set(filter.trim()) {
+        Ok(()) => {
+            tracing::info!(target: "audit", peer = %client, before, filter = filter.trim(), "log level changed");
+            get_log_level(State(state)).await.into_response()
+        }
+        Err(error) => (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
+    }
+}
+
+fn is_same_machine(address: IpAddr) -> bool {
+    address.to_canonical().is_loopback()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readiness_returns_the_last_state() {
+        let readiness = Readiness::default();
+        assert_eq!(readiness.get(), BrokerState::Starting);
+        for state in [BrokerState::Ready, BrokerState::Stopping] {
+            readiness.set(state);
+            assert_eq!(readiness.get(), state);
+        }
+    }
+
+    #[test]
+    fn only_loopback_addresses_are_the_same_machine() {
+        for (address, expected) in [
+            ("127.0.0.1", true),
+            ("::1", true),
+            ("::ffff:127.0.0.1", true),
+            ("10.0.0.1", false),
+        ] {
+            assert_eq!(
+                is_same_machine(address.parse().unwrap()),
+                expected,
+                "{address}"
+            );
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The lifecycle of a node in its cluster: it registers, sends heartbeats, runs the controller
+//! while it leads the Raft group, and hands over its duties before it stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::ids::BrokerEpoch;
+use chronik_config::{HostPort, Settings};
+use chronik_core::metadata::controller::{
+    self, ControllerOptions, ControllerService, LeaveError, LocalDisk, RegisterError, register_node,
+};
+use chronik_core::metadata::{
+    ClusterVersion, DiskState, Endpoint, Membership as _, MetadataPlane as _, Node,
+};
+use chronik_core::raft::{LocalNode, ProbeDialler, RaftNode};
+use chronik_core::stream::ReplicaManager;
+use chronik_core::wal::{Durability, GroupCommitWal};
+use chronik_kafka::configs::initial_settings;
+use tokio_util::sync::CancellationToken;
+
+use super::addresses::AdvertisedAddresses;
+use super::tasks::TaskResult;
+use super::{DiskWatchdog, Io, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
+use crate::datadir::DataDir;
+
+/// How long an orderly shutdown waits until other nodes lead this node's partitions. A cluster with
+/// a quorum needs much less, even if it must elect a Raft leader first. Without a quorum no
+/// leader can move, and the wait must be short because all nodes of the cluster may be stopping.
+const MOVE_LEADERS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a shutdown waits until the node has left the ISRs. After that the controller removes it
+/// when it notices that the node is dead.
+const LEAVE_ISRS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a shutdown waits until another voter leads the Raft group. After that the voters elect
+/// one by themselves.
+const RAFT_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the controller. It only acts while this node leads the Raft group.
+pub(super) fn run_controller(
+    controller: Arc<ControllerService>,
+    raft: Arc<RaftNode>,
+    local_node: &LocalNode,
+    io: &Io,
+    stop: CancellationToken,
+) -> impl Future<Output = TaskResult> + Send + 'static {
+    let dialler = Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone()));
+    async move {
+        let (leadership, lost_peers) = (raft.leadership(), raft.lost_peers());
+        match stop
+            .run_until_cancelled(controller.run(leadership, lost_peers, dialler))
+            .await
+        {
+            None => Ok(()),
+            Some(()) => Err(METADATA_PLANE_ENDED.into()),
+        }
+    }
+}
+
+/// Returns the registration of this node.
+pub(super) fn registration(
+    dir: &DataDir,
+    settings: &Settings,
+    advertised_addr: &HostPort,
+    addresses: &AdvertisedAddresses,
+    rack: Option<String>,
+) -> Node {
+    Node {
+        id: settings.node(),
+        directory: dir.identity().directory,
+        // The actual epoch is assigned when the command is applied.
+        epoch: BrokerEpoch::FIRST,
+        fenced: false,
+        stopping: false,
+        host: advertised_addr.host.clone(),
+        port: advertised_addr.port,
+        wal: Some(Endpoint::from(&addresses.wal)),
+        grpc: Some(Endpoint::from(&addresses.grpc)),
+        rack,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        newest_version: ClusterVersion::NEWEST,
+    }
+}
+
+/// Registers this node. The first node of a new cluster also stores the initial dynamic settings.
+pub(super) async fn register(
+    raft: &RaftNode,
+    node: Node,
+    dir: &mut DataDir,
+    settings: &Settings,
+) -> Result<BrokerEpoch, NodeError> {
+    let epoch = register_node(raft, node, dir.acked_may_be_lost())
+        .await
+        .map_err(|error| match error {
+            RegisterError::Refused { .. } => refused(error),
+            RegisterError::Failed { .. } => failed(error),
+        })?;
+    // The cluster knows now that a power loss may have taken acknowledged records. From now on this
+    // node flushes before it acknowledges.
+    if settings.config().durability == Durability::Fsync {
+        dir.set_flushed().map_err(failed)?;
+    }
+    if let Some(command) = initial_settings(
+        &raft.image(),
+        settings.static_broker_config().min_insync_replicas,
+    ) {
+        raft.propose(command).await.map_err(failed)?;
+    }
+    upgrade::raise_version_if_alone(raft, &settings.config().cluster).await?;
+    Ok(epoch)
+}
+
+/// What this node knows about its disk.
+pub(super) struct NodeDisk {
+    pub(super) wal: Arc<GroupCommitWal>,
+    pub(super) watchdog: Arc<DiskWatchdog>,
+}
+
+impl LocalDisk for NodeDisk {
+    fn is_full(&self) -> bool {
+        self.wal.was_full()
+    }
+
+    fn state(&self) -> DiskState {
+        self.watchdog.state()
+    }
+
+    fn set_fenced(&self, is_fenced: bool) {
+        self.watchdog.set_fenced(is_fenced);
+    }
+}
+
+/// Sends heartbeats. Fails if the registration ends, because another process has registered with
+/// the same node id or the node was removed.
+pub(super) async fn send_heartbeats(
+    raft: Arc<RaftNode>,
+    node: Node,
+    epoch: BrokerEpoch,
+    options: ControllerOptions,
+    disk: NodeDisk,
+    stop: CancellationToken,
+) -> TaskResult {
+    // The Raft node is both the metadata plane and the connection for the heartbeats.
+    let heartbeats = controller::send_heartbeats(raft.clone(), raft, &node, epoch, &options, &disk);
+    stop.run_until_cancelled(heartbeats)
+        .await
+        .map_or(Ok(()), |superseded| Err(superseded.into()))
+}
+
+/// Moves the leadership of this node's partitions to other nodes, and waits until its replicas have
+/// applied the change. Returns whether the cluster could be reached.
+pub(super) async fn move_leaders_away(
+    raft: &RaftNode,
+    partitions: &ReplicaManager,
+    epoch: BrokerEpoch,
+) -> bool {
+    let result =
+        controller::move_leaders_away(raft, raft.node(), epoch, MOVE_LEADERS_TIMEOUT).await;
+    match &result {
+        Ok(()) => partitions.applied(raft.image().index()).await,
+        Err(error) => {
+            tracing::warn!(%error, "could not move partition leaders away before the shutdown");
+        }
+    }
+    !matches!(result, Err(LeaveError::TimedOut))
+}
+
+/// Fences this node, which removes it from all ISRs at once. The heartbeats must have stopped,
+/// because they would unfence it.
+pub(super) async fn leave_isrs(raft: &RaftNode, epoch: BrokerEpoch) {
+    if let Err(error) = controller::leave_isrs(raft, raft.node(), epoch, LEAVE_ISRS_TIMEOUT).await {
+        tracing::warn!(%error, "could not leave the ISRs before the shutdown");
+    }
+}
+
+/// If this node leads the Raft group, transfers the leadership to another voter.
+pub(super) async fn transfer_raft_leadership(raft: &RaftNode) {
+    if raft.leadership().borrow().is_none() {
+        return;
+    }
+    let Some(successor) = raft.status().successor(&raft.image()) else {
+        return;
+    };
+    let transfer = raft.transfer_leadership(successor);
+    match tokio::time::timeout(RAFT_TRANSFER_TIMEOUT, transfer).await {
+        Ok(Ok(())) => tracing::info!(to = successor.get(), "transferred the Raft leadership"),
+        Ok(Err(error)) => tracing::warn!(%error, "could not transfer the Raft leadership"),
+        Err(_elapsed) => tracing::warn!("the transfer of the Raft leadership timed out"),
+    }
+}

@@ -1,0 +1,515 @@
+//! A node of a cluster: its metadata plane and its data plane. The parts around them, such as
+//! the Kafka listener, HTTP and signals, are in `server`, so that the simulation can start nodes
+//! too.
+//!
+//! Start reading at [`Planes`], which starts and stops everything in order. The other files are in
+//! the order of the start-up:
+//!
+//! - `disk_watchdog` notices a disk that no longer answers.
+//! - `addresses` listens for other nodes.
+//! - `grpc` serves the gRPC port.
+//! - `raft_group` forms the Raft group, or joins it.
+//! - `storage` opens the message WAL and the logs.
+//! - `rack` finds out in which rack the node is.
+//! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
+//! - `upgrade` raises the cluster version of a standalone node, and the format of the data folder.
+//! - `endpoints` publishes the addresses of its listeners.
+//! - `replication` starts the links between leaders and followers.
+
+pub mod addresses;
+mod disk_watchdog;
+mod endpoints;
+mod grpc;
+mod lifecycle;
+mod rack;
+mod raft_group;
+mod replication;
+mod storage;
+pub(crate) mod tasks;
+#[cfg(test)]
+mod tests;
+mod upgrade;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use addresses::{AdvertisedAddresses, Listeners};
+use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::io::blocking;
+use chronik_base::io::clock::Clock;
+use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::watched::{DiskMonitor, WatchedDisk};
+use chronik_base::io::net::{Listener, Network};
+use chronik_base::io::rng::Rng;
+use chronik_config::{HostPort, Settings};
+use chronik_coordinator::peers::Peers;
+use chronik_coordinator::{CoordinatorContext, CoordinatorTasks, Coordinators};
+use chronik_core::log::LogManager;
+use chronik_core::metadata::controller::{ControllerOptions, ControllerService};
+use chronik_core::metadata::quorum::QuorumView;
+use chronik_core::metadata::{Image, ListenerEndpoints, MetadataPlane};
+use chronik_core::raft::{LocalNode, ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
+use chronik_core::stream::ReplicaManager;
+use chronik_core::stream::links::LinkMetrics;
+use chronik_core::wal::{self, GroupCommitWal, WalOptions};
+use chronik_kafka::Broker;
+use chronik_kafka::authorization::AuditLog;
+use chronik_kafka::fenced_brokers::FencedBrokers;
+use chronik_kafka::fetch_session::FetchSessionCache;
+use chronik_kafka::offload::OffloadPools;
+use chronik_kafka::share_partition::SharePartitions;
+use chronik_kafka::throttling::Throttler;
+use chronik_protocol::response_memory::ResponseMemory;
+pub use disk_watchdog::DiskWatchdog;
+use endpoints::EndpointPublisher;
+use grpc::GrpcServer;
+pub use storage::{JOURNAL_DIR, wal_options};
+use tasks::{TaskGroup, TaskResult};
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::datadir::DataDir;
+
+/// Everything outside of the process that a node uses. The simulation replaces it.
+#[derive(Clone)]
+pub struct Io {
+    pub disk: Arc<dyn Disk>,
+    pub clock: Arc<dyn Clock>,
+    pub network: Arc<dyn Network>,
+    pub rng: Rng,
+    pub raft_run_mode: RaftRunMode,
+    pub wal_run_mode: wal::WalRunMode,
+    /// The runtimes that share the shards of the transaction coordinator. At least one.
+    pub transaction_runtimes: Vec<tokio::runtime::Handle>,
+}
+
+/// The reason why a node did not start or could not continue, in one line.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// The administrator must change something: a setting, the data folder, or an address.
+    #[error("{0}")]
+    Refused(String),
+    /// Something failed. A restart may help.
+    #[error("{0}")]
+    Failed(String),
+}
+
+pub(crate) fn refused(reason: impl std::fmt::Display) -> NodeError {
+    NodeError::Refused(reason.to_string())
+}
+
+pub(crate) fn failed(reason: impl std::fmt::Display) -> NodeError {
+    NodeError::Failed(reason.to_string())
+}
+
+/// Arguments of [`Planes::start`].
+pub struct PlanesOptions {
+    pub io: Io,
+    pub wal: WalOptions,
+    pub raft: RaftLimits,
+    pub dir: DataDir,
+    pub settings: Arc<Settings>,
+    /// The address that clients of the first listener use to connect to this node.
+    pub advertised_addr: HostPort,
+    /// The advertised addresses of the named listeners.
+    pub endpoints: ListenerEndpoints,
+}
+
+/// Both planes of a node that is registered in its cluster. It leads and follows partitions, and
+/// applies changes of the metadata.
+pub struct Planes {
+    pub node: NodeId,
+    pub epoch: BrokerEpoch,
+    pub raft: Arc<RaftNode>,
+    /// The state of the Raft group as its leader sees it.
+    pub quorum: Arc<dyn QuorumView>,
+    /// Checks whether the process of another node is alive.
+    prober: Arc<ProbeDialler>,
+    pub disk: Arc<DiskWatchdog>,
+    pub wal: Arc<GroupCommitWal>,
+    pub logs: Arc<LogManager>,
+    pub partitions: Arc<ReplicaManager>,
+    pub coordinators: Coordinators,
+    shares: Arc<SharePartitions>,
+    pub link_metrics: LinkMetrics,
+    /// The addresses that other nodes use to connect to this node.
+    pub addresses: AdvertisedAddresses,
+    settings: Arc<Settings>,
+    clock: Arc<dyn Clock>,
+    dir: DataDir,
+    /// Whether the cluster answered when the leaders were moved away. If it did not, the rest of
+    /// the shutdown does not wait for it again.
+    cluster_reachable: bool,
+    /// Apply the metadata to the replicas, and maintain the logs.
+    replica_tasks: TaskGroup,
+    /// Replicate to and from other nodes.
+    link_tasks: TaskGroup,
+    /// Send heartbeats, and publish the addresses of the listeners.
+    registration_tasks: TaskGroup,
+    /// Serve the gRPC port, watch the disk, and run the controller while this node leads the Raft
+    /// group. They stop last.
+    metadata_tasks: TaskGroup,
+    /// Receives the reason if the Raft node or the WAL can no longer run.
+    fatal_errors: mpsc::Receiver<String>,
+}
+
+impl Planes {
+    /// Starts both planes. Returns when the node is registered, and its replicas are in the state
+    /// that the metadata demands. If the Raft group has no majority, this waits until it has one.
+    pub async fn start(options: PlanesOptions) -> Result<Self, NodeError> {
+        let PlanesOptions {
+            mut io,
+            wal,
+            raft: limits,
+            mut dir,
+            settings,
+            advertised_addr,
+            endpoints,
+        } = options;
+        let disk_monitor = DiskMonitor::new(io.clock.clone());
+        io.disk = Arc::new(WatchedDisk::new(io.disk, disk_monitor.clone()));
+        let disk = DiskWatchdog::new(disk_monitor);
+        let (fatal_sender, mut fatal_errors) = mpsc::channel(1);
+        let MetadataServices {
+            local_node,
+            addresses,
+            wal_listener,
+            grpc_server,
+            raft,
+            controller,
+            tasks: mut metadata_tasks,
+        } = MetadataServices::start(
+            &io,
+            limits,
+            &mut dir,
+            &settings,
+            &advertised_addr,
+            fatal_sender.clone(),
+        )
+        .await
+        .map_err(|error| actual_reason(error, &mut fatal_errors))?;
+        metadata_tasks.spawn("watch the disk", |stop| {
+            let (disk, clock) = (disk.clone(), io.clock.clone());
+            let timeout = settings.config().disk_stall_timeout;
+            async move {
+                stop.run_until_cancelled(disk.run(&*clock, timeout)).await;
+                Ok(())
+            }
+        });
+        let (storage, (), rack) = tokio::try_join!(
+            storage::open(&io, wal, &dir, settings.clone(), fatal_sender),
+            raft_group::catch_up(&raft, &settings.config().cluster, &io),
+            rack::rack(&settings),
+        )
+        .map_err(|error| actual_reason(error, &mut fatal_errors))?;
+        let storage::Storage { wal, logs } = storage;
+        let registration =
+            lifecycle::registration(&dir, &settings, &advertised_addr, &addresses, rack);
+        let epoch = lifecycle::register(&raft, registration.clone(), &mut dir, &settings)
+            .await
+            .map_err(|error| actual_reason(error, &mut fatal_errors))?;
+        let mut registration_tasks = TaskGroup::new();
+        registration_tasks.spawn("send heartbeats to the controller", |stop| {
+            lifecycle::send_heartbeats(
+                raft.clone(),
+                registration,
+                epoch,
+                controller_options(&settings),
+                lifecycle::NodeDisk {
+                    wal: wal.clone(),
+                    watchdog: disk.clone(),
+                },
+                stop,
+            )
+        });
+
+        let mut publisher =
+            EndpointPublisher::new(raft.clone(), settings.config(), epoch, endpoints);
+        publisher.publish().await;
+        registration_tasks.spawn(
+            "publish the addresses of the listeners",
+            |stop| async move {
+                stop.run_until_cancelled(publisher.follow_changes()).await;
+                stop.cancelled().await;
+                Ok(())
+            },
+        );
+
+        let partitions = ReplicaManager::new(
+            local_node.node,
+            epoch,
+            logs.clone(),
+            wal.clone(),
+            settings.clone(),
+        );
+        let mut replica_tasks = TaskGroup::new();
+        replica_tasks.spawn("raise the format of the data folder", |stop| {
+            upgrade::raise_data_format(
+                io.disk.clone(),
+                dir.path().to_owned(),
+                raft.subscribe(),
+                stop,
+            )
+        });
+        let images = raft.subscribe();
+        replica_tasks.spawn("apply the metadata to the replicas", |stop| {
+            apply_images(partitions.clone(), images, stop)
+        });
+        let index = raft.image().index();
+        tokio::select! {
+            biased;
+            () = partitions.applied(index) => {}
+            reason = replica_tasks.failure() => {
+                return Err(actual_reason(failed(reason), &mut fatal_errors));
+            }
+        }
+        // Only now do all logs have the settings of their topics.
+        storage::spawn_maintenance(
+            &io.disk,
+            &logs,
+            &settings,
+            raft.subscribe(),
+            &mut replica_tasks,
+        );
+        let mut link_tasks = TaskGroup::new();
+        let link_metrics = LinkMetrics::default();
+        let replication = replication::ReplicationServices {
+            io: &io,
+            local_node: &local_node,
+            epoch,
+            raft: &raft,
+            controller: &controller,
+            partitions: &partitions,
+            settings: &settings,
+            metrics: &link_metrics,
+        };
+        replication.start(wal_listener, &mut link_tasks);
+        let context = CoordinatorContext {
+            node: local_node.node,
+            clock: io.clock.clone(),
+            rng: io.rng.clone(),
+            metadata: raft.clone(),
+            partitions: partitions.clone(),
+            settings: settings.clone(),
+            peers: Peers::new(io.network.clone(), raft.clone()),
+            tasks: CoordinatorTasks::on_current_runtime(),
+            transaction_runtimes: io.transaction_runtimes.clone(),
+        };
+        let coordinators = Coordinators::start(&context);
+        let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
+        grpc_server.serve_coordinators(&local_node, &coordinators);
+        let quorum = grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings);
+        Ok(Self {
+            node: local_node.node,
+            epoch,
+            raft,
+            quorum,
+            prober: Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone())),
+            disk,
+            wal,
+            logs,
+            partitions,
+            coordinators,
+            shares,
+            link_metrics,
+            addresses,
+            settings,
+            clock: io.clock,
+            dir,
+            cluster_reachable: true,
+            replica_tasks,
+            link_tasks,
+            registration_tasks,
+            metadata_tasks,
+            fatal_errors,
+        })
+    }
+
+    /// Builds the state that the handlers of Kafka requests share.
+    pub fn broker(&self) -> Arc<Broker> {
+        let config = self.settings.static_broker_config();
+        let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
+        Arc::new(Broker {
+            node: self.node,
+            groups: self.coordinators.groups.clone(),
+            transactions: self.coordinators.transactions.clone(),
+            share_groups: self.coordinators.share_groups.clone(),
+            shares: self.shares.clone(),
+            producer_ids: self.coordinators.producer_ids.clone(),
+            metadata: self.raft.clone(),
+            quorum: self.quorum.clone(),
+            partitions: self.partitions.clone(),
+            logs: self.logs.clone(),
+            wal: self.wal.clone(),
+            withdrawn: self.disk.withdrawn(),
+            audit: AuditLog::default(),
+            fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
+            offload: OffloadPools::default(),
+            response_memory: ResponseMemory::new(self.settings.config().response_memory_bytes),
+            fenced_brokers: FencedBrokers::new(self.prober.clone()),
+            throttler: Throttler::new(&*self.raft, &config, self.clock.clone()),
+            settings: self.settings.clone(),
+            clock: self.clock.clone(),
+        })
+    }
+
+    /// Waits until the node can no longer run, and returns the reason.
+    pub async fn failure(&mut self) -> String {
+        tokio::select! {
+            biased;
+            Some(reason) = self.fatal_errors.recv() => reason,
+            reason = self.replica_tasks.failure() => reason,
+            reason = self.link_tasks.failure() => reason,
+            reason = self.registration_tasks.failure() => reason,
+            reason = self.metadata_tasks.failure() => reason,
+        }
+    }
+
+    /// The first step of an orderly shutdown, while the node still serves clients. Moves the
+    /// leadership of its partitions to other nodes where possible.
+    pub async fn move_leaders_away(&mut self) {
+        self.cluster_reachable =
+            lifecycle::move_leaders_away(&self.raft, &self.partitions, self.epoch).await;
+    }
+
+    /// The second step of an orderly shutdown, after the node has stopped to serve clients. The
+    /// node leaves the ISRs, transfers the Raft leadership, writes everything to disk, and marks
+    /// the shutdown as clean if nothing has failed. The data folder stays locked until the returned
+    /// value is dropped.
+    pub async fn stop(self) -> Result<DataDir, NodeError> {
+        self.coordinators.stop().await;
+        self.registration_tasks.stop().await;
+        if self.cluster_reachable {
+            lifecycle::leave_isrs(&self.raft, self.epoch).await;
+        }
+        self.link_tasks.stop().await;
+        self.logs.stop_background();
+        self.replica_tasks.stop().await;
+        let (wal, logs) = (self.wal, self.logs);
+        blocking(move || storage::close(&wal, &logs)).await?;
+        if self.cluster_reachable {
+            lifecycle::transfer_raft_leadership(&self.raft).await;
+        }
+        self.metadata_tasks.stop().await;
+        let (raft, dir, epoch, mut fatal_errors) =
+            (self.raft, self.dir, self.epoch, self.fatal_errors);
+        blocking(move || {
+            raft.shutdown();
+            // A failure during the shutdown may have left an incomplete record. The next start
+            // would not repair it after a clean shutdown.
+            if let Ok(reason) = fatal_errors.try_recv() {
+                return Err(failed(reason));
+            }
+            dir.set_clean_shutdown(epoch).map_err(failed)?;
+            Ok(dir)
+        })
+        .await
+    }
+}
+
+/// Returns the fatal error, if there was one. After it all parts of the start fail that need the
+/// metadata plane, and `error` only says that it has ended.
+fn actual_reason(error: NodeError, fatal_errors: &mut mpsc::Receiver<String>) -> NodeError {
+    fatal_errors.try_recv().map_or(error, failed)
+}
+
+/// The running metadata plane of a node that is a member of the Raft group but not registered yet.
+struct MetadataServices {
+    local_node: LocalNode,
+    addresses: AdvertisedAddresses,
+    wal_listener: Box<dyn Listener>,
+    grpc_server: GrpcServer,
+    raft: Arc<RaftNode>,
+    controller: Arc<ControllerService>,
+    tasks: TaskGroup,
+}
+
+impl MetadataServices {
+    /// Listens for other nodes, and joins the Raft group.
+    async fn start(
+        io: &Io,
+        limits: RaftLimits,
+        dir: &mut DataDir,
+        settings: &Settings,
+        advertised_addr: &HostPort,
+        fatal_errors: mpsc::Sender<String>,
+    ) -> Result<Self, NodeError> {
+        let config = settings.config();
+        let Listeners {
+            addresses,
+            grpc: grpc_listener,
+            wal: wal_listener,
+        } = addresses::listen(io.network.as_ref(), config, advertised_addr).await?;
+        let identity = dir.identity();
+        let local_node = LocalNode {
+            cluster_id: identity.cluster_id.clone(),
+            node: identity.node,
+            directory: identity.directory,
+            address: addresses.grpc.to_string(),
+        };
+        let options = raft_group::raft_options(io, limits, dir, &local_node, fatal_errors);
+        let has_metadata = raft_group::open_data_dir(&options, dir, config.durability)?;
+        let mut tasks = TaskGroup::new();
+        let grpc_server =
+            GrpcServer::serve(grpc_listener, local_node.clone(), !has_metadata, &mut tasks);
+        let raft = tokio::select! {
+            biased;
+            raft = raft_group::join(options, dir, &config.cluster, grpc_server.peers_service()) => raft?,
+            reason = tasks.failure() => return Err(failed(reason)),
+        };
+        let controller =
+            ControllerService::new(local_node.node, raft.clone(), controller_options(settings));
+        raft.set_heartbeat_sink(controller.clone());
+        tasks.spawn("run the controller", |stop| {
+            lifecycle::run_controller(controller.clone(), raft.clone(), &local_node, io, stop)
+        });
+        Ok(Self {
+            local_node,
+            addresses,
+            wal_listener,
+            grpc_server,
+            raft,
+            controller,
+            tasks,
+        })
+    }
+}
+
+fn controller_options(settings: &Settings) -> ControllerOptions {
+    let config = settings.static_broker_config();
+    let interval = u64::try_from(config.leader_imbalance_check_interval_seconds)
+        .unwrap_or(0)
+        .max(1);
+    ControllerOptions {
+        preferred_election_interval: config
+            .auto_leader_rebalance_enable
+            .then(|| Duration::from_secs(interval)),
+        unclean_leader_election: config.unclean_leader_election_enable,
+        ..ControllerOptions::default()
+    }
+}
+
+/// How long a replica stays offline after its disk was full, before it is started again.
+const OFFLINE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Applies each new metadata image to the replicas of this node.
+async fn apply_images(
+    partitions: Arc<ReplicaManager>,
+    mut images: watch::Receiver<Arc<Image>>,
+    stop: CancellationToken,
+) -> TaskResult {
+    loop {
+        let image = images.borrow_and_update().clone();
+        let replicas = partitions.clone();
+        blocking(move || replicas.apply(&image)).await?;
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return Ok(()),
+            changed = images.changed() => changed.map_err(|_| METADATA_PLANE_ENDED)?,
+            () = tokio::time::sleep(OFFLINE_RETRY_DELAY), if partitions.has_offline() => {}
+        }
+    }
+}
+
+/// The reason of a failure that follows from the end of the Raft node.
+const METADATA_PLANE_ENDED: &str = "the metadata plane has ended";

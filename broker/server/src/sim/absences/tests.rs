@@ -1,0 +1,22 @@
+//! The seeds with long absences that `make test` runs.
+
+use chronik_core::planted_bugs::PlantedBug;
+
+use crate::sim::scenario::Scenario;
+use crate::sim::tests::{assert_found, assert_holds};
+
+const SEEDS: u64 = 8;
+
+#[test]
+fn rule_17_the_first_seeds_find_no_bug() {
+    for seed in 0..SEEDS {
+        let counts = assert_holds(seed, Scenario::with_absences).counts;
+        assert!(counts.get("views compared") >= 3, "{counts}");
+    }
+}
+
+#[test]
+fn rule_17_a_stale_replica_that_resumes_is_found() {
+    let bug = PlantedBug::StaleReplicaResumes;
+    assert_found(bug, Scenario::with_absences, None);
+}

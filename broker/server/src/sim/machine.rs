@@ -1,0 +1,510 @@
+//! A machine of the simulation: a disk, clocks, and the node that runs on it from time to time.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::io::disk::sim::{SimDisk, Speed};
+use chronik_base::io::rng::Rng;
+use chronik_config::{HostPort, NodeConfig, Settings, load};
+use chronik_core::raft::{self, RaftNode, RaftRunMode};
+use chronik_core::stream::ReplicaManager;
+use chronik_core::wal::{self, Durability, WalOptions};
+use chronik_kafka::Broker;
+use parking_lot::Mutex;
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
+
+use super::clock::SimClock;
+use super::coordinators::plan::CoordinatorPlan;
+use super::network::{ProcessId, SimNetwork};
+use super::scenario::Scenario;
+use super::trace::{Trace, note};
+use crate::datadir::DataDir;
+use crate::node::{Io, NodeError, Planes, PlanesOptions, failed};
+
+/// Maximum duration of an orderly stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(25);
+const DATA_DIR: &str = "/data";
+/// Free bytes below which appends are rejected.
+const RESERVE_BYTES: u64 = 8 << 10;
+/// Size of the reserve file of the metadata. Less than `RESERVE_BYTES`, as in production, so that
+/// appends do not take the space when the file is deleted.
+const METADATA_RESERVE_BYTES: u64 = 6 << 10;
+/// Space for records that are in the journal, but not in their segments yet.
+const DEFERRED_BYTES: u64 = 64 << 10;
+/// Limits that cause many snapshots of the metadata, and few commands in each message.
+const SMALL_RAFT_LIMITS: raft::RaftLimits = raft::RaftLimits {
+    segment_bytes: 2_000,
+    snapshot_every_bytes: 1_500,
+    kept_bytes: 500,
+    message_bytes: 300,
+    reserve_bytes: METADATA_RESERVE_BYTES,
+};
+
+/// A node that has registered, and serves clients.
+pub(super) struct ServingNode {
+    pub(super) process: ProcessId,
+    pub(super) epoch: BrokerEpoch,
+    pub(super) raft: Arc<RaftNode>,
+    pub(super) partitions: Arc<ReplicaManager>,
+    /// Handles Kafka's requests.
+    pub(super) broker: Arc<Broker>,
+    /// Cancelled when the node stops to handle them.
+    pub(super) listener_closed: CancellationToken,
+    ended: CancellationToken,
+}
+
+impl ServingNode {
+    /// Whether the node's process has ended. Its responses must then be ignored, because they would
+    /// not have been sent.
+    pub(super) fn has_ended(&self) -> bool {
+        self.ended.is_cancelled()
+    }
+}
+
+struct RunningProcess {
+    id: ProcessId,
+    task: JoinHandle<()>,
+    stop: CancellationToken,
+    ended: CancellationToken,
+    /// The node, once it serves.
+    node: Option<Arc<ServingNode>>,
+}
+
+struct MachineState {
+    disk: SimDisk,
+    /// The number of times that the node was started.
+    starts: u64,
+    running: Option<RunningProcess>,
+    restart_at: Option<Instant>,
+    rng: SmallRng,
+}
+
+/// What all machines share.
+#[derive(Clone)]
+pub(super) struct SimEnvironment {
+    pub(super) seed: u64,
+    pub(super) scenario: Arc<Scenario>,
+    pub(super) net: SimNetwork,
+    pub(super) trace: Trace,
+    /// Nodes that have failed, or refused to start, for a reason that no fault explains.
+    pub(super) unexpected_exits: Arc<Mutex<Vec<String>>>,
+}
+
+pub(super) struct Machine {
+    pub(super) id: i32,
+    env: SimEnvironment,
+    clock: Arc<SimClock>,
+    /// Maximum duration of a write and flush of the journal.
+    max_flush_us: Arc<AtomicU64>,
+    is_disk_full: AtomicBool,
+    /// Whether the disk was full at some time since the node started. The node may report the
+    /// failure only when there is free space again.
+    was_disk_full: AtomicBool,
+    state: Mutex<MachineState>,
+}
+
+impl Machine {
+    pub(super) fn new(id: i32, env: SimEnvironment) -> Arc<Self> {
+        let rng = SmallRng::seed_from_u64(env.seed.wrapping_mul(31).wrapping_add(id as u64));
+        let clock = Arc::new(SimClock::new());
+        let state = MachineState {
+            disk: SimDisk::new().with_clock(Some(clock.clone())),
+            starts: 0,
+            running: None,
+            restart_at: None,
+            rng,
+        };
+        Arc::new(Self {
+            id,
+            clock,
+            max_flush_us: Arc::new(AtomicU64::new(env.scenario.max_flush_us)),
+            is_disk_full: AtomicBool::new(false),
+            was_disk_full: AtomicBool::new(false),
+            state: Mutex::new(state),
+            env,
+        })
+    }
+
+    /// The machine's node, if it serves.
+    pub(super) fn serving_node(&self) -> Option<Arc<ServingNode>> {
+        self.state.lock().running.as_ref()?.node.clone()
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.state.lock().running.is_some()
+    }
+
+    /// Sets the error of the wall clock.
+    pub(super) fn set_clock_offset(&self, ms: i64) {
+        self.clock.set_offset(ms);
+    }
+
+    pub(super) fn set_max_flush_us(&self, max_us: u64) {
+        self.max_flush_us.store(max_us, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_disk_speed(&self, speed: Speed) {
+        note!(self.env.trace, "the disk of node {} is {speed:?}", self.id);
+        self.state.lock().disk.set_speed(speed);
+    }
+
+    /// Limits the free space of the disk, or removes the limit (`None`).
+    pub(super) fn set_free_bytes(&self, bytes: Option<u64>) {
+        let state = self.state.lock();
+        state
+            .disk
+            .set_capacity(bytes.map(|bytes| state.disk.used() + bytes));
+        self.is_disk_full.store(bytes.is_some(), Ordering::Relaxed);
+        self.was_disk_full
+            .fetch_or(bytes.is_some(), Ordering::Relaxed);
+    }
+
+    /// Whether a planned power loss has happened, but the node was not killed yet.
+    pub(super) fn has_lost_power(&self) -> bool {
+        self.state.lock().disk.has_crashed()
+    }
+
+    /// Plans a power loss for the `n`-th operation on the disk from now on.
+    pub(super) fn lose_power_at_operation(&self, n: u64) {
+        self.state.lock().disk.crash_at(n);
+    }
+
+    /// Ends all faults of this machine.
+    pub(super) fn end_faults(&self) {
+        self.set_free_bytes(None);
+        self.set_max_flush_us(self.env.scenario.max_flush_us);
+        self.set_clock_offset(0);
+        self.state.lock().disk.set_speed(Speed::Normal);
+        self.state.lock().disk.cancel_crash();
+    }
+
+    /// Starts the node, unless it is running.
+    pub(super) fn start(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        if state.running.is_some() {
+            return;
+        }
+        state.starts += 1;
+        state.restart_at = None;
+        self.was_disk_full
+            .store(self.is_disk_full.load(Ordering::Relaxed), Ordering::Relaxed);
+        let id = ProcessId {
+            machine: self.id,
+            start: state.starts,
+        };
+        note!(
+            self.env.trace,
+            "node {} starts (start {})",
+            self.id,
+            state.starts
+        );
+        let (stop, ended) = (CancellationToken::new(), CancellationToken::new());
+        let seed = state.rng.random();
+        let process = NodeProcess {
+            machine: self.clone(),
+            id,
+            disk: state.disk.clone(),
+            stop: stop.clone(),
+            seed,
+        };
+        let span = tracing::info_span!("node", id = self.id, start = state.starts);
+        let task = tokio::spawn(process.run(ended.clone()).instrument(span));
+        state.running = Some(RunningProcess {
+            id,
+            task,
+            stop,
+            ended,
+            node: None,
+        });
+    }
+
+    /// Starts the node if the time of its planned restart has come.
+    pub(super) fn start_if_due(self: &Arc<Self>) {
+        let is_due = self
+            .state
+            .lock()
+            .restart_at
+            .is_some_and(|restart_at| restart_at <= Instant::now());
+        if is_due {
+            self.start();
+        }
+    }
+
+    /// Plans a restart of the node.
+    pub(super) fn restart_in(&self, ms: u64) {
+        self.state.lock().restart_at = Some(Instant::now() + Duration::from_millis(ms));
+    }
+
+    /// Starts an orderly stop of the node.
+    pub(super) fn stop(&self) {
+        if let Some(running) = &self.state.lock().running {
+            note!(self.env.trace, "node {} begins an orderly stop", self.id);
+            running.stop.cancel();
+        }
+    }
+
+    /// Kills the node. If the machine loses power, data that was not synced is lost too.
+    pub(super) fn kill(&self, power_loss: bool) {
+        let running = {
+            let mut state = self.state.lock();
+            let running = state.running.take();
+            state.reset_disk(power_loss);
+            running
+        };
+        let Some(running) = running else { return };
+        note!(
+            self.env.trace,
+            "node {} {}",
+            self.id,
+            if power_loss {
+                "loses power"
+            } else {
+                "is killed"
+            }
+        );
+        running.task.abort();
+        self.clean_up(&running, power_loss);
+    }
+
+    /// Kills the node, and replaces the disk by an empty one.
+    pub(super) fn wipe(&self) {
+        self.kill(true);
+        self.state.lock().disk = SimDisk::new().with_clock(Some(self.clock.clone()));
+        note!(self.env.trace, "node {} gets an empty disk", self.id);
+    }
+
+    fn on_serving(&self, node: Arc<ServingNode>) {
+        let mut state = self.state.lock();
+        let running = state
+            .running
+            .as_mut()
+            .filter(|running| running.id == node.process);
+        if let Some(running) = running {
+            note!(
+                self.env.trace,
+                "node {} serves with broker epoch {}",
+                self.id,
+                node.epoch
+            );
+            running.node = Some(node);
+        }
+    }
+
+    /// Handles the end of a process that was not killed, and plans the next start.
+    fn on_exit(&self, id: ProcessId, result: Result<(), NodeError>) {
+        let mut state = self.state.lock();
+        let Some(running) = state.running.take_if(|running| running.id == id) else {
+            return;
+        };
+        let has_lost_power = state.disk.has_crashed();
+        let outcome = match &result {
+            Ok(()) => "has stopped".to_owned(),
+            Err(NodeError::Refused(why)) => format!("refused to start: {why}"),
+            Err(NodeError::Failed(why)) => format!("failed: {why}"),
+        };
+        note!(self.env.trace, "node {} {outcome}", self.id);
+        // The cluster takes the previous process for alive for a while, and longer if the leader of
+        // the metadata plane changes. A node that is refused for this reason tries again.
+        let is_id_in_use =
+            matches!(&result, Err(NodeError::Refused(why)) if why.contains("another process"));
+        let has_no_space =
+            matches!(&result, Err(NodeError::Failed(why)) if why.contains("no storage space"));
+        let is_disk_full = self.is_disk_full.load(Ordering::Relaxed)
+            || (has_no_space && self.was_disk_full.load(Ordering::Relaxed));
+        let is_expected = result.is_ok() || has_lost_power || is_id_in_use || is_disk_full;
+        if !is_expected {
+            self.env
+                .unexpected_exits
+                .lock()
+                .push(format!("node {} {outcome}", self.id));
+        }
+        state.reset_disk(has_lost_power);
+        if state.restart_at.is_none() {
+            let pause = state.rng.random_range(300..2_000);
+            state.restart_at = Some(Instant::now() + Duration::from_millis(pause));
+        }
+        drop(state);
+        self.clean_up(&running, has_lost_power);
+    }
+
+    /// Ends what a process has left behind: its connections, and its Raft node.
+    fn clean_up(&self, process: &RunningProcess, power_loss: bool) {
+        process.ended.cancel();
+        self.env.net.detach(process.id, power_loss);
+        if let Some(node) = &process.node {
+            node.raft.shutdown();
+        }
+    }
+
+    fn config(&self) -> NodeConfig {
+        let scenario = &self.env.scenario;
+        let voters: Vec<_> = (0..scenario.voters)
+            .map(|id| format!("{id}@node{id}:9391"))
+            .collect();
+        let seeds: Vec<_> = (0..scenario.voters)
+            .map(|id| format!("node{id}:9391"))
+            .collect();
+        let id = self.id;
+        // Node 1 has room for about 20 keys, so its compactions end within segments.
+        let dedupe_bytes = if id == 1 { 700 } else { 65_536 };
+        let settings = [
+            ("node_id", id.to_string()),
+            ("cluster_id", "simulated-cluster-0001".to_owned()),
+            ("data_dir", DATA_DIR.to_owned()),
+            ("kafka_addr", format!("node{id}:9092")),
+            ("grpc_addr", format!("node{id}:9391")),
+            ("wal_receiver_addr", format!("node{id}:9291")),
+            ("initial_voters", voters.join(",")),
+            ("seeds", seeds.join(",")),
+            ("replica.lag.time.max.ms", scenario.lag_max_ms.to_string()),
+            ("min.insync.replicas", scenario.min_insync.to_string()),
+            scenario.disk_faults.setting(),
+            ("log.retention.check.interval.ms", "1000".to_owned()),
+            ("log.cleaner.backoff.ms", "500".to_owned()),
+            ("log.cleaner.min.cleanable.ratio", "0.01".to_owned()),
+            ("log.cleaner.dedupe.buffer.size", dedupe_bytes.to_string()),
+            ("log.segment.delete.delay.ms", "1000".to_owned()),
+            ("leader.imbalance.check.interval.seconds", "5".to_owned()),
+        ];
+        let coordinators = scenario.coordinators.iter();
+        let settings =
+            (settings.into_iter()).chain(coordinators.flat_map(CoordinatorPlan::settings));
+        let settings = settings.chain(scenario.expiry_settings());
+        load(
+            None,
+            [],
+            settings.map(|(name, value)| (name.to_owned(), value)),
+        )
+        .expect("these settings are valid")
+    }
+}
+
+impl MachineState {
+    /// Removes the data that does not survive the end of a process: open files, and after a power
+    /// loss also the page cache.
+    fn reset_disk(&mut self, power_loss: bool) {
+        self.disk = if power_loss {
+            self.disk.crash(self.rng.random())
+        } else {
+            self.disk.kill()
+        };
+    }
+}
+
+/// One run of the node on its machine.
+struct NodeProcess {
+    machine: Arc<Machine>,
+    id: ProcessId,
+    disk: SimDisk,
+    stop: CancellationToken,
+    seed: u64,
+}
+
+impl NodeProcess {
+    async fn run(self, ended: CancellationToken) {
+        let (machine, id) = (self.machine.clone(), self.id);
+        let result = self.run_node(ended).await;
+        machine.on_exit(id, result);
+    }
+
+    async fn run_node(self, ended: CancellationToken) -> Result<(), NodeError> {
+        let Self {
+            machine,
+            id,
+            disk,
+            stop,
+            seed,
+        } = self;
+        let rng = Rng::seeded(seed);
+        let node = NodeId::new(machine.id);
+        let disk = Arc::new(disk);
+        let config = machine.config();
+        let cluster = config.cluster_id.clone();
+        let new_directory_id = || rng.uuid();
+        let dir = DataDir::open(
+            disk.clone(),
+            Path::new(DATA_DIR),
+            node,
+            cluster.as_deref(),
+            new_directory_id,
+        )
+        .map_err(failed)?;
+        let (flush_rng, max_flush_us) = (
+            Mutex::new(SmallRng::seed_from_u64(seed ^ 1)),
+            machine.max_flush_us.clone(),
+        );
+        let flush_duration = move || {
+            let max_us = max_flush_us.load(Ordering::Relaxed);
+            Duration::from_micros(flush_rng.lock().random_range(0..=max_us))
+        };
+        let mut planes = Planes::start(PlanesOptions {
+            io: Io {
+                disk,
+                clock: machine.clock.clone(),
+                network: machine.env.net.attach(id),
+                rng,
+                raft_run_mode: RaftRunMode::Task,
+                transaction_runtimes: vec![tokio::runtime::Handle::current()],
+                wal_run_mode: wal::WalRunMode::Task(Arc::new(flush_duration)),
+            },
+            wal: WalOptions {
+                journal_file_bytes: 32 << 10,
+                journal_files: 3,
+                queue_bytes: 256 << 10,
+                direct_sync_bytes: 8 << 10,
+                writeback_bytes: 512,
+                deferred_bytes: DEFERRED_BYTES,
+                reserve_bytes: RESERVE_BYTES,
+                open_files: 32,
+                durability: Durability::Fsync,
+                inline_commit_time: Duration::ZERO,
+            },
+            raft: if machine.env.scenario.small_raft_limits {
+                SMALL_RAFT_LIMITS
+            } else {
+                raft::RaftLimits {
+                    reserve_bytes: METADATA_RESERVE_BYTES,
+                    ..raft::RaftLimits::default()
+                }
+            },
+            dir,
+            settings: Arc::new(Settings::new(config)),
+            endpoints: Default::default(),
+            advertised_addr: HostPort {
+                host: format!("node{}", machine.id),
+                port: 9092,
+            },
+        })
+        .await?;
+        let listener_closed = ended.child_token();
+        machine.on_serving(Arc::new(ServingNode {
+            process: id,
+            epoch: planes.epoch,
+            raft: planes.raft.clone(),
+            partitions: planes.partitions.clone(),
+            broker: planes.broker(),
+            listener_closed: listener_closed.clone(),
+            ended,
+        }));
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => {}
+            failure = planes.failure() => return Err(NodeError::Failed(failure)),
+        }
+        let stopped = tokio::time::timeout(STOP_TIMEOUT, async {
+            planes.move_leaders_away().await;
+            listener_closed.cancel();
+            planes.stop().await.map(drop)
+        });
+        // As in `server`, a stop that takes too long is cut off, and the next start recovers.
+        stopped.await.unwrap_or(Ok(()))
+    }
+}
