@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{NodeId, ProducerId};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::metadata::propose::{CommandError, propose};
 use chronik_core::metadata::{Command, MetadataPlane, Outcome, ProposeError};
 use futures::StreamExt as _;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::ids::{TopicId, TopicPartition};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_protocol::ErrorCode;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 //! Translates errors of the metadata plane, of partitions and of logs to Kafka's error codes.
 
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::log::{AppendError, LogError, ReadError};
 use chronik_core::metadata::propose::CommandError;
 use chronik_core::metadata::{ProposeError, Refused};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use chronik_base::io::flood::RateLimitedLog;
 use chronik_base::io::net::listen::{ListenOptions, listen};
 use chronik_base::io::propagate_panic;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_config::BrokerConfig;
 use chronik_core::wal::EventLoops;
 use tokio::net::{TcpListener, TcpStream};

@@ -17,7 +17,7 @@ use chronik_protocol::ErrorCode;
 use super::controller_client::{ControllerClient, RequestDeadline};
 use super::errors::ApiError;
 
-/// Fails for a topic that must neither be deleted nor get more partitions (txn rule 15).
+/// Fails for a topic that must neither be deleted nor get more partitions (rule txn-state-topic).
 pub(super) fn check_partitions_may_change(image: &Image, name: &str) -> Result<(), ApiError> {
     let consequence = match name {
         TRANSACTION_STATE_TOPIC => "open transactions would never end",

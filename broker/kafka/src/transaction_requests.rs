@@ -31,7 +31,7 @@ pub(super) fn client_error(error: ErrorCode, knows_producer_fenced: bool) -> Err
 }
 
 /// Collects the partitions of a request in which its transaction is not open yet, and asks the
-/// coordinator about all of them at once (txn rule 3).
+/// coordinator about all of them at once (rule txn-verification).
 pub(super) struct PartitionVerifier {
     request: VerificationRequest,
 }

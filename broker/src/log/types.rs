@@ -50,7 +50,7 @@ impl AppendOrigin {
 }
 
 /// Shows that a transaction has not ended in a partition while its coordinator was asked about it
-/// (txn rule 3). See [`super::Log::start_verification`].
+/// (rule txn-verification). See [`super::Log::start_verification`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VerificationGuard {
     pub(super) number: u64,

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::flood::RateLimitedLog;
 use chronik_base::io::grpc;
 use chronik_base::io::net::Network;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use futures::future::join_all;
 
 use super::member_list::MemberList;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::NodeId;
-use chronik_base::io::flood::RateLimitedLog;
 use chronik_base::io::grpc::Link;
 use chronik_base::io::net::PeerIdentity;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 

@@ -8,7 +8,7 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::background::MAX_FILES_SYNCED_SINGLY;
 use super::context::WalContext;

@@ -1,5 +1,5 @@
 //! The committed offsets of one group, the commits that are being written, and the offsets in open
-//! transactions (txn rule 13).
+//! transactions (rule txn-offsets).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeBounds;

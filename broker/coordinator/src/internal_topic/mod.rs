@@ -39,7 +39,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{NodeId, TopicId};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::io::rng::Rng;
 use chronik_config::{Settings, usable_segment_bytes};
 use chronik_core::metadata::placement::{PlacementError, place, place_in};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use chronik_base::ids::{Offset, ProducerId};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::record::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use chronik_base::record::compression::{DecompressError, STORED_SIZE_LIMIT, decompress};
 use chronik_base::record::records::{RecordFormatError, Records};

@@ -32,7 +32,7 @@ pub(super) enum LoadError {
     Resigned,
 }
 
-/// Replays the whole log once it is committed (txn rule 2). Returns the number of records.
+/// Replays the whole log once it is committed (rule commit-first). Returns the number of records.
 pub(super) async fn load<S: CoordinatorShard>(
     shard: &mut S,
     partition: &Arc<Partition>,

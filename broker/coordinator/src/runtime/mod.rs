@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::stream::{LeadershipListener, Partition};
 use chronik_protocol::ErrorCode;
 use parking_lot::RwLock;

@@ -99,7 +99,7 @@ pub enum WriteKind {
     /// The shard applies the records when the write is complete, so the write may fail.
     Deferred,
     /// The shard has applied the records already. The write waits while the partition has too few
-    /// replicas or a full disk. If it fails, the shard is loaded again (txn rule 1).
+    /// replicas or a full disk. If it fails, the shard is loaded again (rule accepted-records).
     Applied,
     /// Like `Deferred`, for records in a producer's transaction. They get a batch of their own.
     Transactional(Producer, Verification),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::ids::LeaderEpoch;
 use chronik_base::io::clock::Clock;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::metadata::MetadataPlane;
 #[cfg(any(test, feature = "testing"))]
 use chronik_core::planted_bugs::{PlantedBug, is_planted};

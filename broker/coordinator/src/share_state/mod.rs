@@ -1,6 +1,6 @@
 //! The share coordinator stores what share groups have done with the records of each partition
-//! (txn rule 21). Its clients are nodes: the group coordinator creates and deletes the state, and
-//! the leader of the partition reads and writes it.
+//! (rule share-state). Its clients are nodes: the group coordinator creates and deletes the state,
+//! and the leader of the partition reads and writes it.
 //!
 //! In reading order:
 //! - `state`: what is stored

@@ -1,4 +1,4 @@
-//! Gets the markers of a transaction into all its partitions (txn rule 5).
+//! Gets the markers of a transaction into all its partitions (rule marker-retries).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_base::ids::{NodeId, TopicPartition};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::log::AppendOrigin;
 use chronik_core::metadata::Image;
 #[cfg(any(test, feature = "testing"))]
@@ -217,7 +217,7 @@ impl MarkerWriter {
             .filter(|partition| partition.led_epoch() == Some(target.leader_epoch))
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
         if &**partition.topic() == OFFSETS_TOPIC {
-            // The marker decides about the offsets of the transaction (txn rule 13).
+            // The marker decides about the offsets of the transaction (rule txn-offsets).
             let shard = self.groups.runtime.shard(partition.index())?;
             return shard
                 .request(|reply| GroupRequest::WriteMarker(marker, reply))

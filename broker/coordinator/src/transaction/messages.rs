@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, TopicPartition};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::record::{TransactionResult, TransactionVersion};
 use chronik_protocol::ErrorCode;
 use tonic::Status;
@@ -21,7 +21,7 @@ pub struct MarkerTarget {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The question of a leader before the first batch of a transaction (txn rule 3).
+/// The question of a leader before the first batch of a transaction (rule txn-verification).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerificationRequest {
     pub transactional_id: Arc<str>,

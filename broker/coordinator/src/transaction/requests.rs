@@ -14,7 +14,7 @@ use crate::runtime::Reply;
 pub struct OperationRequest {
     pub transactional_id: Arc<str>,
     pub operation: Operation,
-    /// How long to wait for the markers of the previous transaction (txn rule 8).
+    /// How long to wait for the markers of the previous transaction (rule concurrent-txn).
     pub max_wait: Duration,
     /// The highest epoch of this id's coordinator that the sender has seen in a marker, or −1.
     pub seen_coordinator_epoch: i32,

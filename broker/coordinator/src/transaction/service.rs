@@ -28,7 +28,7 @@ impl TransactionService {
     }
 
     /// Whether the sender may have given up this call, and sent its markers again. With transaction
-    /// version 1, a late marker would end the producer's next transaction (txn rule 4).
+    /// version 1, a late marker would end the producer's next transaction (rule marker-fencing).
     fn may_be_late(&self, request: &WriteMarkersRequest) -> bool {
         let image = self.coordinator.context.metadata.image();
         let Some(sender) = request.node.try_into().ok().and_then(|id| image.node(id)) else {

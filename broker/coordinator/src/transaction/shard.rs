@@ -1,14 +1,14 @@
 //! The state of one partition of `__transaction_state`.
 //!
 //! A new state is applied when its record is queued, so the next request builds on it. Responses
-//! and markers wait until the record is committed (txn rules 2 and 6).
+//! and markers wait until the record is committed (rules commit-first and unique-epochs).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, ProducerId, TopicPartition};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::record::TransactionResult;
 use chronik_core::metadata::Image;
 #[cfg(any(test, feature = "testing"))]
@@ -285,7 +285,7 @@ impl TransactionShard {
         }
     }
 
-    /// Txn rule 9.
+    /// Rule txn-timeout.
     fn abort_timed_out(&mut self, now: CurrentTime) {
         let timed_out = self
             .deadlines

@@ -248,7 +248,7 @@ fn in_state(state: TransactionState) -> Harness {
     h
 }
 
-/// Txn rules 6 and 7. Each cell is the epoch in the response.
+/// Rules unique-epochs and end-txn-retries. Each cell is the epoch in the response.
 #[test]
 fn each_request_has_its_response_in_each_state() {
     const FENCED: Result<i16, ErrorCode> = Err(ProducerFenced);

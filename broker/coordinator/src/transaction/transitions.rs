@@ -1,4 +1,5 @@
-//! Decides what a request does to a transactional id (txn rules 6 and 7). These are pure functions.
+//! Decides what a request does to a transactional id (rules unique-epochs and end-txn-retries).
+//! These are pure functions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

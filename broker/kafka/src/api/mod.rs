@@ -85,7 +85,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_core::metadata::{ClusterVersion, Image};
 use chronik_protocol::produce::ProduceRequest;

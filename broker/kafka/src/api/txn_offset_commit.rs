@@ -103,7 +103,7 @@ fn without_transaction(request: &TxnOffsetCommitRequest) -> OffsetCommitRequest 
     })
 }
 
-/// Makes sure that the group's partition is in the transaction (txn rule 3).
+/// Makes sure that the group's partition is in the transaction (rule txn-verification).
 async fn join_transaction(
     context: &RequestContext,
     request: &TxnOffsetCommitRequest,

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::SocketAddr;
 
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::security::sasl::{LoginFailure, SaslMechanism};
 
 use super::SaslAcceptor;

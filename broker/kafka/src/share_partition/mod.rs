@@ -1,5 +1,5 @@
 //! The part of share groups (KIP-932) that runs on the leader of a partition: it hands out records
-//! to members, and takes their acknowledgements (txn rule 21).
+//! to members, and takes their acknowledgements (rule share-state).
 //!
 //! In reading order:
 //! - [`SharePartitions`] has the sessions and the share partitions of this node

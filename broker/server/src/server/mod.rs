@@ -16,7 +16,7 @@ use chronik_base::io::blocking;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::real::RealDisk;
-use chronik_base::io::flood;
+use chronik_base::io::rate_limited_log;
 use chronik_base::io::rng::Rng;
 use chronik_base::io::signals::StopSignals;
 use chronik_base::logging::LogLevelHandle;
@@ -170,7 +170,7 @@ impl Server {
             Ok(())
         });
         http_tasks.spawn("report suppressed log lines", |stop| async move {
-            flood::report_suppressed_lines(stop).await;
+            rate_limited_log::report_suppressed_lines(stop).await;
             Ok(())
         });
 

@@ -34,20 +34,23 @@ pub(super) enum FaultSequence {
     /// (rule 10).
     EligibleReplicaWiped,
     /// The record that prepares the end of a transaction reaches one follower only. That follower
-    /// takes over, and then the other one (txn rule 2).
+    /// takes over, and then the other one (rule commit-first).
     PrepareNotCommitted,
-    /// A leader restarts while a marker in its log is not committed (txn rule 10).
+    /// A leader restarts while a marker in its log is not committed (rule stable-offset).
     MarkerNotCommitted,
-    /// The only replica of a partition fails while a transaction is open in it (txn rule 5).
+    /// The only replica of a partition fails while a transaction is open in it
+    /// (rule marker-retries).
     OfflineInTransaction,
-    /// The ISR of a coordinator becomes too small during a write, and grows again (txn rule 1).
+    /// The ISR of a coordinator becomes too small during a write, and grows again
+    /// (rule accepted-records).
     CoordinatorLosesIsr,
-    /// Responses of coordinators to leaders are so slow that markers overtake them (txn rule 3).
+    /// Responses of coordinators to leaders are so slow that markers overtake them
+    /// (rule txn-verification).
     SlowVerification,
     /// A node is away until compaction has purged what it missed (rule 17).
     LongAbsence,
     /// Partitions get new leaders while the share coordinator can't commit what the former ones have
-    /// written (txn rule 21).
+    /// written (rule share-state).
     ShareStateNotCommitted,
 }
 

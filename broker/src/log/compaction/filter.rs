@@ -4,7 +4,8 @@
 //! - Of each key, the newest record is kept.
 //! - A tombstone, and a transaction marker, is kept until its batch's delete horizon (KIP-534):
 //!   `delete.retention.ms` after compaction first finds it. A marker is also kept as long as a
-//!   batch of its transaction is, and as long as it is the last one of its producer (txn rule 12).
+//!   batch of its transaction is, and as long as it is the last one of its producer
+//!   (rule marker-retention).
 //! - Neither is removed for its age (*purged*) while a follower that copies the log still needs it
 //!   (rule 17 of the replication).
 //! - Records of aborted transactions are removed at once.

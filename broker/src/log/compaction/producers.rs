@@ -68,8 +68,8 @@ impl<'a> ProducerHistory<'a> {
             && self.state.is_newest_of_producer(header, self.committed_end)
     }
 
-    /// Whether a marker may be the last one of a producer that has not expired (txn rule 12). It has
-    /// the epochs that fence earlier producers and coordinators.
+    /// Whether a marker may be the last one of a producer that has not expired
+    /// (rule marker-retention). It has the epochs that fence earlier producers and coordinators.
     pub(super) fn may_be_last_marker(&self, header: &BatchHeader) -> bool {
         !has_later(&self.last_markers, header) && self.state.contains(header.producer_id)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use chronik_base::io::disk::{Disk, remove_if_there};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::LogManager;
 use crate::log::config::LogManagerOptions;

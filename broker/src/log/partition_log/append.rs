@@ -48,8 +48,9 @@ impl Log {
         }
     }
 
-    /// Sets a guard, before the coordinator is asked whether a batch belongs to a transaction (txn
-    /// rule 3). `None` if there is no need to ask, because a transaction of this epoch is open.
+    /// Sets a guard, before the coordinator is asked whether a batch belongs to a transaction
+    /// (rule txn-verification). `None` if there is no need to ask, because a transaction of this
+    /// epoch is open.
     ///
     /// `base_sequence` is that of the batch, −1 for a coordinator's.
     pub fn start_verification(

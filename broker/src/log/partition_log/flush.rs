@@ -2,7 +2,7 @@
 //! full.
 
 use chronik_base::ids::Offset;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::Log;
 use crate::log::context::LogCounters;

@@ -24,7 +24,8 @@ pub(crate) enum BatchCheck {
 }
 
 impl ProducerStateManager {
-    /// Checks a batch's epoch, its transaction and its sequence, in this order (txn rule 3).
+    /// Checks a batch's epoch, its transaction and its sequence, in this order
+    /// (rule txn-verification).
     pub(crate) fn check(
         &self,
         header: &BatchHeader,
@@ -57,7 +58,7 @@ impl ProducerStateManager {
         if origin.is_client() {
             let expected = match known {
                 Some(known) => next_sequence(known, epoch),
-                // Txn rule 14.
+                // Rule txn-sequences.
                 None if origin.is_version_2() => 0,
                 None => header.base_sequence.min(highest_sequence),
             };
@@ -100,7 +101,7 @@ fn fenced(known: &ProducerStateEntry, epoch: i16) -> AppendError {
     }
 }
 
-/// A marker may be repeated, but must not end a later transaction (txn rule 4).
+/// A marker may be repeated, but must not end a later transaction (rule marker-fencing).
 fn check_marker(
     known: &ProducerStateEntry,
     epoch: i16,

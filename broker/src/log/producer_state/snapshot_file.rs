@@ -9,8 +9,9 @@ use crate::planted_bugs::{PlantedBug, is_planted};
 
 /// Ends with an empty list.
 const SNAPSHOT_VERSION: u32 = 1;
-/// The list at the end has the transactions whose markers are not committed (txn rule 10). Only
-/// written if there are any, so that until then a program without transactions can read the file.
+/// The list at the end has the transactions whose markers are not committed (rule stable-offset).
+/// Only written if there are any, so that until then a program without transactions can read the
+/// file.
 const TRANSACTIONS_VERSION: u32 = 2;
 /// Each producer has the time for which it was idle when the file was written. Only written from
 /// cluster version 4 on.

@@ -1,4 +1,4 @@
-//! Which batch may begin a transaction in a partition (txn rule 3, KIP-890).
+//! Which batch may begin a transaction in a partition (rule txn-verification, KIP-890).
 //!
 //! The leader sets a guard and asks the coordinator. The transaction may end before the answer
 //! arrives. Its marker removes the guard, so the late batch is refused. Otherwise it would begin a

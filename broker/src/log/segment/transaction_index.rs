@@ -1,4 +1,4 @@
-//! The index of the transactions whose abort markers are in a segment (txn rule 11).
+//! The index of the transactions whose abort markers are in a segment (rule aborted-index).
 //! `read_committed` consumers and compaction skip their records.
 //!
 //! The entries are in memory. Each checkpoint appends the new ones to the file `{base}.txnindex`,

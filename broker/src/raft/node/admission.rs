@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::sync::oneshot;
 
 use super::RaftNode;

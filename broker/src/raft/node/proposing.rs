@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::NodeId;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use super::{RaftNode, units_of};

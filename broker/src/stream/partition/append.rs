@@ -186,9 +186,10 @@ impl Partition {
     /// For coordinators. Their state is that of the log in one leader epoch, so the append fails in
     /// any other epoch than `epoch`.
     ///
-    /// An accepted append waits while the ISR is too small, because it may still be committed (txn
-    /// rule 1). It fails only with [`PartitionError::NotLeader`] or [`AppendError::DiskFull`]. After
-    /// these two the records may be in the log or not. After all other errors they are not.
+    /// An accepted append waits while the ISR is too small, because it may still be committed
+    /// (rule accepted-records). It fails only with [`PartitionError::NotLeader`] or
+    /// [`AppendError::DiskFull`]. After these two the records may be in the log or not. After all
+    /// other errors they are not.
     pub async fn append_and_wait(
         &self,
         records: Bytes,

@@ -1,4 +1,4 @@
-//! The part of a classic group in a change of its type (txn rule 20).
+//! The part of a classic group in a change of its type (rule group-migration).
 
 use std::sync::Arc;
 

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_protocol::ErrorCode;
 use uuid::Uuid;
 
@@ -398,7 +398,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Checks whether a client may commit offsets (txn rule 17).
+    /// Checks whether a client may commit offsets (rule offset-fencing).
     pub(crate) fn validate_commit(&self, committer: &Committer<'_>) -> Result<(), ErrorCode> {
         let generation = committer.epoch;
         if self.state == ClassicGroupState::Dead {

@@ -1,4 +1,5 @@
-//! ConsumerGroupHeartbeat: a member joins, shows that it is alive, or leaves (txn rule 18).
+//! ConsumerGroupHeartbeat: a member joins, shows that it is alive, or leaves
+//! (rule heartbeat-epochs).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! A classic group becomes a consumer group and back, while its members consume. Each change is one
-//! batch of records (txn rule 20).
+//! batch of records (rule group-migration).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

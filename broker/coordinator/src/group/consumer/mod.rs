@@ -1,5 +1,6 @@
-//! A consumer group (KIP-848, txn rules 16 to 20). The coordinator computes a target assignment, and
-//! leads each member there by the responses to its heartbeats. No member waits for a rebalance.
+//! A consumer group (KIP-848, rules single-owner, offset-fencing, heartbeat-epochs, replay-order
+//! and group-migration). The coordinator computes a target assignment, and leads each member there
+//! by the responses to its heartbeats. No member waits for a rebalance.
 //!
 //! In reading order:
 //! - [`heartbeat`]: ConsumerGroupHeartbeat requests

@@ -1,5 +1,5 @@
 //! Leads a member to its target assignment: first it revokes partitions, then it gets new ones as
-//! they become free. So a partition has one owner at any time (txn rule 16).
+//! they become free. So a partition has one owner at any time (rule single-owner).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The rules about members that consumer groups and streams groups share (txn rules 17 and 18).
+//! The rules about members that consumer groups and streams groups share (rules offset-fencing and
+//! heartbeat-epochs).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -24,7 +24,7 @@ use super::records::{CommittedOffset, CoordinatorRecord, OffsetKey, TargetMetada
 pub(crate) use super::timers::ModernTimer;
 use crate::runtime::CurrentTime;
 
-/// The epoch in the heartbeat of a member that joins (txn rule 18).
+/// The epoch in the heartbeat of a member that joins (rule heartbeat-epochs).
 pub const JOIN_EPOCH: i32 = 0;
 /// The epoch in the heartbeat of a member that leaves.
 pub const LEAVE_EPOCH: i32 = -1;
@@ -139,7 +139,7 @@ pub(crate) trait ModernGroup: Any + Debug + Send {
     /// Offsets of such topics neither expire nor can be deleted.
     fn is_subscribed_to(&self, topic: &str) -> bool;
 
-    /// Checks whether a client may commit these offsets (txn rule 17).
+    /// Checks whether a client may commit these offsets (rule offset-fencing).
     fn validate_commit(
         &self,
         committer: &Committer<'_>,
@@ -164,7 +164,7 @@ pub(crate) trait ReplayedGroup: ModernGroup + Sized {
 
     fn new(id: Arc<str>) -> Self;
 
-    /// Must accept records in any order that compaction leaves (txn rule 19).
+    /// Must accept records in any order that compaction leaves (rule replay-order).
     fn apply(&mut self, record: Self::Record);
 
     fn effect(record: &Self::Record) -> RecordEffect;

@@ -10,7 +10,7 @@ use crate::record_codec::{CoordinatorRecordError, ReadResult, RecordReader, Reco
 /// Partitions by topic. No topic has an empty set.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
 
-/// How far a member is on the way to its target assignment (txn rule 16).
+/// How far a member is on the way to its target assignment (rule single-owner).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum MemberState {
     /// It has all that the target of its epoch gives it.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_protocol::ErrorCode;
 
 use super::GroupCoordinatorShard;

@@ -1,4 +1,5 @@
-//! Requests to consumer groups, and the change between classic and consumer groups (txn rule 20).
+//! Requests to consumer groups, and the change between classic and consumer groups
+//! (rule group-migration).
 
 use std::sync::Arc;
 

@@ -112,7 +112,7 @@ impl Group {
         }
     }
 
-    /// Checks whether a client may commit these offsets (txn rule 17).
+    /// Checks whether a client may commit these offsets (rule offset-fencing).
     pub(super) fn validate_commit(
         &self,
         committer: &Committer<'_>,

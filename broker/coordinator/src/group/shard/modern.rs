@@ -20,7 +20,7 @@ const BATCH_OVERHEAD: usize = 128;
 const MAX_WAITING_RESPONSES: usize = 20_000;
 
 impl GroupCoordinatorShard {
-    /// Applies a record while the shard is being loaded (txn rule 19).
+    /// Applies a record while the shard is being loaded (rule replay-order).
     pub(super) fn replay_modern<G: ReplayedGroup>(
         &mut self,
         id: Arc<str>,

@@ -1,4 +1,4 @@
-//! Offsets in transactions, and the markers that decide about them (txn rule 13).
+//! Offsets in transactions, and the markers that decide about them (rule txn-offsets).
 
 use std::sync::Arc;
 

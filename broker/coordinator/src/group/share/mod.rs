@@ -1,5 +1,5 @@
-//! The members of a share group and their partitions (KIP-932, txn rule 21). Partitions are shared,
-//! so a member gets its target at once and revokes nothing.
+//! The members of a share group and their partitions (KIP-932, rule share-state). Partitions are
+//! shared, so a member gets its target at once and revokes nothing.
 //!
 //! - `heartbeat`: members join, leave and get partitions
 //! - `assignor` computes the targets

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::metadata::{Image, Topic};
 use chronik_protocol::ErrorCode;
 

@@ -1,4 +1,4 @@
-//! Who is a member: epochs, static members, leaving and time-outs (txn rule 18).
+//! Who is a member: epochs, static members, leaving and time-outs (rule heartbeat-epochs).
 
 use std::sync::Arc;
 

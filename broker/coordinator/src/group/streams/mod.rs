@@ -1,5 +1,5 @@
-//! Streams groups (KIP-1071, txn rule 22): the coordinator assigns the tasks of a Kafka Streams
-//! application to its threads.
+//! Streams groups (KIP-1071, rule streams-tasks): the coordinator assigns the tasks of a Kafka
+//! Streams application to its threads.
 //!
 //! This file has the state and how records change it. [`heartbeat`] handles a [`request`] in these
 //! steps: [`membership`] finds the member, [`topology`] counts the tasks, [`target`] has the
@@ -185,7 +185,7 @@ impl ReplayedGroup for StreamsGroup {
         }
     }
 
-    /// After compaction, any record of a member can be its first (txn rule 19).
+    /// After compaction, any record of a member can be its first (rule replay-order).
     fn apply(&mut self, record: Record) {
         match record {
             Record::Group(metadata) => self.metadata = metadata.unwrap_or_default(),
@@ -297,7 +297,7 @@ impl ModernGroup for StreamsGroup {
         !self.members.is_empty() && inputs.any(|input| &**input == topic)
     }
 
-    /// Txn rule 17. A partition belongs to the member that runs its task.
+    /// Rule offset-fencing. A partition belongs to the member that runs its task.
     fn validate_commit(
         &self,
         committer: &Committer<'_>,

@@ -1,5 +1,5 @@
-//! Moves a member one step towards its target (txn rule 16). It first gives up tasks, and then
-//! gets those that no other member still holds.
+//! Moves a member one step towards its target (rule single-owner). It first gives up tasks, and
+//! then gets those that no other member still holds.
 //!
 //! A task that only changes its role never leaves the member, so that its state stays open.
 

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::group::modern::{GroupError, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 
-/// `None` means that a field is the same as in the last heartbeat (txn rule 18).
+/// `None` means that a field is the same as in the last heartbeat (rule heartbeat-epochs).
 #[derive(Debug, Clone, Default)]
 pub struct StreamsHeartbeat {
     pub group_id: Arc<str>,

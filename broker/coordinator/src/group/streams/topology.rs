@@ -1,5 +1,5 @@
 //! Compares a topology with the topics of the cluster. This gives the number of tasks, the numbers
-//! of partitions of repartition and changelog topics, and what is missing (txn rule 22).
+//! of partitions of repartition and changelog topics, and what is missing (rule streams-tasks).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Lets the batches of a Produce request join their transaction (txn rule 3).
+//! Lets the batches of a Produce request join their transaction (rule txn-verification).
 
 use chronik_base::record::batch::BatchHeader;
 use chronik_coordinator::transaction::ClaimedProducer;

@@ -1,5 +1,5 @@
 //! The records of a share partition between its start offset and the last one that was delivered
-//! (txn rule 21). A state machine without I/O.
+//! (rule share-state). A state machine without I/O.
 //!
 //! Acquiring a record takes effect at once and is not stored. Every other change is a *transition*:
 //! it is queued, written to the share coordinator, and only then takes effect. If the write fails,

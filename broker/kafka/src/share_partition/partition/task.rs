@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::ids::Offset;
 use chronik_base::io::blocking;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_config::OffsetReset;
 use chronik_coordinator::runtime::respond;
 use chronik_coordinator::share_state::ShareState;

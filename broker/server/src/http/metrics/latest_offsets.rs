@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::flood::RateLimitedLog;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_client::BrokerConnection;
 use chronik_client::offsets::list_latest_offsets_of_leader;
 use chronik_core::metadata::{ClusterVersion, Image, Node};

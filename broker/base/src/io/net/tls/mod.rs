@@ -34,7 +34,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
 use super::{Connection, Listener, Network, NetworkFuture, PeerIdentity};
-use crate::io::flood::RateLimitedLog;
+use crate::io::rate_limited_log::RateLimitedLog;
 
 /// Log lines about failed handshakes.
 static FAILED_HANDSHAKES: RateLimitedLog = RateLimitedLog::new("failed TLS handshakes");

@@ -1,4 +1,5 @@
-//! Heartbeats, case by case (txn rules 16 to 18 and 22).
+//! Heartbeats, case by case (rules single-owner, offset-fencing, heartbeat-epochs and
+//! streams-tasks).
 
 use chronik_protocol::ErrorCode::{
     FencedInstanceId, FencedMemberEpoch, GroupMaxSizeReached, InvalidRequest, StaleMemberEpoch,

@@ -1,4 +1,4 @@
-//! Txn rules 16 and 18.
+//! Rules single-owner and heartbeat-epochs.
 
 use chronik_core::metadata::ConfigResource;
 use chronik_protocol::ErrorCode::{

@@ -1,4 +1,4 @@
-//! Txn rule 20.
+//! Rule group-migration.
 
 use chronik_protocol::ErrorCode::{
     GroupIdNotFound, InconsistentGroupProtocol, RebalanceInProgress,

@@ -1,4 +1,4 @@
-//! Txn rule 17, and the deletion of offsets and groups.
+//! Rule offset-fencing, and the deletion of offsets and groups.
 
 use chronik_protocol::ErrorCode::{IllegalGeneration, StaleMemberEpoch, UnknownMemberId};
 

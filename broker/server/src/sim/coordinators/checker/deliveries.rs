@@ -1,5 +1,5 @@
 //! What the share group has delivered, and what its members have made of it. These rules must hold
-//! (txn rule 21):
+//! (rule share-state):
 //! - A record whose acceptance or rejection was confirmed is not delivered again. As in Kafka, a
 //!   deposed leader may do that until it learns of its successor.
 //! - A leader gives a record to no second member while the first one holds it. It counts each

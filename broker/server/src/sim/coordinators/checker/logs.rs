@@ -1,7 +1,8 @@
 //! Follows the logs of all partitions while they grow. These rules must hold:
-//! - A marker is written only after the record that prepares it is committed (txn rule 2).
-//! - A producer's transaction has its marker before the next epoch writes (txn rules 3 and 5).
-//! - No last stable offset passes a transaction whose marker is not committed (txn rule 10).
+//! - A marker is written only after the record that prepares it is committed (rule commit-first).
+//! - A producer's transaction has its marker before the next epoch writes (rules txn-verification
+//!   and marker-retries).
+//! - No last stable offset passes a transaction whose marker is not committed (rule stable-offset).
 //! - Once the faults have ended, no transaction stays open.
 
 use std::collections::BTreeMap;

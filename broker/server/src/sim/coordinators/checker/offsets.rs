@@ -1,9 +1,9 @@
 //! What clients have seen of committed offsets. These rules must hold:
 //! - An acknowledged commit is in the log.
 //! - A coordinator knows every commit below its high watermark, even one whose client got an error
-//!   (txn rule 1).
+//!   (rule accepted-records).
 //! - An offset of an aborted transaction is never returned. With `require_stable`, neither is one that
-//!   an open transaction replaces later (txn rule 13).
+//!   an open transaction replaces later (rule txn-offsets).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Which member owns which partition. These rules must hold:
-//! - No partition has two owners (txn rule 16).
+//! - No partition has two owners (rule single-owner).
 //! - Once the faults have ended, every partition gets an owner.
 //!
 //! A member that is fenced learns of it only later. So it counts as an owner only while it has a

@@ -4,7 +4,7 @@
 //!   commit, or asked after a newer epoch had been given out.
 //! - Committed records are in the log once, in the order in which they were sent.
 //! - `read_committed` returns exactly the committed records, in the order of the log.
-//! - No epoch is given out twice (txn rule 6).
+//! - No epoch is given out twice (rule unique-epochs).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
