@@ -6,6 +6,7 @@ root=$(cd "$here/../.." && pwd)
 side=$root/tests/bench/side
 export CHRONIK_BIN=${CHRONIK_BIN:-${CARGO_TARGET_DIR:-$root/target}/debug/chronik}
 work=$(mktemp -d)
+background=()
 
 # Prints a port that is free together with the port 50 above it, which the broker uses for HTTP.
 free_port() {
@@ -28,8 +29,8 @@ start_broker() {
 finish() {
   local group
   # With SIGINT, pytest stops the brokers that it has started.
-  for group in $(jobs -p); do kill -INT -- "-$group" 2>/dev/null; done
-  wait
+  for group in "${background[@]}"; do kill -INT -- "-$group" 2>/dev/null; done
+  wait_for_background
   [[ -e $work/broker ]] && "$side" down --dir "$work/broker" --wipe
   rm -rf "$work"
 }
@@ -40,7 +41,14 @@ trap finish EXIT
 in_background() {
   set -m
   "$@" </dev/null &
+  background+=("$!")
   set +m
+}
+
+# Not for other jobs, such as a server that the script has started.
+wait_for_background() {
+  ((${#background[@]} == 0)) || wait "${background[@]}"
+  background=()
 }
 
 # step NAME COMMAND...: runs the command as a step, which passes if the exit code is 0. Steps may run at the same time.
@@ -74,7 +82,7 @@ count() { grep -cx "$1" "$work/results"; }
 
 # Waits for the steps in the background. Fails if a step has failed.
 print_summary() {
-  wait
+  wait_for_background
   echo "$(count pass) passed, $(count fail) failed, $(count skip) skipped"
   (($(count fail) == 0))
 }
