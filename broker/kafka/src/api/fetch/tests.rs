@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::io::simulated;
 use chronik_base::record::{BatchBuilder, Compression};
 use chronik_core::stream::Acks;
 use chronik_core::stream::testing::{batch, lead, registration};
@@ -102,6 +103,8 @@ async fn a_replica_whose_log_found_no_room_answers_with_a_storage_error() {
 async fn reads_from_the_disk_do_not_block_the_network_thread() {
     let broker = with_data(2);
     broker.node.disk.set_cold(true);
+    // A real thread could finish the read before the request is polled. This runs it as a task.
+    simulated::set(Some(Box::new(|| std::time::Duration::ZERO)));
     let mut cold = Box::pin(fetched(
         &broker,
         12,
@@ -112,6 +115,7 @@ async fn reads_from_the_disk_do_not_block_the_network_thread() {
         "the network thread is not blocked"
     );
     assert_eq!(sizes(&cold.await), [2, 1]);
+    simulated::set(None);
     broker.node.disk.set_cold(false);
     let warm = fetched(&broker, 12, request(0, vec![partition("t", 0, 0)])).now_or_never();
     assert_eq!(
