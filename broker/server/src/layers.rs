@@ -1,10 +1,10 @@
-//! Checks that the modules of the crate form layers. A module may only use modules below it, so
-//! there are no cyclic dependencies, and a reader can start at the top or at the bottom.
+//! Checks that the modules of the broker's crates form layers. A module may only use modules below
+//! it, so there are no cyclic dependencies, and a reader can start at the top or at the bottom.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// All modules of the crate, from the process at the top to the disk at the bottom, each with the
+/// All modules, from the process at the top to the disk at the bottom, each with the
 /// modules that it may use. Tests may use any module.
 const LAYERS: &[(&str, &str)] = &[
     (
@@ -17,19 +17,15 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "node kafka share coordinator client logging stream raft log wal metadata security io ids",
+        "node kafka coordinator client logging stream raft log wal metadata security io ids",
     ),
     (
         "node",
-        "kafka share coordinator admin config datadir stream raft log wal metadata protocol io ids",
+        "kafka coordinator admin config datadir stream raft log wal metadata protocol io ids",
     ),
     (
         "kafka",
-        "share coordinator config stream log wal metadata security protocol record io ids",
-    ),
-    (
-        "share",
-        "coordinator config stream log protocol record io ids",
+        "coordinator config stream log wal metadata security protocol record io ids",
     ),
     (
         "coordinator",
@@ -39,7 +35,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("client", "security protocol record io ids"),
     ("config", "stream log wal metadata security record io ids"),
     ("datadir", "wal io ids"),
-    ("logging", "wal io"),
+    ("logging", "io"),
     ("stream", "log wal metadata record io ids"),
     ("raft", "metadata io ids"),
     ("log", "wal record io ids"),
@@ -52,22 +48,34 @@ const LAYERS: &[(&str, &str)] = &[
     ("ids", ""),
 ];
 
+/// The crates whose top-level modules are rows of [`LAYERS`], each with its directory in `broker`.
+const CRATES_OF_MODULES: [(&str, &str); 3] = [
+    ("chronik_base", "base"),
+    ("chronik_core", "."),
+    ("chronik_broker", "server"),
+];
+
+/// The crates that are one row of [`LAYERS`] each. `kafka` is `chronik_kafka`, in `broker/kafka`.
+const MODULE_CRATES: [&str; 5] = ["client", "config", "coordinator", "kafka", "protocol"];
+
 /// The modules of the metadata plane. They must not use modules that handle messages.
 const METADATA_PLANE: [&str; 5] = ["raft", "metadata", "security", "io", "ids"];
 
 /// External crates with Kafka's message format.
 const MESSAGE_CRATES: [&str; 2] = ["kafka_wire", "rdkafka"];
 
+const TEST_ATTRIBUTES: [&str; 2] = ["#[cfg(test)]", r#"#[cfg(any(test, feature = "testing"))]"#];
+
 /// Returns the modules that a module may use.
 fn allowed_uses(module: &str) -> BTreeSet<&'static str> {
     let row = LAYERS.iter().find(|(name, _)| *name == module);
     let (_, allowed) = row.unwrap_or_else(|| {
-        panic!("`{module}` is missing in LAYERS in src/layers.rs: add it above all modules that it uses")
+        panic!("`{module}` is missing in LAYERS in broker/server/src/layers.rs: add it above all modules that it uses")
     });
     allowed.split_whitespace().collect()
 }
 
-/// A source file of the crate.
+/// A source file.
 struct SourceFile {
     path: PathBuf,
     /// The text without tests and comments.
@@ -93,34 +101,46 @@ fn read_module(path: PathBuf, dir: &Path, depth: usize, sources: &mut Vec<Source
     sources.push(SourceFile { path, code, depth });
 }
 
-/// Reads the sources of each top-level module.
-fn modules() -> BTreeMap<String, Vec<SourceFile>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+/// Reads the sources of the crate in this directory of `broker`, and returns them with its `src`.
+fn read_crate(directory: &str) -> (PathBuf, Vec<SourceFile>) {
+    let broker = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = broker.join(directory).join("src");
     let mut sources = Vec::new();
     read_module(root.join("lib.rs"), &root, 0, &mut sources);
-    let mut modules: BTreeMap<String, Vec<SourceFile>> = BTreeMap::new();
-    for source in sources.into_iter().filter(|source| source.depth > 0) {
-        let below = source
-            .path
-            .strip_prefix(&root)
-            .expect("all sources are below the root");
-        let first = below.iter().next().expect("the path has a name");
-        let module = Path::new(first).file_stem().expect("the path has a name");
-        let module = module.to_string_lossy().into_owned();
-        modules.entry(module).or_default().push(source);
+    (root, sources)
+}
+
+/// Reads the sources of each row of [`LAYERS`].
+fn modules() -> BTreeMap<String, Vec<SourceFile>> {
+    let mut modules: BTreeMap<String, Vec<SourceFile>> = MODULE_CRATES
+        .into_iter()
+        .map(|name| (name.to_owned(), read_crate(name).1))
+        .collect();
+    for (_, directory) in CRATES_OF_MODULES {
+        let (root, sources) = read_crate(directory);
+        for source in sources.into_iter().filter(|source| source.depth > 0) {
+            let below = source
+                .path
+                .strip_prefix(&root)
+                .expect("all sources are below the root");
+            let first = below.iter().next().expect("the path has a name");
+            let module = Path::new(first).file_stem().expect("the path has a name");
+            let module = module.to_string_lossy().into_owned();
+            modules.entry(module).or_default().push(source);
+        }
     }
     modules
 }
 
-/// Removes comments and everything under `#[cfg(test)]`. In code that rustfmt has formatted, the
-/// last line of an item or statement has the same indentation as its first.
+/// Removes comments and everything that only tests compile. In code that rustfmt has formatted,
+/// the last line of an item or statement has the same indentation as its first.
 fn without_tests(text: &str) -> String {
     let mut code = String::new();
     let mut lines = text
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"));
     while let Some(line) = lines.next() {
-        if line.trim_start() == "#[cfg(test)]" {
+        if TEST_ATTRIBUTES.contains(&line.trim_start()) {
             let indentation = line.len() - line.trim_start().len();
             let is_end = |line: &str| {
                 line.len() - line.trim_start().len() == indentation
@@ -144,13 +164,20 @@ fn declared_modules(code: &str) -> Vec<&str> {
         .collect()
 }
 
-/// Returns the names at the crate's root that a source uses, through `crate::` or through as many
-/// `super::` as lead to the root. They are top-level modules and macros.
-fn names_used_at_root(code: &str, depth: usize) -> BTreeSet<String> {
+/// Returns the top-level modules and macros that a source uses: those of other crates, and with a
+/// `depth` those of its own crate, through `crate::` or as many `super::` as lead to the root.
+fn names_used_at_root(code: &str, depth: Option<usize>) -> BTreeSet<String> {
     let code: String = code.split_whitespace().collect();
-    let to_root = "super::".repeat(depth);
-    let mut used = BTreeSet::new();
-    for root in ["crate::", "chronik_broker::", &to_root] {
+    let mut used: BTreeSet<String> = MODULE_CRATES
+        .into_iter()
+        .filter(|name| code.contains(&format!("chronik_{name}::")))
+        .map(str::to_owned)
+        .collect();
+    let mut roots = Vec::from(CRATES_OF_MODULES.map(|(name, _)| format!("{name}::")));
+    if let Some(depth) = depth {
+        roots.extend(["crate::".to_owned(), "super::".repeat(depth)]);
+    }
+    for root in &roots {
         for (position, _) in code.match_indices(root) {
             let rest = &code[position + root.len()..];
             let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '{';
@@ -170,7 +197,7 @@ fn a_module_uses_only_modules_below_it() {
                 LAYERS[position + 1..]
                     .iter()
                     .any(|(below, _)| *below == used),
-                "LAYERS in src/layers.rs lets `{module}` use `{used}`, which is not below it"
+                "LAYERS in broker/server/src/layers.rs lets `{module}` use `{used}`, which is not below it"
             );
         }
     }
@@ -179,7 +206,8 @@ fn a_module_uses_only_modules_below_it() {
     for (module, sources) in &modules {
         let allowed = allowed_uses(module);
         for source in sources {
-            for used in names_used_at_root(&source.code, source.depth) {
+            let own_depth = (!MODULE_CRATES.contains(&module.as_str())).then_some(source.depth);
+            for used in names_used_at_root(&source.code, own_depth) {
                 let is_macro = !used.starts_with('{') && !modules.contains_key(&used);
                 if !is_macro && used != *module && !allowed.contains(used.as_str()) {
                     violations.push(format!("{} uses `{used}`", source.path.display()));
@@ -190,7 +218,7 @@ fn a_module_uses_only_modules_below_it() {
     assert!(
         violations.is_empty(),
         "{}\n\nThese modules must not use each other. Move the code that both need to a module below both, or pass \
-         it as an argument. If the dependency is right, add it to LAYERS in src/layers.rs: a module can use only \
+         it as an argument. If the dependency is right, add it to LAYERS in broker/server/src/layers.rs: a module can use only \
          modules below it there.",
         violations.join("\n")
     );
@@ -223,13 +251,15 @@ fn the_golden_rule_raft_and_metadata_can_not_name_a_record_batch() {
 #[test]
 fn all_forms_of_uses_are_found() {
     let used = |code: &str, depth| {
-        names_used_at_root(code, depth)
+        names_used_at_root(code, Some(depth))
             .into_iter()
             .collect::<Vec<_>>()
     };
     assert_eq!(used("use crate::log::Log;", 1), ["log"]);
     assert_eq!(used("let x = crate :: stream::Acks::All;", 1), ["stream"]);
     assert_eq!(used("use super::super::log::Log;", 2), ["log"]);
+    assert_eq!(used("use chronik_base::io::Disk;", 1), ["io"]);
+    assert_eq!(used("use chronik_kafka::{Broker, api};", 1), ["kafka"]);
     assert!(used("use super::record;", 2).is_empty(), "a sibling");
     assert_eq!(
         used("use crate::{log, ids};", 1),
@@ -245,6 +275,8 @@ use crate::ids::NodeId;
 /// Like [`crate::log`].
 #[cfg(test)]
 mod testing;
+#[cfg(any(test, feature = \"testing\"))]
+pub mod planted_bugs;
 mod files;
 #[cfg(test)]
 mod tests {
@@ -260,6 +292,6 @@ fn f() {
 ";
     let code = without_tests(text);
     assert_eq!(declared_modules(&code), ["files"]);
-    let used: Vec<String> = names_used_at_root(&code, 1).into_iter().collect();
+    let used: Vec<String> = names_used_at_root(&code, Some(1)).into_iter().collect();
     assert_eq!(used, ["ids", "io"]);
 }
