@@ -8,7 +8,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::FutureRecord;
 use rdkafka::{ClientConfig, Message};
 
-use crate::{GROUP, TOPIC};
+use super::{GROUP, TOPIC};
 
 const PARTITIONS: usize = 4;
 

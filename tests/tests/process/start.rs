@@ -277,7 +277,7 @@ fn every_metric_is_documented_and_every_documented_metric_exists() {
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
         .collect();
-    let page = include_str!("../../docs/reference/metrics.md");
+    let page = include_str!("../../../docs/reference/metrics.md");
     let mut documented: Vec<(&str, &str)> = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `"))

@@ -22,8 +22,8 @@ use kafka_wire_core::{ApiVersion, DecodeLimits};
 use tokio::sync::oneshot;
 use tokio::time::MissedTickBehavior;
 
-use crate::ledger::Ledger;
-use crate::{GROUP, TOPIC};
+use super::ledger::Ledger;
+use super::{GROUP, TOPIC};
 
 /// So long that only the session timeout removes members.
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;

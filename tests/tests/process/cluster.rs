@@ -37,7 +37,7 @@ fn assert_replication_metrics_are_documented(metrics: &str) {
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
         .filter(|name| name.starts_with(PREFIX))
         .collect();
-    let page = include_str!("../../docs/reference/metrics.md");
+    let page = include_str!("../../../docs/reference/metrics.md");
     let documented: BTreeSet<&str> = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next())

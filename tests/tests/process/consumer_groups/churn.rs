@@ -8,9 +8,9 @@ use chronik_tests::{Cluster, NO_REBALANCE_DELAY, SeededRng, env_number, wait_for
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::member::Protocol::{self, Consumer, Cooperative, Eager};
-use crate::member::{self, Setup};
-use crate::{GROUP, TOPIC};
+use super::member::Protocol::{self, Consumer, Cooperative, Eager};
+use super::member::{self, Setup};
+use super::{GROUP, TOPIC};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const PARTITIONS_PER_MEMBER: usize = 2;

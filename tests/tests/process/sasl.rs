@@ -48,7 +48,7 @@ fn a_node_starts_without_the_keys_for_tokens_and_reports_that() {
     assert_eq!(log_line(&node, "failed to load the keys")["url"], url);
     let (metrics, page) = (
         node.metrics(),
-        include_str!("../../docs/reference/metrics.md"),
+        include_str!("../../../docs/reference/metrics.md"),
     );
     for name in ["authentications", "reauthentications", "jwks_downloads"] {
         assert!(

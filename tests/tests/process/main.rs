@@ -1,0 +1,40 @@
+//! The tests with real `chronik` processes and real clients. They are one program, so that the harness
+//! and librdkafka are linked once, and so that a test that waits leaves its core to any other.
+//!
+//! `cargo test --test process NAME` runs some of them, after `cargo build --bin chronik`.
+
+mod authorization;
+mod bad_input;
+mod cluster;
+mod command_line;
+mod compaction;
+mod consume;
+mod consumer_groups;
+mod containers;
+mod damage;
+mod deletion;
+mod dev;
+mod disks;
+mod drain;
+mod exactly_once;
+mod full_disk;
+mod kill;
+mod librdkafka;
+mod links;
+mod listeners;
+mod metrics;
+mod mixed;
+mod offsets_topic;
+mod partitions;
+mod sasl;
+mod secured_commands;
+mod share_groups;
+mod silent_broker;
+mod soak;
+mod start;
+mod status;
+mod stopping;
+mod streams_groups;
+mod tls;
+mod transactions;
+mod upgrade;
