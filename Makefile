@@ -1,7 +1,7 @@
 # Every target has one line of help: `make help`.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-JOBS ?= 2
+JOBS ?= $(shell getconf _NPROCESSORS_ONLN)
 PROFILE ?= dist
 FORMATS ?= tar.gz deb
 FUZZ_SECONDS ?= 60
@@ -10,30 +10,33 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test sim lint bench wire-diff fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
+.PHONY: help run build test test-long sim lint bench wire-diff fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
 
 help: ## this help
-	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 10
+	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
 
-run: ## build (without optimisations) and start three nodes on localhost:9092 to 9094, data in ./dev-data; Ctrl-C stops them
-	$(CARGO) run -j$(JOBS) -p chronik-broker --bin chronik -- dev --nodes 3
+# With the features of the whole workspace, so that the tests can use the same build of the dependencies.
+run: ## build and start three nodes on localhost:9092 to 9094, data in ./dev-data; Ctrl-C stops them
+	$(CARGO) build -j$(JOBS) --workspace --bin chronik
+	exec "$${CARGO_TARGET_DIR:-target}/debug/chronik" dev --nodes 3
 
-build: ## build the broker and the operator for release
-	$(CARGO) build --release -j$(JOBS) --bins
+build: ## build the broker, the operator and the kubectl plugin for release
+	$(CARGO) build --release -j$(JOBS) -p chronik-broker -p chronik-operator -p kubectl-chronik
 
 test: ## every test that needs no Kubernetes: unit, property, real processes, real clients
-	$(CARGO) test -j$(JOBS) --workspace
-	tests/clients/run
+	JOBS=$(JOBS) tests/run
+
+test-long: ## the same, with more seeds, cases and rounds
+	JOBS=$(JOBS) CHRONIK_LONG=1 tests/run
 
 # Its own profile: the runtime's draws can be seeded only by what Tokio calls unstable.
 sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long
 	RUSTFLAGS="--cfg tokio_unstable" SEED=$(SEED) SEEDS=$(SEEDS) $(CARGO) test -j$(JOBS) --profile sim \
 		-p chronik-broker --lib sim::tests::by_hand -- --ignored --nocapture
 
-lint: ## format, clippy, stale generated files, dependency licences and bans, unused dependencies
+lint: ## format, clippy, links, scripts, dependency licences and bans, unused dependencies
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy -j$(JOBS) --workspace --all-targets -- -D warnings
-	$(CARGO) run --quiet -j$(JOBS) -p chronik-operator -- crds print --into crds --check
 	.ci/lint
 
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
@@ -45,14 +48,14 @@ bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUIC
 		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT))
 
 wire-diff: ## send the same requests to Apache Kafka and Chronik, and compare the responses; needs Go, a JDK and Maven
-	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) -p chronik-broker)
+	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
 	tests/wire-diff/run
 
 docs: ## regenerate the reference pages
-	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) -p chronik-broker -p chronik-operator --lib docs_
+	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) --workspace --lib docs_
 
 charts: ## regenerate deploy/operator and the charts' snapshots from charts/; needs helm
-	INSTA_UPDATE=always UPDATE_CHARTS=1 $(CARGO) test -j$(JOBS) -p chronik-k8s-tests --test charts
+	INSTA_UPDATE=always UPDATE_CHARTS=1 $(CARGO) test -j$(JOBS) --workspace --test charts
 
 package: ## build a .tar.gz and a .deb of the broker into target/package; FORMATS=tar.gz builds only the first
 	JOBS=$(JOBS) PROFILE=$(PROFILE) deploy/package/build $(FORMATS)
@@ -75,10 +78,10 @@ advisories: ## check the dependencies against the RustSec database, which is dow
 	$(CARGO) deny --all-features check advisories
 
 e2e: ## the Kubernetes tests against the cluster that KUBECONFIG names; needs kubectl, helm, buildah or docker
-	tests/k8s/run
+	JOBS=$(JOBS) tests/k8s/run
 
 e2e-long: ## the same, and the operator is killed at every step of every operation
-	CHRONIK_E2E_LONG=1 tests/k8s/run
+	JOBS=$(JOBS) CHRONIK_E2E_LONG=1 tests/k8s/run
 
 crds: ## regenerate crds/*.yaml from the types
 	$(CARGO) run --quiet -j$(JOBS) -p chronik-operator -- crds print --into crds

@@ -11,3 +11,5 @@ pub mod io;
 pub mod logging;
 pub mod record;
 pub mod security;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
