@@ -24,7 +24,8 @@ use bytes::Bytes;
 use chronik_base::ids::TopicId;
 
 use self::consumer::ConsumerGroupRecord;
-pub(crate) use self::modern::{Assignment, MemberState, TargetMetadata};
+pub use self::modern::Assignment;
+pub(crate) use self::modern::{MemberState, TargetMetadata};
 use self::share::ShareGroupRecord;
 use self::streams::StreamsGroupRecord;
 use crate::record_codec::{CoordinatorRecordError, RecordWriter};
