@@ -2,51 +2,16 @@
 //! journal files and the reserve file.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use chronik_base::io::disk::is_out_of_descriptors;
 
 use super::context::WalContext;
-use super::file::{NameState, WalFile, all_folders};
-use super::journal::Position;
-use super::journal::ring::{self, JournalFile};
-use super::queue::Completion;
-use super::{IoContext, WalError};
-
-/// Up to this number, unsynced files are synced one by one. For more files, one `syncfs` is faster
-/// (500 files with one append each: 50 ms instead of 1,000 ms), although it also writes the data of
-/// other processes.
-pub(super) const MAX_FILES_SYNCED_SINGLY: usize = 64;
-
-/// A job for the background thread.
-pub(super) enum BackgroundJob {
-    Sync(SyncPass),
-    /// Writes a busy file's dirty pages to the disk, so that the next sync pass finds few.
-    WriteBack(Arc<WalFile>),
-    /// Creates a journal file with this path and size.
-    PrepareJournalFile(PathBuf, u64),
-    /// Creates the reserve file, which keeps disk space for deferred writes.
-    CreateReserveFile,
-}
-
-/// The result of a job.
-pub(super) enum JobResult {
-    Synced(SyncPass),
-    /// `None` if the disk is full, or no file descriptor is free.
-    Prepared(Option<JournalFile>),
-    /// The reserve file was created, or the disk is full, or no file descriptor is free.
-    ReserveFileCreated,
-}
-
-/// Syncs all files that have journal records before `upto`. Afterwards those records are spent:
-/// they need no replay.
-#[derive(Default)]
-pub(super) struct SyncPass {
-    pub(super) files: Vec<Arc<WalFile>>,
-    pub(super) upto: Position,
-    pub(super) waiters: Vec<Completion>,
-}
+use super::file::{MAX_FILES_SYNCED_SINGLY, NameState, WalFile, all_folders};
+use super::journal::ring;
+use super::messages::{BackgroundJob, JobResult, SyncPass};
+use super::{IoContext, WalError, writeback};
 
 impl BackgroundJob {
     /// Runs the job. An error is fatal, because the page cache may have lost the data that was to
@@ -55,9 +20,7 @@ impl BackgroundJob {
     pub(super) fn run(&mut self, context: &WalContext) -> Result<Option<JobResult>, WalError> {
         match self {
             Self::WriteBack(file) => {
-                context
-                    .write_back(file)
-                    .context("write back", file.path())?;
+                writeback::write_back(context, file).context("write back", file.path())?;
                 Ok(None)
             }
             Self::Sync(pass) => {

@@ -5,15 +5,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::background::{BackgroundJob, JobResult, SyncPass};
 use super::context::WalContext;
 use super::file::WalFile;
 use super::journal::ring::JournalRing;
 use super::journal::{ENTRY_BYTES, Encoder, FileId, REGISTRATION_BYTES};
-use super::queue::{Completion, Operation};
+use super::messages::{BackgroundJob, Completion, JobResult, Operation, SyncPass};
 use super::round::CommitRound;
 use super::stats::add;
-use super::{Durability, IoContext, Refusal, WalError};
+use super::{Durability, IoContext, Refusal, WalError, writeback};
 
 /// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -346,7 +345,7 @@ impl Committer {
             let passes_step = step > 0 && appends.start % step + appends.bytes >= step;
             if passes_step
                 && appends.refused.is_none()
-                && self.context.request_writeback(&appends.file)
+                && writeback::request(&self.context, &appends.file)
             {
                 self.jobs
                     .push_back(BackgroundJob::WriteBack(appends.file.clone()));

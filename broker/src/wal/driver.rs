@@ -9,12 +9,11 @@ use std::sync::mpsc;
 use chronik_base::io::disk::{Disk, OpenMode};
 use parking_lot::Mutex;
 
-use super::background::BackgroundJob;
 use super::committer::{Committer, StepResult};
 use super::context::WalContext;
 use super::file::WalFile;
 use super::journal::ring::JournalRing;
-use super::queue::Operation;
+use super::messages::{BackgroundJob, Completion, Operation};
 use super::reserve_file::ReserveFile;
 use super::{Durability, IoContext, OnFatal, RoundDelay, WalError, WalOptions, recovery};
 
@@ -141,7 +140,7 @@ impl Stepper {
 
     fn run_until_done(
         &mut self,
-        operation: impl FnOnce(super::queue::Completion) -> Operation,
+        operation: impl FnOnce(Completion) -> Operation,
     ) -> Result<(), WalError> {
         let (done, answer) = mpsc::sync_channel(1);
         self.context.queue.push(operation(done));
@@ -210,7 +209,7 @@ impl WalTask {
     /// Runs rounds and jobs until `operation` is complete.
     pub(super) fn run_until_done(
         &self,
-        operation: impl FnOnce(super::queue::Completion) -> Operation,
+        operation: impl FnOnce(Completion) -> Operation,
     ) -> Result<(), WalError> {
         let mut stepper = self.stepper.lock();
         if self.shared.context.queue.is_closed() {

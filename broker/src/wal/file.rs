@@ -13,13 +13,18 @@ use super::deferred_writes::{DeferredWrites, Slices, split_at, total_len};
 use super::handle_cache::{CachedFile, EvictionPolicy, HandleCache};
 use super::journal::{FileId, Position};
 use super::reserve_file::{DeferringFile, ReserveFile, disk_space_for};
-use super::writeback::Writeback;
+use super::writeback_state::WritebackState;
 use super::{FlushListener, IoContext, Refusal, WalError};
 
 /// Appends are deferred until they reach the next multiple of this position. The kernel caches a
 /// write between two such positions in one large folio. Any other write needs several, and a third
 /// more CPU time.
 const WRITE_UNIT_BYTES: u64 = 64 << 10;
+
+/// Up to this number, unsynced files are synced one by one. For more files, one `syncfs` is faster
+/// (500 files with one append each: 50 ms instead of 1,000 ms), although it also writes the data of
+/// other processes.
+pub(super) const MAX_FILES_SYNCED_SINGLY: usize = 64;
 
 /// The right to write to a file. It excludes other writers, but not readers.
 type WriteAccess<'a> = RwLockUpgradableReadGuard<'a, DeferredWrites>;
@@ -37,7 +42,7 @@ pub struct WalFile {
     recently_used: AtomicBool,
     /// The number of calls of `invalidate_regions`.
     pub(super) truncations: AtomicU64,
-    pub(super) writeback: Writeback,
+    pub(super) writeback: WritebackState,
     reserve_file: Arc<ReserveFile>,
     /// Locked after the reserve file's `space` and before `state`. Writers hold it as a
     /// [`WriteAccess`] while they wait for the disk, and exclusively only to change memory, because
@@ -119,7 +124,7 @@ impl WalFile {
             listener,
             recently_used: AtomicBool::new(false),
             truncations: AtomicU64::new(0),
-            writeback: Writeback::default(),
+            writeback: WritebackState::default(),
             reserve_file,
             deferred: RwLock::default(),
             state: Mutex::default(),
@@ -144,6 +149,12 @@ impl WalFile {
             self.cache.disk.open(&self.path, OpenMode::ReadCached)?;
         }
         self.handle()
+    }
+
+    /// Leaves the file's pages to the kernel from now on, because they may be read. Without this
+    /// call, all but the newest are evicted after their writeback.
+    pub fn keep_cached(&self) {
+        self.writeback.keep_cached();
     }
 
     /// The position of the first byte that is deferred. `None` if the file itself has all bytes.

@@ -9,12 +9,17 @@
 //! deferred, so that one write covers several of them. The background thread syncs the files later,
 //! which frees the journal.
 //!
-//! Reading order: `queue` (operations of the callers), `committer` (one round from start to
-//! acknowledgement), `round` (the appends of a round, grouped by file), `file` and
-//! `deferred_writes` (a file and its unwritten end), `journal` (the format) and `journal::ring`
-//! (the journal's files), `background` and `writeback` (syncing files), `reserve_file` (disk space
-//! for deferred writes), `recovery` (replay), `threads` and `driver` (what runs the rounds),
-//! `event_loops` and `inline_commit` (threads of callers that commit small rounds themselves).
+//! In reading order:
+//! - `messages` and `queue`: what the callers ask of the committer, and how it gets there
+//! - `committer`: one round from start to acknowledgement
+//! - `round`: the appends of a round, grouped by file
+//! - `file`, `deferred_writes` and `writeback_state`: a file, its unwritten end, and its cached pages
+//! - `journal` and `journal::ring`: the journal's format, and its files
+//! - `background` and `writeback`: syncing files
+//! - `reserve_file`: disk space for deferred writes
+//! - `recovery`: replay
+//! - `threads` and `driver`: what runs the committer
+//! - `event_loops` and `inline_commit`: threads of callers that run it themselves for small rounds
 
 mod background;
 mod committer;
@@ -26,6 +31,7 @@ mod file;
 mod handle_cache;
 mod inline_commit;
 pub mod journal;
+mod messages;
 mod pinned_file;
 mod queue;
 mod recovery;
@@ -36,6 +42,7 @@ mod stats;
 mod tests;
 mod threads;
 mod writeback;
+mod writeback_state;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -52,8 +59,8 @@ pub use self::driver::Stepper;
 use self::driver::WalTask;
 pub use self::event_loops::EventLoops;
 pub use self::file::WalFile;
+use self::messages::{Completion, Operation};
 pub use self::pinned_file::PinnedFile;
-use self::queue::{Completion, Operation};
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
 use self::threads::WalThreads;
 
@@ -363,8 +370,8 @@ impl GroupCommitWal {
     /// from async code. The next append may start at any position. After a refusal, the file also
     /// needs `resume`.
     pub fn retire(&self, file: &Arc<WalFile>) -> Result<(), WalError> {
-        // Syncing here saves the commit thread most of the work. If it fails, the file stays
-        // unsynced, so the commit thread would fail as well.
+        // Syncing here saves the committer most of the work. If it fails, the file stays
+        // unsynced, so the committer would fail as well.
         if let Err(error) = file.sync() {
             let error = WalError::Io {
                 action: "sync",

@@ -1,48 +1,36 @@
 //! The queue of operations for the committer, and the limit on the bytes in it.
+//!
+//! The committer is the only one that takes operations. The queue also decides who runs it: the
+//! commit thread, or an event loop for one round. In the simulation, a task runs it.
 
 use std::sync::Arc;
-use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-use super::background::JobResult;
-use super::file::WalFile;
-use super::{Admission, Append};
+use super::Admission;
+use super::messages::Operation;
 
 /// An inline commit that lasts this long counts as stalled. It is noticed within twice this time.
 const STALL_TIME: Duration = Duration::from_millis(10);
 
-/// Notifies a caller that its operation is complete. Dropped without a message if the WAL ends
-/// first.
-pub(super) type Completion = SyncSender<()>;
-
-pub(super) enum Operation {
-    Append(Arc<WalFile>, Append),
-    Resume(Arc<WalFile>),
-    Retire(Arc<WalFile>, Completion),
-    SyncAll(Completion),
-    Shutdown(Completion),
-    JobFinished(JobResult),
-}
-
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-enum ReaderState {
+enum CommitterState {
     /// It will look at the queue without another wake-up.
     #[default]
     Busy,
     /// The next operation must wake it, or begin an inline commit.
     Idle,
-    /// An inline commit has left operations in the committer.
+    /// It still holds operations that an inline commit has not finished.
     Backlog,
 }
 
 #[derive(Default)]
 struct QueueState {
     operations: Vec<Operation>,
-    reader: ReaderState,
+    committer: CommitterState,
     closed: bool,
     inline_commit: Option<InlineCommit>,
     /// The number of inline commits so far.
@@ -52,16 +40,16 @@ struct QueueState {
 }
 
 impl QueueState {
-    /// Whether the commit thread has something to do.
+    /// Whether the committer has something to do.
     fn has_work(&self) -> bool {
-        self.reader == ReaderState::Backlog || self.closed || !self.operations.is_empty()
+        self.committer == CommitterState::Backlog || self.closed || !self.operations.is_empty()
     }
 
-    /// Marks an idle reader as busy. Returns whether it was idle.
-    fn take_idle_reader(&mut self) -> bool {
-        let is_idle = self.reader == ReaderState::Idle;
+    /// Marks an idle committer as busy. Returns whether it was idle.
+    fn claim_idle_committer(&mut self) -> bool {
+        let is_idle = self.committer == CommitterState::Idle;
         if is_idle {
-            self.reader = ReaderState::Busy;
+            self.committer = CommitterState::Busy;
         }
         is_idle
     }
@@ -82,13 +70,12 @@ pub(super) struct StalledCommit {
     pub(super) ended: oneshot::Receiver<()>,
 }
 
-/// A queue with many writers and one reader, which is a thread or a task. While that thread waits, an
-/// event loop may take its place for one round.
+/// The operations of all callers, in the order in which the committer handles them.
 #[derive(Default)]
 pub(super) struct OperationQueue {
     state: Mutex<QueueState>,
     wake: Condvar,
-    /// Wakes the reader if it is a task.
+    /// Wakes the committer if it runs as a task.
     task: Notify,
 }
 
@@ -111,7 +98,7 @@ impl OperationQueue {
             return;
         }
         state.operations.push(operation);
-        let wake = may_wake && state.take_idle_reader();
+        let wake = may_wake && state.claim_idle_committer();
         drop(state);
         if wake {
             self.wake.notify_one();
@@ -119,11 +106,11 @@ impl OperationQueue {
         }
     }
 
-    /// Returns whether the caller must commit a round. If not, the thread that is committing takes
-    /// the queued operations next.
+    /// Returns whether the caller must commit a round. If not, the committer is busy, and takes the
+    /// queued operations next.
     pub(super) fn begin_inline_commit(&self, runtime: &Arc<Runtime>) -> bool {
         let mut state = self.state.lock();
-        if state.operations.is_empty() || !state.take_idle_reader() {
+        if state.operations.is_empty() || !state.claim_idle_committer() {
             return false;
         }
         state.inline_commit = Some(InlineCommit {
@@ -144,11 +131,11 @@ impl OperationQueue {
         // After a stall the commit thread is not waiting here. It looks at the queue when it is back.
         let has_stalled = commit.as_ref().is_some_and(|commit| commit.ended.is_some());
         if has_backlog {
-            state.reader = ReaderState::Backlog;
+            state.committer = CommitterState::Backlog;
         } else if !has_stalled && !state.has_work() {
-            state.reader = ReaderState::Idle;
+            state.committer = CommitterState::Idle;
         }
-        let wake = state.reader != ReaderState::Idle;
+        let wake = state.committer != CommitterState::Idle;
         drop(state);
         if wake {
             self.wake.notify_one();
@@ -162,10 +149,10 @@ impl OperationQueue {
         loop {
             if state.inline_commit.is_none() {
                 if state.has_work() {
-                    state.reader = ReaderState::Busy;
+                    state.committer = CommitterState::Busy;
                     return None;
                 }
-                state.reader = ReaderState::Idle;
+                state.committer = CommitterState::Idle;
             }
             if !state.is_watching {
                 self.wake.wait(&mut state);
@@ -186,7 +173,7 @@ impl OperationQueue {
         }
     }
 
-    /// Waits until the queue has an operation or is closed. For a reader that is a task.
+    /// Waits until the queue has an operation or is closed. For a committer that runs as a task.
     pub(super) async fn wait_until_filled(&self) {
         loop {
             {
@@ -194,7 +181,7 @@ impl OperationQueue {
                 if state.closed || !state.operations.is_empty() {
                     return;
                 }
-                state.reader = ReaderState::Idle;
+                state.committer = CommitterState::Idle;
             }
             self.task.notified().await;
         }
@@ -218,7 +205,7 @@ impl OperationQueue {
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         state.closed = true;
-        state.reader = ReaderState::Busy;
+        state.committer = CommitterState::Busy;
         let dropped = std::mem::take(&mut state.operations);
         drop(state);
         self.wake.notify_one();

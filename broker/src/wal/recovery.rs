@@ -12,8 +12,7 @@ use std::sync::Arc;
 
 use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
 
-use super::background::MAX_FILES_SYNCED_SINGLY;
-use super::file::all_folders;
+use super::file::{MAX_FILES_SYNCED_SINGLY, all_folders};
 use super::journal::ring::{self, ExistingFiles, JournalFile, MIN_FILE_BYTES, file_number};
 use super::journal::{self, ALIGNMENT, Entry, FileId, Position, Round};
 use super::{IoContext, WalError};

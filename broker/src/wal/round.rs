@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::deferred_writes::Slices;
 use super::file::WalFile;
-use super::queue::Completion;
+use super::messages::Completion;
 use super::{Append, Refusal, WalError};
 
 /// The appends of a round to one file.

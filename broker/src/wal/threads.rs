@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
-use super::background::BackgroundJob;
 use super::committer::{Committer, StepResult};
 use super::context::WalContext;
 use super::driver::WorkerContext;
-use super::queue::Operation;
+use super::messages::{BackgroundJob, Operation};
 use super::stats::add;
 use super::{OnFatal, WalError};
 

@@ -6,13 +6,12 @@
 //! writeback: only a sync pass frees the journal. Decision 21 has the figures.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 
-use super::background::MAX_FILES_SYNCED_SINGLY;
 use super::context::WalContext;
-use super::file::WalFile;
+use super::file::{MAX_FILES_SYNCED_SINGLY, WalFile};
 
 /// So many steps at the end of a file stay in the page cache. After a failover, consumers continue
 /// there.
@@ -20,57 +19,36 @@ const CACHED_STEPS: u64 = 8;
 
 static NOT_EVICTED: RateLimitedLog = RateLimitedLog::new("failed evictions from the page cache");
 
-/// The writeback state of a file.
-#[derive(Default)]
-pub(super) struct Writeback {
-    /// Whether a job waits. One is enough, because it writes all that the file has by then.
-    is_queued: AtomicBool,
-    keeps_cache: AtomicBool,
+/// Returns whether the committer must queue a job that calls `write_back`. Few jobs may wait,
+/// because a sync pass waits behind them, and writes many files faster.
+pub(super) fn request(context: &WalContext, file: &WalFile) -> bool {
+    let is_due = context.queued_writebacks.load(Ordering::Relaxed) < MAX_FILES_SYNCED_SINGLY
+        && file.writeback.try_mark_queued();
+    if is_due {
+        context.queued_writebacks.fetch_add(1, Ordering::Relaxed);
+    }
+    is_due
 }
 
-impl WalFile {
-    /// Leaves the file's pages to the kernel from now on, because they may be read. Without this
-    /// call, all but the newest are evicted after their writeback.
-    pub fn keep_cached(&self) {
-        // Written only when it changes, so that readers don't contend for the cache line.
-        if !self.writeback.keeps_cache.load(Ordering::Relaxed) {
-            self.writeback.keeps_cache.store(true, Ordering::Relaxed);
-        }
+/// Writes a file's dirty pages to the disk, and waits for that. Deferred writes stay deferred.
+pub(super) fn write_back(context: &WalContext, file: &WalFile) -> io::Result<()> {
+    context.queued_writebacks.fetch_sub(1, Ordering::Relaxed);
+    file.writeback.mark_started();
+    // A file is closed only after it was synced.
+    let Some(handle) = file.handle_if_open() else {
+        return Ok(());
+    };
+    let step_bytes = context.options.writeback_bytes;
+    let old_steps = (handle.len()? / step_bytes).saturating_sub(CACHED_STEPS);
+    if file.has_unsynced_writes() {
+        file.sync_exclusively(|| handle.sync_data())?;
     }
-}
-
-impl WalContext {
-    /// Returns whether the committer must queue a job that calls `write_back`. Few jobs may wait,
-    /// because a sync pass waits behind them, and writes many files faster.
-    pub(super) fn request_writeback(&self, file: &WalFile) -> bool {
-        let is_due = self.queued_writebacks.load(Ordering::Relaxed) < MAX_FILES_SYNCED_SINGLY
-            && !file.writeback.is_queued.swap(true, Ordering::AcqRel);
-        if is_due {
-            self.queued_writebacks.fetch_add(1, Ordering::Relaxed);
-        }
-        is_due
+    if !file.writeback.keeps_cache()
+        && let Err(error) = handle.evict_before(old_steps * step_bytes)
+        && let Some(line) = NOT_EVICTED.line()
+    {
+        let (path, left_out) = (file.path().display(), line.left_out());
+        tracing::warn!(%path, %error, left_out, "old records of a follower stay in the page cache");
     }
-
-    /// Writes a file's dirty pages to the disk, and waits for that. Deferred writes stay deferred.
-    pub(super) fn write_back(&self, file: &WalFile) -> io::Result<()> {
-        self.queued_writebacks.fetch_sub(1, Ordering::Relaxed);
-        file.writeback.is_queued.store(false, Ordering::Release);
-        // A file is closed only after it was synced.
-        let Some(handle) = file.handle_if_open() else {
-            return Ok(());
-        };
-        let step_bytes = self.options.writeback_bytes;
-        let old_steps = (handle.len()? / step_bytes).saturating_sub(CACHED_STEPS);
-        if file.has_unsynced_writes() {
-            file.sync_exclusively(|| handle.sync_data())?;
-        }
-        if !file.writeback.keeps_cache.load(Ordering::Relaxed)
-            && let Err(error) = handle.evict_before(old_steps * step_bytes)
-            && let Some(line) = NOT_EVICTED.line()
-        {
-            let (path, left_out) = (file.path().display(), line.left_out());
-            tracing::warn!(%path, %error, left_out, "old records of a follower stay in the page cache");
-        }
-        Ok(())
-    }
+    Ok(())
 }

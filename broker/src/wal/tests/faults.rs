@@ -395,7 +395,7 @@ fn run_steps(steps: &[Step], options: WalOptions) {
                 f.wal
                     .context
                     .queue
-                    .push(crate::wal::queue::Operation::SyncAll(done));
+                    .push(crate::wal::messages::Operation::SyncAll(done));
                 waiting.push(answer);
             }
             Step::Commit => drop(f.stepper.commit().expect("committed")),

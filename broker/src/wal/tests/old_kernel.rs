@@ -4,7 +4,7 @@ use chronik_base::io::disk::sim::Operation;
 
 use super::*;
 use crate::wal::WalError;
-use crate::wal::background::MAX_FILES_SYNCED_SINGLY;
+use crate::wal::file::MAX_FILES_SYNCED_SINGLY;
 
 const EIO: i32 = 5;
 

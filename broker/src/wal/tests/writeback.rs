@@ -5,7 +5,7 @@ use std::io;
 use chronik_base::io::disk::sim::Operation;
 
 use super::*;
-use crate::wal::background::MAX_FILES_SYNCED_SINGLY;
+use crate::wal::file::MAX_FILES_SYNCED_SINGLY;
 
 const STEP: usize = 1024;
 const EIO: i32 = 5;

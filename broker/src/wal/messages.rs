@@ -1,0 +1,53 @@
+//! The messages between the callers, the committer and the background thread.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
+
+use super::Append;
+use super::file::WalFile;
+use super::journal::Position;
+use super::journal::ring::JournalFile;
+
+/// Notifies a caller that its operation is complete. Dropped without a message if the WAL ends
+/// first.
+pub(super) type Completion = SyncSender<()>;
+
+/// A message to the committer.
+pub(super) enum Operation {
+    Append(Arc<WalFile>, Append),
+    Resume(Arc<WalFile>),
+    Retire(Arc<WalFile>, Completion),
+    SyncAll(Completion),
+    Shutdown(Completion),
+    JobFinished(JobResult),
+}
+
+/// A job for the background thread.
+pub(super) enum BackgroundJob {
+    Sync(SyncPass),
+    /// Writes a busy file's dirty pages to the disk, so that the next sync pass finds few.
+    WriteBack(Arc<WalFile>),
+    /// Creates a journal file with this path and size.
+    PrepareJournalFile(PathBuf, u64),
+    /// Creates the reserve file, which keeps disk space for deferred writes.
+    CreateReserveFile,
+}
+
+/// The result of a job.
+pub(super) enum JobResult {
+    Synced(SyncPass),
+    /// `None` if the disk is full, or no file descriptor is free.
+    Prepared(Option<JournalFile>),
+    /// The reserve file was created, or the disk is full, or no file descriptor is free.
+    ReserveFileCreated,
+}
+
+/// Syncs all files that have journal records before `upto`. Afterwards those records are spent:
+/// they need no replay.
+#[derive(Default)]
+pub(super) struct SyncPass {
+    pub(super) files: Vec<Arc<WalFile>>,
+    pub(super) upto: Position,
+    pub(super) waiters: Vec<Completion>,
+}
