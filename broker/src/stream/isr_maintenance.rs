@@ -73,7 +73,7 @@ async fn complete_proposal(
     plane: &dyn MetadataPlane,
     proposal: AlterPartition,
 ) {
-    while partition.is_open(&proposal) {
+    while partition.is_proposal_open(&proposal) {
         let reply = plane.propose(Command::AlterPartition(proposal.clone()));
         #[cfg(any(test, feature = "testing"))]
         let reply = crate::planted_bugs::with_lost_replies(reply);
@@ -82,7 +82,7 @@ async fn complete_proposal(
             Ok(Outcome::Refused { why, index }) => {
                 partitions.applied(index).await;
                 tracing::info!(topic = %partition.topic(), partition = %partition.index(), %why, "a change of the ISR was refused");
-                partition.withdraw(&proposal);
+                partition.withdraw_proposal(&proposal);
                 return;
             }
             Ok(_) => {
@@ -97,7 +97,7 @@ async fn complete_proposal(
                     crate::planted_bugs::PlantedBug::LostReplyIsRefusal,
                 ) =>
             {
-                partition.withdraw(&proposal);
+                partition.withdraw_proposal(&proposal);
                 return;
             }
             Err(error) => {
@@ -205,7 +205,9 @@ mod tests {
         let epoch = plane.image().node(FOLLOWER).expect("registered").epoch;
         for led in &led {
             let offsets = FollowerOffsets::flushed_to(chronik_base::ids::Offset::FIRST);
-            node_0.partitions.acked(*led, FOLLOWER, epoch, offsets);
+            node_0
+                .partitions
+                .on_follower_ack(*led, FOLLOWER, epoch, offsets);
         }
         let start = tokio::time::Instant::now();
         let clock = Arc::new(SystemClock::start());
@@ -238,7 +240,7 @@ mod tests {
                 maintain_isrs(node_0.partitions.clone(), plane.clone(), clock, FOR_EVER);
             let joined = async {
                 let epoch = plane.image().node(FOLLOWER).expect("registered").epoch;
-                node_0.partitions.acked(
+                node_0.partitions.on_follower_ack(
                     led,
                     FOLLOWER,
                     epoch,

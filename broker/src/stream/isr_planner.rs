@@ -112,7 +112,12 @@ impl IsrPlanner {
 
     /// A follower acknowledged everything below `end`. Returns whether its broker epoch changed:
     /// then its acknowledgements before do not count any more.
-    pub(super) fn acked(&mut self, node: NodeId, epoch: BrokerEpoch, end: Offset) -> bool {
+    pub(super) fn on_follower_ack(
+        &mut self,
+        node: NodeId,
+        epoch: BrokerEpoch,
+        end: Offset,
+    ) -> bool {
         let Some(follower) = self.follower_mut(node) else {
             return false;
         };
@@ -123,7 +128,7 @@ impl IsrPlanner {
 
     /// A follower's disk is full, so the follower leaves the ISR at once (rule 16). `flushed_end`
     /// is the leader's.
-    pub(super) fn follower_is_full(&mut self, node: NodeId, flushed_end: Offset) {
+    pub(super) fn on_follower_disk_full(&mut self, node: NodeId, flushed_end: Offset) {
         if let Some(follower) = self.follower_mut(node) {
             follower.full_until = Some(flushed_end);
         }
@@ -237,13 +242,13 @@ impl IsrPlanner {
     }
 
     /// Whether the outcome of the proposal that is based on this partition epoch is still unknown.
-    pub(super) fn is_open(&self, based_on: PartitionEpoch) -> bool {
+    pub(super) fn is_proposal_open(&self, based_on: PartitionEpoch) -> bool {
         self.proposed == Some(based_on)
     }
 
     /// Ends a proposal that never took effect: it was refused, and this node's metadata is as new
     /// as the refusal.
-    pub(super) fn withdraw(&mut self, based_on: PartitionEpoch) {
+    pub(super) fn withdraw_proposal(&mut self, based_on: PartitionEpoch) {
         if self.proposed == Some(based_on) {
             self.proposed = None;
         }
@@ -346,7 +351,7 @@ mod tests {
 
         fn ack(&mut self, id: i32, end: i64) {
             self.planner
-                .acked(node(id), alive(node(id)).expect("alive"), at(end));
+                .on_follower_ack(node(id), alive(node(id)).expect("alive"), at(end));
             self.isr.flushed(node(id), at(end));
         }
 
@@ -379,7 +384,9 @@ mod tests {
     #[test]
     fn rule_7_a_follower_joins_in_its_current_registration_only() {
         let mut leader = TestLeader::new(&[0]);
-        leader.planner.acked(node(1), BrokerEpoch::new(7), at(0));
+        leader
+            .planner
+            .on_follower_ack(node(1), BrokerEpoch::new(7), at(0));
         leader.isr.flushed(node(1), at(0));
         assert_eq!(
             leader.next_proposal(0),
@@ -389,7 +396,7 @@ mod tests {
         assert!(
             leader
                 .planner
-                .acked(node(1), alive(node(1)).expect("alive"), at(0)),
+                .on_follower_ack(node(1), alive(node(1)).expect("alive"), at(0)),
             "its acknowledgements from before are forgotten"
         );
         assert_eq!(leader.next_proposal(0), Some(vec![0, 1]));
@@ -473,7 +480,7 @@ mod tests {
         let mut leader = TestLeader::new(&[0, 1, 2]);
         leader.tick(0);
         leader.log_end = 5;
-        leader.planner.follower_is_full(node(2), at(5));
+        leader.planner.on_follower_disk_full(node(2), at(5));
         assert_eq!(leader.next_proposal(0), Some(vec![0, 1]));
         leader
             .isr
@@ -526,13 +533,16 @@ mod tests {
         let from = PartitionEpoch::new(4);
         leader.planner.open_proposal(from);
         assert_eq!(leader.next_proposal(0), None);
-        leader.planner.withdraw(PartitionEpoch::new(3));
-        assert!(leader.planner.is_open(from), "that was another proposal");
-        leader.planner.withdraw(from);
+        leader.planner.withdraw_proposal(PartitionEpoch::new(3));
+        assert!(
+            leader.planner.is_proposal_open(from),
+            "that was another proposal"
+        );
+        leader.planner.withdraw_proposal(from);
         assert_eq!(leader.next_proposal(0), Some(vec![0, 1]));
         leader.planner.open_proposal(from);
         leader.planner.commit(&[node(0), node(1), node(2)]);
-        assert!(!leader.planner.is_open(from));
+        assert!(!leader.planner.is_proposal_open(from));
         assert_eq!(leader.next_proposal(0), Some(vec![0, 1]));
     }
 

@@ -267,7 +267,7 @@ pub trait LeaderReplicas: Send + Sync + 'static {
 
     /// Records a follower's acknowledgement. The link has checked that it belongs to the session on
     /// its own connection (rule 5).
-    fn acked(
+    fn on_follower_ack(
         &self,
         led: LedPartition,
         follower: NodeId,
@@ -277,5 +277,5 @@ pub trait LeaderReplicas: Send + Sync + 'static {
 
     /// A follower's session ended, either with its connection or with a reason. A follower whose
     /// disk is full leaves the ISR at once (rule 16).
-    fn session_ended(&self, led: LedPartition, follower: NodeId, reason: Option<&RejectReason>);
+    fn on_session_end(&self, led: LedPartition, follower: NodeId, reason: Option<&RejectReason>);
 }

@@ -280,7 +280,7 @@ mod tests {
         broker
             .node
             .partitions
-            .acked(led, NodeId::new(1), BrokerEpoch::new(5), extent);
+            .on_follower_ack(led, NodeId::new(1), BrokerEpoch::new(5), extent);
     }
 
     /// Starts a deletion and polls it once. Returns `None` if there is no response yet.

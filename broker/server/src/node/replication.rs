@@ -125,7 +125,7 @@ async fn report_lost_followers(
             Some(Err(RecvError::Lagged(_))) => {}
             Some(Ok(node)) => {
                 raft.suspect(node);
-                controller.connection_closed(node);
+                controller.on_connection_closed(node);
             }
         }
     }

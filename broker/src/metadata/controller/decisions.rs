@@ -138,20 +138,26 @@ impl Controller {
     }
 
     /// A connection from the node closed, so it may be dead.
-    pub fn connection_closed(&mut self, node: NodeId) {
-        self.sessions.connection_closed(node);
+    pub fn on_connection_closed(&mut self, node: NodeId) {
+        self.sessions.on_connection_closed(node);
     }
 
     /// Handles the result of a probe.
-    pub fn probed(&mut self, node: NodeId, epoch: BrokerEpoch, result: ProbeResult, now: Duration) {
-        self.sessions.probed(node, epoch, result, now);
+    pub fn on_probe_result(
+        &mut self,
+        node: NodeId,
+        epoch: BrokerEpoch,
+        result: ProbeResult,
+        now: Duration,
+    ) {
+        self.sessions.on_probe_result(node, epoch, result, now);
     }
 
     /// A proposal has ended. If its task is still necessary, it is proposed again.
-    pub fn proposal_finished(&mut self, task: ControllerTask, now: Duration) {
+    pub fn on_proposal_finished(&mut self, task: ControllerTask, now: Duration) {
         self.pending_tasks.remove(&task);
         if let ControllerTask::CheckQuorum(node) = task {
-            self.stalled_disks.quorum_checked(node, now);
+            self.stalled_disks.on_quorum_checked(node, now);
         }
     }
 

@@ -82,9 +82,9 @@ impl ControllerService {
 
     /// Reports that a connection from the node closed, so it may be dead. Ignored unless this node
     /// leads.
-    pub fn connection_closed(&self, node: NodeId) {
+    pub fn on_connection_closed(&self, node: NodeId) {
         if let Some(controller) = self.controller.lock().as_mut() {
-            controller.connection_closed(node);
+            controller.on_connection_closed(node);
             self.wake.notify_one();
         }
     }
@@ -153,7 +153,7 @@ impl ControllerService {
                     self.handle_result(ended.expect("no task panics, and none is aborted while the set is alive"));
                 }
                 node = lost.recv() => match node {
-                    Ok(node) => self.with_controller(|controller, _| controller.connection_closed(node)),
+                    Ok(node) => self.with_controller(|controller, _| controller.on_connection_closed(node)),
                     // The session timeouts cover the missed nodes.
                     Err(broadcast::error::RecvError::Lagged(_)) => {}
                     Err(broadcast::error::RecvError::Closed) => return None,
@@ -211,7 +211,9 @@ impl ControllerService {
         match ended {
             TaskResult::Probed(node, epoch, result) => {
                 tracing::debug!(node = node.get(), ?result, "probed a node");
-                self.with_controller(|controller, now| controller.probed(node, epoch, result, now));
+                self.with_controller(|controller, now| {
+                    controller.on_probe_result(node, epoch, result, now);
+                });
             }
             // The term is over. `run_term` will return as soon as it sees the new leadership.
             TaskResult::Proposed(_, Err(ProposeError::LeaderChanged)) => {}
@@ -221,7 +223,7 @@ impl ControllerService {
                 // be proposed again.
                 self.with_controller(|controller, now| {
                     controller.update_image(self.plane.image(), now);
-                    controller.proposal_finished(task, now);
+                    controller.on_proposal_finished(task, now);
                 });
             }
         }

@@ -186,7 +186,7 @@ impl HeartbeatSessions {
     }
 
     /// A connection from the node closed, so it should be probed.
-    pub fn connection_closed(&mut self, node: NodeId) {
+    pub fn on_connection_closed(&mut self, node: NodeId) {
         if let Some(session) = self.nodes.get_mut(&node) {
             session.probe = match session.probe {
                 ProbeState::InFlight | ProbeState::InFlightRepeat => ProbeState::InFlightRepeat,
@@ -196,7 +196,13 @@ impl HeartbeatSessions {
         }
     }
 
-    pub fn probed(&mut self, node: NodeId, epoch: BrokerEpoch, result: ProbeResult, now: Duration) {
+    pub fn on_probe_result(
+        &mut self,
+        node: NodeId,
+        epoch: BrokerEpoch,
+        result: ProbeResult,
+        now: Duration,
+    ) {
         let local = self.nodes.get(&self.local);
         let waits_for_disk = local.is_some_and(|session| !session.disk.answers());
         let Some(session) = self

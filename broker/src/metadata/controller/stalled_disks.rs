@@ -86,7 +86,7 @@ impl StalledDisks {
         });
     }
 
-    pub(super) fn quorum_checked(&mut self, node: NodeId, now: Duration) {
+    pub(super) fn on_quorum_checked(&mut self, node: NodeId, now: Duration) {
         let Some(Step::CheckingQuorum { since }) = self.steps.get(&node) else {
             return;
         };

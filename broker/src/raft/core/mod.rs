@@ -314,7 +314,7 @@ impl<W> RaftCore<W> {
     /// To be called when a peer is known to be dead. If it was the leader, this node no longer
     /// waits for the leader's lease to expire. With `check_quorum` a node that has a leader ignores
     /// all candidates, so the nodes that know of the leader's death must drop it first.
-    pub fn peer_died(&mut self, node: NodeId) {
+    pub fn on_peer_death(&mut self, node: NodeId) {
         let raft = &mut self.raw.raft;
         if raft.leader_id != RaftId::of(node).0 || node == self.node {
             return;

@@ -119,7 +119,7 @@ impl Partition {
             Ok(Offloadable::NeedsOffload(records)) => Ok(Offloadable::NeedsOffload(records)),
             Err(error) => {
                 if error == AppendError::DiskFull {
-                    self.leader_is_full(&mut self.state.lock());
+                    self.on_disk_full(&mut self.state.lock());
                 }
                 Err(error.into())
             }

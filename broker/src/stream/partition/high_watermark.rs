@@ -111,7 +111,7 @@ impl LogListener for Partition {
             state.lost_appends += 1;
             state.awaiting_flush.take_from(from, &mut due.disk_full);
             state.awaiting_commit.take_from(from, &mut due.disk_full);
-            self.leader_is_full(&mut state);
+            self.on_disk_full(&mut state);
             match &mut state.role {
                 Role::Leader(leader) => {
                     leader.epoch_start = leader.epoch_start.min(from);

@@ -201,7 +201,7 @@ impl Partition {
     }
 
     /// Records what a follower has on its disk. `follower_epoch` is its broker epoch.
-    pub(in crate::stream) fn acked(
+    pub(in crate::stream) fn on_follower_ack(
         &self,
         epoch: LeaderEpoch,
         follower: NodeId,
@@ -218,7 +218,10 @@ impl Partition {
             // arrives in between must count in full, because the follower will not repeat it.
             let log = self.log.offsets();
             let end = offsets.flushed_end.min(log.flushed_end);
-            if leader.isr_planner.acked(follower, follower_epoch, end) {
+            if leader
+                .isr_planner
+                .on_follower_ack(follower, follower_epoch, end)
+            {
                 leader.isr.reset(follower);
             }
             leader.isr.flushed(follower, end);
@@ -237,7 +240,7 @@ impl Partition {
     }
 
     /// The leader's disk is full, so another replica should lead.
-    pub(super) fn leader_is_full(&self, state: &mut ReplicaState) {
+    pub(super) fn on_disk_full(&self, state: &mut ReplicaState) {
         if let Some(leader) = state.leader_mut() {
             leader.isr_planner.set_leader_is_full(true);
             self.signals.request_isr_check(self.id);
@@ -245,7 +248,7 @@ impl Partition {
     }
 
     /// A follower's session ended, either with its connection or with a reason.
-    pub(in crate::stream) fn session_ended(
+    pub(in crate::stream) fn on_session_end(
         &self,
         epoch: LeaderEpoch,
         follower: NodeId,
@@ -258,7 +261,9 @@ impl Partition {
             // Not the log end: the leader's own disk may refuse what is not flushed yet, and then
             // the follower could never reach it.
             let flushed_end = self.log.offsets().flushed_end;
-            leader.isr_planner.follower_is_full(follower, flushed_end);
+            leader
+                .isr_planner
+                .on_follower_disk_full(follower, flushed_end);
             self.signals.request_isr_check(self.id);
         }
     }
@@ -339,25 +344,34 @@ impl Partition {
     }
 
     /// Whether the outcome of a proposal is still unknown here.
-    pub(in crate::stream) fn is_open(&self, proposal: &AlterPartition) -> bool {
+    pub(in crate::stream) fn is_proposal_open(&self, proposal: &AlterPartition) -> bool {
         self.state
             .lock()
             .leader_in(proposal.leader_epoch)
-            .is_ok_and(|leader| leader.isr_planner.is_open(proposal.partition_epoch))
+            .is_ok_and(|leader| {
+                leader
+                    .isr_planner
+                    .is_proposal_open(proposal.partition_epoch)
+            })
     }
 
     /// Ends a proposal that never took effect: it was refused, and this node has applied the image
     /// that the refusal refers to (rule 6).
-    pub(in crate::stream) fn withdraw(&self, proposal: &AlterPartition) {
+    pub(in crate::stream) fn withdraw_proposal(&self, proposal: &AlterPartition) {
         let due = {
             let mut state = self.state.lock();
             let Ok(leader) = state.leader_in(proposal.leader_epoch) else {
                 return;
             };
-            if !leader.isr_planner.is_open(proposal.partition_epoch) {
+            if !leader
+                .isr_planner
+                .is_proposal_open(proposal.partition_epoch)
+            {
                 return;
             }
-            leader.isr_planner.withdraw(proposal.partition_epoch);
+            leader
+                .isr_planner
+                .withdraw_proposal(proposal.partition_epoch);
             leader.isr.propose(&[]);
             self.advance_leader(&mut state)
         };

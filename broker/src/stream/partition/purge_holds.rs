@@ -144,7 +144,7 @@ mod tests {
     fn acknowledge(partition: &Partition, end: i64) {
         let offsets = FollowerOffsets::flushed_to(Offset::new(end));
         let epoch = partition.led_epoch().expect("it leads");
-        partition.acked(epoch, FOLLOWER, BrokerEpoch::new(1), offsets);
+        partition.on_follower_ack(epoch, FOLLOWER, BrokerEpoch::new(1), offsets);
     }
 
     #[test]

@@ -174,7 +174,7 @@ fn rule_6_a_registration_that_is_known_already_ends_no_proposal() {
     let follower = NodeId::new(1);
     let known = registration(1, &[0, 1], &[0]);
     lead(&partition, &known);
-    partition.acked(
+    partition.on_follower_ack(
         known.leader_epoch,
         follower,
         BrokerEpoch::FIRST,
@@ -189,7 +189,7 @@ fn rule_6_a_registration_that_is_known_already_ends_no_proposal() {
     let is_open = |partition: &Partition| {
         let mut state = partition.state.lock();
         let leader = state.leader_mut().expect("it leads");
-        leader.isr_planner.is_open(known.partition_epoch)
+        leader.isr_planner.is_proposal_open(known.partition_epoch)
     };
     propose(&partition);
     lead(&partition, &known);
@@ -219,7 +219,7 @@ fn rule_7_a_follower_that_has_all_that_the_leader_has_flushed_does_not_lag() {
     lead(&partition, &registration);
     append(&partition, Acks::Leader, 2).expect("it is accepted");
     node.flush();
-    partition.acked(
+    partition.on_follower_ack(
         registration.leader_epoch,
         follower,
         BrokerEpoch::FIRST,
@@ -284,7 +284,7 @@ fn no_consumer_is_sent_to_a_follower_out_of_sync() {
     node.flush();
     for follower in [1, 2] {
         let offsets = FollowerOffsets::flushed_to(Offset::new(2));
-        partition.acked(
+        partition.on_follower_ack(
             led.leader_epoch,
             NodeId::new(follower),
             BrokerEpoch::FIRST,
@@ -312,7 +312,7 @@ fn a_leader_that_goes_on_in_the_next_epoch_acknowledges_what_it_took_before() {
     assert_eq!(waiter.outcomes(), []);
     node.flush();
     assert_eq!(waiter.outcomes(), acknowledged(&[0]));
-    partition.acked(
+    partition.on_follower_ack(
         moved.leader_epoch,
         NodeId::new(1),
         BrokerEpoch::FIRST,
@@ -396,7 +396,7 @@ fn an_acknowledgement_counts_whole_though_it_overtakes_the_word_of_the_leaders_o
     append_with_waiter(&partition, Acks::All, &waiter, 0);
     partition.log().set_listener(Weak::<Partition>::new());
     node.flush();
-    partition.acked(
+    partition.on_follower_ack(
         led.leader_epoch,
         NodeId::new(1),
         BrokerEpoch::FIRST,
@@ -417,12 +417,12 @@ fn a_follower_that_was_full_joins_though_the_leaders_disk_refuses_what_was_next(
     node.flush();
     append(&partition, Acks::Leader, 1).expect("it is accepted");
     let follower = NodeId::new(1);
-    partition.session_ended(led.leader_epoch, follower, Some(&RejectReason::DiskFull));
+    partition.on_session_end(led.leader_epoch, follower, Some(&RejectReason::DiskFull));
     node.disk.set_capacity(Some(0));
     node.flush();
     assert_eq!(partition.offsets().log_end.get(), 2, "it was refused");
     node.disk.set_capacity(None);
-    partition.acked(
+    partition.on_follower_ack(
         led.leader_epoch,
         follower,
         BrokerEpoch::FIRST,

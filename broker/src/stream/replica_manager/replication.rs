@@ -133,7 +133,7 @@ impl LeaderReplicas for ReplicaManager {
         self.leader(led)?.leader_offsets(led.epoch)
     }
 
-    fn acked(
+    fn on_follower_ack(
         &self,
         led: LedPartition,
         follower: NodeId,
@@ -141,13 +141,13 @@ impl LeaderReplicas for ReplicaManager {
         offsets: FollowerOffsets,
     ) {
         if let Ok(partition) = self.leader(led) {
-            partition.acked(led.epoch, follower, follower_epoch, offsets);
+            partition.on_follower_ack(led.epoch, follower, follower_epoch, offsets);
         }
     }
 
-    fn session_ended(&self, led: LedPartition, follower: NodeId, reason: Option<&RejectReason>) {
+    fn on_session_end(&self, led: LedPartition, follower: NodeId, reason: Option<&RejectReason>) {
         if let Ok(partition) = self.leader(led) {
-            partition.session_ended(led.epoch, follower, reason);
+            partition.on_session_end(led.epoch, follower, reason);
         }
     }
 }

@@ -531,7 +531,7 @@ fn a_leader_whose_disk_is_full_gives_the_partition_to_a_follower_that_has_all_of
         "the follower lacks records that are on the leader's disk"
     );
     let epoch = node.plane.image().node(OTHER).expect("registered").epoch;
-    partition.acked(
+    partition.on_follower_ack(
         LeaderEpoch::FIRST,
         OTHER,
         epoch,
@@ -722,7 +722,7 @@ fn propose_to_join(node: &TestNode, partition: &Partition) -> AlterPartition {
         .node(NodeId::new(1))
         .expect("it is registered")
         .epoch;
-    partition.acked(
+    partition.on_follower_ack(
         led.epoch,
         NodeId::new(1),
         epoch,
@@ -742,7 +742,10 @@ fn a_change_of_an_isr_does_not_copy_the_topics_replicas() {
     let partition = node.partitions.get(&changed).expect("it was created");
     let proposal = propose_to_join(&node, &partition);
     node.command(Command::AlterPartition(proposal.clone()));
-    assert!(!partition.is_open(&proposal), "the change is applied");
+    assert!(
+        !partition.is_proposal_open(&proposal),
+        "the change is applied"
+    );
     assert!(Arc::ptr_eq(&before, &replicas()));
 }
 
@@ -767,7 +770,7 @@ fn rule_6_a_snapshot_in_which_a_partition_has_not_changed_ends_no_proposal_of_it
         .apply(&image)
         .expect("the image can be applied");
     assert!(
-        partition.is_open(&proposal),
+        partition.is_proposal_open(&proposal),
         "Raft may have committed the proposal after the snapshot"
     );
     append(&partition, batch(1), Acks::All).expect("it is accepted");

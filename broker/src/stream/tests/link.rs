@@ -109,7 +109,7 @@ impl Link {
         } else {
             None
         };
-        self.leaders.session_ended(self.led, self.follower, reason);
+        self.leaders.on_session_end(self.led, self.follower, reason);
     }
 
     pub(super) fn step(&mut self, members: &[Member]) {
@@ -214,7 +214,7 @@ impl Link {
         let ack = self.acks.0.lock().flushed.pop_front();
         if let Some((_, offsets)) = ack.filter(|(session, _)| *session == self.session) {
             self.leaders
-                .acked(self.led, self.follower, self.follower_epoch, offsets);
+                .on_follower_ack(self.led, self.follower, self.follower_epoch, offsets);
         }
         Stage::Streaming {
             next,

@@ -373,9 +373,9 @@ impl Cluster {
             };
             let applied = self.images[self.members[proposer].image_at].index();
             if proposal.refused_at.is_some_and(|index| applied >= index) {
-                replica.withdraw(&proposal.change);
+                replica.withdraw_proposal(&proposal.change);
             }
-            if replica.is_open(&proposal.change) {
+            if replica.is_proposal_open(&proposal.change) {
                 self.proposals.push(proposal);
             }
         }

@@ -31,7 +31,7 @@ impl GroupCoordinatorShard {
             }
             WriteCompletion::Nothing => {}
             WriteCompletion::Group { group, completion } => {
-                self.with_group(&group, now, |group, cx| {
+                self.with_classic_group(&group, now, |group, cx| {
                     group.complete_write(cx, completion, result);
                 });
             }
@@ -152,7 +152,7 @@ impl GroupCoordinatorShard {
         if result.is_ok() {
             self.groups.remove(group);
         } else {
-            self.with_group(group, now, ClassicGroup::abort_deletion);
+            self.with_classic_group(group, now, ClassicGroup::abort_deletion);
         }
         if let Some(reply) = reply {
             respond(

@@ -58,7 +58,7 @@ impl GroupCoordinatorShard {
         if self.has_too_many_waiting() {
             return respond(reply, refusal(ErrorCode::CoordinatorNotAvailable));
         }
-        let result = self.with_modern(id, false, now, call);
+        let result = self.with_modern_group(id, false, now, call);
         self.respond_when_committed(reply, result.unwrap_or_else(|error| refusal(error.code)));
     }
 }

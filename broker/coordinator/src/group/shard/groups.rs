@@ -54,7 +54,7 @@ impl GroupCoordinatorShard {
             return;
         }
         self.get_or_create(&id, now);
-        self.with_group(&id, now, |group, cx| group.join(cx, request, reply));
+        self.with_classic_group(&id, now, |group, cx| group.join(cx, request, reply));
         self.remove_if_unused(&id);
     }
 
@@ -67,7 +67,7 @@ impl GroupCoordinatorShard {
         let id = request.group.clone();
         match self.type_of(&id) {
             Some(GroupType::Classic) => {
-                self.with_group(&id, now, |group, cx| group.sync(cx, request, reply));
+                self.with_classic_group(&id, now, |group, cx| group.sync(cx, request, reply));
             }
             Some(GroupType::Consumer) => self.classic_request_to_consumer_group(
                 &id,
@@ -96,7 +96,7 @@ impl GroupCoordinatorShard {
                 |error| error,
             );
         }
-        let error = self.with_group(id, now, |group, cx| group.heartbeat(cx, request));
+        let error = self.with_classic_group(id, now, |group, cx| group.heartbeat(cx, request));
         respond(reply, error.unwrap_or(ErrorCode::UnknownMemberId));
     }
 
@@ -125,7 +125,7 @@ impl GroupCoordinatorShard {
         }
         let writes_before = self.writes.len();
         let response = self
-            .with_group(&id, now, |group, cx| group.leave(cx, members))
+            .with_classic_group(&id, now, |group, cx| group.leave(cx, members))
             .expect("checked above");
         if self.writes.len() == writes_before {
             respond(reply, response);
@@ -197,7 +197,7 @@ impl GroupCoordinatorShard {
         now: CurrentTime,
     ) {
         self.delete_modern(id, now);
-        self.with_group(id, now, ClassicGroup::begin_deletion);
+        self.with_classic_group(id, now, ClassicGroup::begin_deletion);
         let entry = &self.groups[id];
         let mut parts = split_deletion(id, entry.offsets.keys());
         let keys = parts.pop().unwrap_or_default();

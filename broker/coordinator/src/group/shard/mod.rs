@@ -139,7 +139,7 @@ impl GroupCoordinatorShard {
             .retain(|_, entry| entry.group.may_be_persisted() || !entry.offsets.is_empty());
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for id in &ids {
-            self.with_group(id, now, ClassicGroup::on_loaded);
+            self.with_classic_group(id, now, ClassicGroup::on_loaded);
             self.with_context(id, now, |group, cx| {
                 if let Group::Modern(group) = group {
                     group.on_loaded(cx);
@@ -163,8 +163,8 @@ impl GroupCoordinatorShard {
     }
 
     /// Calls a method of a classic group with the context that it needs, and queues the writes that
-    /// the group makes. `None` if there is no such group.
-    fn with_group<T>(
+    /// the group makes. `None` if there is no classic group with this id.
+    fn with_classic_group<T>(
         &mut self,
         id: &Arc<str>,
         now: CurrentTime,
@@ -353,7 +353,7 @@ impl CoordinatorShard for GroupCoordinatorShard {
                 });
                 continue;
             }
-            self.with_group(&id, now, |group, cx| group.on_timer(cx, timer))
+            self.with_classic_group(&id, now, |group, cx| group.on_timer(cx, timer))
                 .expect("the timers of a group are removed with it");
             self.remove_if_unused(&id);
         }

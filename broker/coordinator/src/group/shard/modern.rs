@@ -40,7 +40,7 @@ impl GroupCoordinatorShard {
         }
     }
 
-    /// Calls [`Self::with_modern`], and responds once the state that the call saw is committed.
+    /// Calls [`Self::with_modern_group`], and responds once the state that the call saw is committed.
     pub(super) fn write_modern<G: ReplayedGroup, T: Send + 'static>(
         &mut self,
         id: &Arc<str>,
@@ -49,13 +49,13 @@ impl GroupCoordinatorShard {
         reply: Reply<Result<T, GroupError>>,
         call: impl FnOnce(&mut G, &mut ModernContext<'_>) -> Result<T, GroupError>,
     ) {
-        let result = self.with_modern(id, create, now, call);
+        let result = self.with_modern_group(id, create, now, call);
         self.respond_when_committed(reply, result);
     }
 
     /// Calls a group of the type `G`, and queues its records. With `create`, a new group takes the
     /// place of a missing one or of an empty classic one, if the call writes a record.
-    pub(super) fn with_modern<G: ReplayedGroup, T>(
+    pub(super) fn with_modern_group<G: ReplayedGroup, T>(
         &mut self,
         id: &Arc<str>,
         create: bool,
@@ -129,7 +129,7 @@ impl GroupCoordinatorShard {
             });
         }
         if is_downgraded {
-            self.with_group(id, now, ClassicGroup::on_loaded);
+            self.with_classic_group(id, now, ClassicGroup::on_loaded);
         }
         Some(result)
     }

@@ -54,7 +54,7 @@ impl GroupCoordinatorShard {
             respond(reply, Err(error));
             return;
         }
-        self.with_group(&id, now, |group, cx| {
+        self.with_classic_group(&id, now, |group, cx| {
             group.renew_session_after_commit(cx, &member_id);
         });
         let (kind, transaction) = match transaction {

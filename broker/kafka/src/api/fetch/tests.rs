@@ -683,7 +683,7 @@ fn with_follower(broker: &TestBroker, end: i64) {
         partition: partition.id(),
         epoch: LeaderEpoch::new(1),
     };
-    broker.node.partitions.acked(
+    broker.node.partitions.on_follower_ack(
         led,
         NodeId::new(1),
         BrokerEpoch::new(5),

@@ -84,13 +84,13 @@ impl ControllerHarness {
                             .copied()
                             .unwrap_or(ProbeResult::Silent);
                         self.controller
-                            .probed(node.id, node.epoch, result, self.now);
+                            .on_probe_result(node.id, node.epoch, result, self.now);
                     }
                     ControllerAction::Propose(task, command) => {
                         self.cluster.apply(command.clone());
                         self.proposed.push(command);
                         self.controller.update_image(self.cluster.image(), self.now);
-                        self.controller.proposal_finished(task, self.now);
+                        self.controller.on_proposal_finished(task, self.now);
                     }
                 }
             }
@@ -196,11 +196,11 @@ fn a_closed_connection_and_nobody_listening_is_death_at_once() {
     harness.probe_results =
         BTreeMap::from([(1, ProbeResult::Answered), (2, ProbeResult::Answered)]);
     harness.run_until_idle();
-    harness.controller.connection_closed(NodeId::new(1));
+    harness.controller.on_connection_closed(NodeId::new(1));
     harness.run_until_idle();
     assert!(!harness.fenced(1), "only the connection is gone");
     harness.probe_results.insert(1, ProbeResult::Refused);
-    harness.controller.connection_closed(NodeId::new(1));
+    harness.controller.on_connection_closed(NodeId::new(1));
     harness.run_until_idle();
     assert!(harness.fenced(1) && !harness.fenced(2));
 }
@@ -1005,10 +1005,10 @@ fn a_task_is_proposed_once_at_a_time() {
     };
     let epoch = cluster.epoch(1);
     controller.next_actions(ms(0));
-    controller.probed(NodeId::new(1), epoch, ProbeResult::Refused, ms(10));
+    controller.on_probe_result(NodeId::new(1), epoch, ProbeResult::Refused, ms(10));
     assert_eq!(fences(controller.next_actions(ms(20))), 1);
     assert_eq!(fences(controller.next_actions(ms(40))), 0);
-    controller.proposal_finished(ControllerTask::Fence(NodeId::new(1)), Duration::ZERO);
+    controller.on_proposal_finished(ControllerTask::Fence(NodeId::new(1)), Duration::ZERO);
     assert_eq!(
         fences(controller.next_actions(ms(60))),
         1,

@@ -112,7 +112,7 @@ fn a_stall_that_has_also_held_up_the_raft_log_fences_nobody() {
             panic!("{actions:?}");
         };
         assert_eq!(task, ControllerTask::CheckQuorum(NodeId::new(1)));
-        harness.controller.proposal_finished(task, harness.now);
+        harness.controller.on_proposal_finished(task, harness.now);
         harness.pass_with(later_ms, &states);
         assert!(!harness.fenced(1), "its disk may return a little later");
         harness.pass_with(2_000, &states);

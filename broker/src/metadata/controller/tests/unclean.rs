@@ -121,7 +121,7 @@ fn a_node_that_is_being_fenced_is_no_reason_for_an_unclean_election() {
     let mut controller = Controller::new(NodeId::new(0), options, cluster.image(), ms(0));
     controller.next_actions(ms(0));
     for id in [1, 2] {
-        controller.probed(
+        controller.on_probe_result(
             NodeId::new(id),
             cluster.epoch(id),
             ProbeResult::Refused,
@@ -131,7 +131,7 @@ fn a_node_that_is_being_fenced_is_no_reason_for_an_unclean_election() {
     assert_eq!(controller.next_actions(ms(20)).len(), 2, "both are dead");
     cluster.fence(1);
     controller.update_image(cluster.image(), ms(30));
-    controller.proposal_finished(ControllerTask::Fence(NodeId::new(1)), Duration::ZERO);
+    controller.on_proposal_finished(ControllerTask::Fence(NodeId::new(1)), Duration::ZERO);
     assert_eq!(
         controller.next_actions(ms(60)),
         [],

@@ -229,7 +229,7 @@ fn lead_until_own_demotion(command: fn(NodeId, Uuid) -> Command) -> (Group, i32)
             .cores
             .get_mut(&node)
             .expect("running")
-            .peer_died(NodeId::new(old));
+            .on_peer_death(NodeId::new(old));
         group.process(node);
     }
     for round in 0.. {

@@ -24,7 +24,7 @@ fn trap_with_check_quorum_candidates_are_ignored_unless_the_leaders_death_was_ve
                     .cores
                     .get_mut(&node)
                     .expect("running")
-                    .peer_died(NodeId::new(dead));
+                    .on_peer_death(NodeId::new(dead));
                 group.process(node);
             }
         }
@@ -56,7 +56,7 @@ fn suspecting_a_leader_that_others_hear_costs_no_election() {
         .cores
         .get_mut(&mistaken)
         .expect("running")
-        .peer_died(NodeId::new(leader));
+        .on_peer_death(NodeId::new(leader));
     for _ in 0..3 * ELECTION_TICKS {
         group.process(mistaken);
         group.tick_all();

@@ -208,7 +208,13 @@ impl LeaderReplicas for FakeLeaders {
         self.with_log(led, |log| log.offsets())
     }
 
-    fn acked(&self, led: LedPartition, follower: NodeId, _: BrokerEpoch, offsets: FollowerOffsets) {
+    fn on_follower_ack(
+        &self,
+        led: LedPartition,
+        follower: NodeId,
+        _: BrokerEpoch,
+        offsets: FollowerOffsets,
+    ) {
         let flushed_end = offsets.flushed_end;
         let _ = self.with_log(led, |log| {
             let before = log.offsets();
@@ -227,7 +233,7 @@ impl LeaderReplicas for FakeLeaders {
         self.events.send_modify(|events| events.push(event));
     }
 
-    fn session_ended(&self, led: LedPartition, follower: NodeId, reason: Option<&RejectReason>) {
+    fn on_session_end(&self, led: LedPartition, follower: NodeId, reason: Option<&RejectReason>) {
         let event = LeaderEvent::Lost(
             led.partition.partition.get(),
             follower.get(),

@@ -242,7 +242,7 @@ impl SessionManager {
             current.backoff = Backoff::default();
             self.in_flight -= newly_acked;
         }
-        self.leaders.acked(
+        self.leaders.on_follower_ack(
             current.led,
             self.follower.node,
             self.follower.epoch,
@@ -269,7 +269,7 @@ impl SessionManager {
         );
         self.back_off(partition, now);
         self.leaders
-            .session_ended(led, self.follower.node, Some(reason));
+            .on_session_end(led, self.follower.node, Some(reason));
     }
 
     /// Ends a session, and schedules the next one.
@@ -326,7 +326,7 @@ impl Drop for SessionManager {
     fn drop(&mut self) {
         while let Some((&partition, _)) = self.sessions.first_key_value() {
             let led = self.close(partition).expect("the session was just found");
-            self.leaders.session_ended(led, self.follower.node, None);
+            self.leaders.on_session_end(led, self.follower.node, None);
         }
     }
 }
