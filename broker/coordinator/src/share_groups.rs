@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_base::ids::{TopicId, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_protocol::ErrorCode;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -32,8 +32,9 @@ pub struct ShareGroups {
 /// How far a group is in a partition.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ShareOffset {
-    pub start_offset: Option<i64>,
-    pub leader_epoch: i32,
+    pub start_offset: Option<Offset>,
+    /// `None` if the group has no state for the partition.
+    pub leader_epoch: Option<LeaderEpoch>,
     /// `None` without a start offset, and while the partition has no leader.
     pub lag: Option<i64>,
 }
@@ -161,8 +162,8 @@ impl ShareGroups {
             let done = stored.state.delivery_complete_count();
             Ok(ShareOffset {
                 start_offset,
-                leader_epoch: stored.leader_epoch,
-                lag: range.map(|(start, end)| (end - start - done).max(0)),
+                leader_epoch: Some(stored.leader_epoch),
+                lag: range.map(|(start, end)| (end.get() - start.get() - done).max(0)),
             })
         })
         .await

@@ -17,7 +17,7 @@ mod state;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::{LeaderEpoch, NodeId, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset, TopicPartition};
 use chronik_config::Settings;
 use chronik_core::metadata::ClusterVersion;
 pub use chronik_core::metadata::topic_names::SHARE_STATE_TOPIC;
@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 
 pub use self::shard::StoredState;
 use self::shard::{ShareCoordinatorShard, ShareRequest, StateOperation, StateResult};
-pub use self::state::{RecordState, SharePartitionKey, ShareState, StateBatch};
+pub use self::state::{RecordState, SharePartitionKey, ShareState, StateBatch, StateEpoch};
 use super::context::CoordinatorContext;
 use super::internal_topic::{InternalTopic, segment_bytes};
 use super::runtime::CoordinatorRuntime;
@@ -80,7 +80,7 @@ impl ShareCoordinator {
     pub async fn initialize(
         &self,
         key: &SharePartitionKey,
-        start_offset: Option<i64>,
+        start_offset: Option<Offset>,
     ) -> Result<(), ErrorCode> {
         self.call(key, StateOperation::Initialize { start_offset })
             .await
@@ -91,7 +91,7 @@ impl ShareCoordinator {
     pub async fn reset(
         &self,
         key: &SharePartitionKey,
-        start_offset: Option<i64>,
+        start_offset: Option<Offset>,
     ) -> Result<(), ErrorCode> {
         self.initialize(key, start_offset).await?;
         self.replace(key, |state_epoch| StateOperation::Reset {
@@ -111,7 +111,7 @@ impl ShareCoordinator {
     async fn replace(
         &self,
         key: &SharePartitionKey,
-        operation: impl Fn(i32) -> StateOperation,
+        operation: impl Fn(StateEpoch) -> StateOperation,
     ) -> Result<(), ErrorCode> {
         for _ in 0..MAX_REPLACE_ATTEMPTS {
             let Some(stored) = self.describe(key).await? else {
@@ -138,7 +138,6 @@ impl ShareCoordinator {
         key: &SharePartitionKey,
         leader_epoch: LeaderEpoch,
     ) -> Result<Option<StoredState>, ErrorCode> {
-        let leader_epoch = leader_epoch.get();
         self.call(key, StateOperation::Read { leader_epoch }).await
     }
 
@@ -146,11 +145,10 @@ impl ShareCoordinator {
     pub async fn write(
         &self,
         key: &SharePartitionKey,
-        state_epoch: i32,
+        state_epoch: StateEpoch,
         leader_epoch: LeaderEpoch,
         change: ShareState,
     ) -> Result<(), ErrorCode> {
-        let leader_epoch = leader_epoch.get();
         self.call(
             key,
             StateOperation::Write {
@@ -198,7 +196,7 @@ impl ShareCoordinator {
     }
 
     /// Asks the leader of a partition for its high watermark. `None` if no leader knows it now.
-    pub async fn high_watermark(&self, partition: TopicPartition) -> Option<i64> {
+    pub async fn high_watermark(&self, partition: TopicPartition) -> Option<Offset> {
         let leader = self
             .context
             .metadata
@@ -211,9 +209,9 @@ impl ShareCoordinator {
         rpc::high_watermark(&self.context.peers, leader, partition).await
     }
 
-    fn own_high_watermark(&self, partition: TopicPartition) -> Option<i64> {
+    fn own_high_watermark(&self, partition: TopicPartition) -> Option<Offset> {
         let offsets = self.context.partitions.get(&partition)?.latest_offsets();
-        Some(offsets.ok()?.high_watermark.get())
+        Some(offsets.ok()?.high_watermark)
     }
 
     /// Deletes the records that newer snapshots make redundant. Compaction cannot do that, because

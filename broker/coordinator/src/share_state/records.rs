@@ -1,9 +1,9 @@
 //! The records of `__share_group_state`, in Kafka's format.
 
 use bytes::Bytes;
-use chronik_base::ids::{PartitionIndex, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
-use super::state::{RecordState, SharePartitionKey, ShareState, StateBatch};
+use super::state::{RecordState, SharePartitionKey, ShareState, StateBatch, StateEpoch};
 use crate::record_codec::{CoordinatorRecordError, ReadResult, RecordReader, RecordWriter};
 use crate::runtime::LogRecord;
 
@@ -16,9 +16,9 @@ pub(super) struct ShareSnapshot {
     /// Counts the snapshots.
     pub snapshot_epoch: i32,
     /// New with each initialization.
-    pub state_epoch: i32,
+    pub state_epoch: StateEpoch,
     /// The newest leader of the partition that has read the state.
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     pub create_timestamp_ms: i64,
     pub write_timestamp_ms: i64,
     pub state: ShareState,
@@ -28,7 +28,7 @@ pub(super) struct ShareSnapshot {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ShareUpdate {
     pub snapshot_epoch: i32,
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     pub change: ShareState,
 }
 
@@ -63,17 +63,17 @@ impl LogRecord for ShareRecord {
         let batches = match &self.value {
             ShareValue::Snapshot(snapshot) => {
                 to.i32(snapshot.snapshot_epoch);
-                to.i32(snapshot.state_epoch);
-                to.i32(snapshot.leader_epoch);
-                to.i64(snapshot.state.start_offset.unwrap_or(-1));
+                to.i32(snapshot.state_epoch.0);
+                to.i32(snapshot.leader_epoch.get());
+                to.i64(snapshot.state.start_offset.map_or(-1, Offset::get));
                 to.i64(snapshot.create_timestamp_ms);
                 to.i64(snapshot.write_timestamp_ms);
                 &snapshot.state.batches
             }
             ShareValue::Update(update) => {
                 to.i32(update.snapshot_epoch);
-                to.i32(update.leader_epoch);
-                to.i64(update.change.start_offset.unwrap_or(-1));
+                to.i32(update.leader_epoch.get());
+                to.i64(update.change.start_offset.map_or(-1, Offset::get));
                 &update.change.batches
             }
             ShareValue::Tombstone => return None,
@@ -118,11 +118,13 @@ fn read_value(key_type: i16, value: Bytes) -> ReadResult<ShareValue> {
     if key_type == UPDATE_KEY {
         return Ok(ShareValue::Update(ShareUpdate {
             snapshot_epoch,
-            leader_epoch: from.i32()?,
+            leader_epoch: read_leader_epoch(&mut from)?,
             change: read_state(from.i64()?, &mut from)?,
         }));
     }
-    let (state_epoch, leader_epoch, start_offset) = (from.i32()?, from.i32()?, from.i64()?);
+    let state_epoch = StateEpoch(from.i32()?);
+    let leader_epoch = read_leader_epoch(&mut from)?;
+    let start_offset = from.i64()?;
     Ok(ShareValue::Snapshot(ShareSnapshot {
         snapshot_epoch,
         state_epoch,
@@ -133,6 +135,11 @@ fn read_value(key_type: i16, value: Bytes) -> ReadResult<ShareValue> {
     }))
 }
 
+fn read_leader_epoch(from: &mut RecordReader) -> ReadResult<LeaderEpoch> {
+    LeaderEpoch::try_from(from.i32()?).map_err(|_| from.malformed())
+}
+
+/// A `start_offset` of −1 stands for none.
 fn read_state(start_offset: i64, from: &mut RecordReader) -> ReadResult<ShareState> {
     let batches = from.array(|from| {
         let batch = StateBatch {
@@ -144,7 +151,7 @@ fn read_state(start_offset: i64, from: &mut RecordReader) -> ReadResult<ShareSta
         from.skip_tagged_fields().map(|()| batch)
     })?;
     let state = ShareState {
-        start_offset: (start_offset >= 0).then_some(start_offset),
+        start_offset: Offset::try_from(start_offset).ok(),
         batches,
     };
     Some(state)

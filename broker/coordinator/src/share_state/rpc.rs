@@ -1,12 +1,12 @@
 //! Both sides of the gRPC service `ShareGroups`.
 
-use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset, TopicPartition};
 use chronik_protocol::ErrorCode;
 use tonic::{Request, Response, Status};
 
 use super::ShareCoordinator;
 use super::shard::{StateOperation, StateResult, StoredState};
-use super::state::{RecordState, SharePartitionKey, ShareState, StateBatch};
+use super::state::{RecordState, SharePartitionKey, ShareState, StateBatch, StateEpoch};
 use crate::peers::proto::share_groups_client::ShareGroupsClient;
 use crate::peers::proto::share_groups_server::ShareGroups;
 use crate::peers::proto::share_operation::Kind;
@@ -36,7 +36,7 @@ pub(super) async fn high_watermark(
     peers: &Peers,
     node: NodeId,
     partition: TopicPartition,
-) -> Option<i64> {
+) -> Option<Offset> {
     let request = encode_partition(&partition);
     let call = |channel| async move {
         ShareGroupsClient::new(channel)
@@ -44,7 +44,7 @@ pub(super) async fn high_watermark(
             .await
     };
     match peers.call(node, call).await {
-        Ok(high_watermark) => high_watermark.offset,
+        Ok(high_watermark) => Offset::try_from(high_watermark.offset?).ok(),
         Err(status) => {
             tracing::debug!(%node, %status, "a leader did not tell its high watermark");
             None
@@ -81,7 +81,7 @@ impl ShareGroups for ShareCoordinator {
     ) -> Result<Response<proto::HighWatermark>, Status> {
         let partition = decode_partition(request.get_ref())
             .ok_or_else(|| Status::invalid_argument("the partition is malformed"))?;
-        let offset = self.own_high_watermark(partition);
+        let offset = self.own_high_watermark(partition).map(Offset::get);
         Ok(Response::new(proto::HighWatermark { offset }))
     }
 }
@@ -94,17 +94,21 @@ fn encode_operation(key: &SharePartitionKey, operation: &StateOperation) -> prot
             &ShareState::starting_at(start_offset),
         )
     };
+    // For the fields that an operation does not have.
+    let (no_state, no_leader) = (StateEpoch::NONE, LeaderEpoch::FIRST);
     let (kind, arguments) = match *operation {
         StateOperation::Initialize { start_offset } => {
-            (Kind::Initialize, fields(0, 0, start_offset))
+            (Kind::Initialize, fields(no_state, no_leader, start_offset))
         }
         StateOperation::Reset {
             state_epoch,
             start_offset,
-        } => (Kind::Reset, fields(state_epoch, 0, start_offset)),
-        StateOperation::Delete { state_epoch } => (Kind::Delete, fields(state_epoch, 0, None)),
-        StateOperation::Describe => (Kind::Describe, fields(0, 0, None)),
-        StateOperation::Read { leader_epoch } => (Kind::Read, fields(0, leader_epoch, None)),
+        } => (Kind::Reset, fields(state_epoch, no_leader, start_offset)),
+        StateOperation::Delete { state_epoch } => {
+            (Kind::Delete, fields(state_epoch, no_leader, None))
+        }
+        StateOperation::Describe => (Kind::Describe, fields(no_state, no_leader, None)),
+        StateOperation::Read { leader_epoch } => (Kind::Read, fields(no_state, leader_epoch, None)),
         StateOperation::Write {
             state_epoch,
             leader_epoch,
@@ -152,7 +156,11 @@ fn decode_operation(message: proto::ShareOperation) -> Option<(SharePartitionKey
     Some((key, operation))
 }
 
-fn encode_state(state_epoch: i32, leader_epoch: i32, state: &ShareState) -> proto::ShareState {
+fn encode_state(
+    state_epoch: StateEpoch,
+    leader_epoch: LeaderEpoch,
+    state: &ShareState,
+) -> proto::ShareState {
     let batches = state.batches.iter().map(|batch| proto::StateBatch {
         first_offset: batch.first_offset,
         last_offset: batch.last_offset,
@@ -160,9 +168,9 @@ fn encode_state(state_epoch: i32, leader_epoch: i32, state: &ShareState) -> prot
         delivery_count: batch.delivery_count.into(),
     });
     proto::ShareState {
-        state_epoch,
-        leader_epoch,
-        start_offset: state.start_offset,
+        state_epoch: state_epoch.0,
+        leader_epoch: leader_epoch.get(),
+        start_offset: state.start_offset.map(Offset::get),
         batches: batches.collect(),
     }
 }
@@ -177,12 +185,16 @@ fn decode_state(message: proto::ShareState) -> Option<StoredState> {
         })
     });
     let state = ShareState {
-        start_offset: message.start_offset,
+        start_offset: message
+            .start_offset
+            .map(Offset::try_from)
+            .transpose()
+            .ok()?,
         batches: batches.collect::<Option<_>>()?,
     };
     state.is_valid().then_some(StoredState {
-        state_epoch: message.state_epoch,
-        leader_epoch: message.leader_epoch,
+        state_epoch: StateEpoch(message.state_epoch),
+        leader_epoch: message.leader_epoch.try_into().ok()?,
         state,
     })
 }
@@ -198,13 +210,14 @@ mod tests {
         #[test]
         fn each_operation_arrives_as_it_was_sent(change in any_state()) {
             let key = SharePartitionKey::parse("g:AQEBAQEBAQEBAQEBAQEBAQ:3").expect("it is valid");
+            let (state_epoch, leader_epoch) = (StateEpoch(1), LeaderEpoch::new(2));
             for operation in [
                 StateOperation::Initialize { start_offset: None },
-                StateOperation::Reset { state_epoch: 1, start_offset: change.start_offset },
-                StateOperation::Delete { state_epoch: 1 },
+                StateOperation::Reset { state_epoch, start_offset: change.start_offset },
+                StateOperation::Delete { state_epoch },
                 StateOperation::Describe,
-                StateOperation::Read { leader_epoch: 2 },
-                StateOperation::Write { state_epoch: 1, leader_epoch: 2, change },
+                StateOperation::Read { leader_epoch },
+                StateOperation::Write { state_epoch, leader_epoch, change },
             ] {
                 let sent = encode_operation(&key, &operation);
                 prop_assert_eq!(decode_operation(sent), Some((key.clone(), operation)));

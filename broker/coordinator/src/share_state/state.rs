@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 
 /// Names a share partition: a partition as one share group sees it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +39,19 @@ impl SharePartitionKey {
             group: group.into(),
             partition: TopicPartition { topic, partition },
         })
+    }
+}
+
+/// Identifies one initialization of a share partition's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StateEpoch(pub(super) i32);
+
+impl StateEpoch {
+    /// Precedes the epoch of the first initialization.
+    pub(super) const NONE: Self = Self(0);
+
+    pub(super) fn next(self) -> Self {
+        Self(self.0.wrapping_add(1))
     }
 }
 
@@ -87,13 +100,13 @@ impl StateBatch {
 pub struct ShareState {
     /// All records below are done with. `None` until the partition's leader has applied
     /// `share.auto.offset.reset`.
-    pub start_offset: Option<i64>,
+    pub start_offset: Option<Offset>,
     /// Ordered and disjoint. An offset without a batch is available and was never delivered.
     pub batches: Vec<StateBatch>,
 }
 
 impl ShareState {
-    pub fn starting_at(start_offset: Option<i64>) -> Self {
+    pub fn starting_at(start_offset: Option<Offset>) -> Self {
         Self {
             start_offset,
             batches: Vec::new(),
@@ -127,7 +140,7 @@ impl ShareState {
     pub fn merge(&mut self, change: &Self) {
         self.start_offset = self.start_offset.max(change.start_offset);
         let before = std::mem::take(&mut self.batches);
-        let start = self.start_offset.unwrap_or(0);
+        let start = self.start_offset.map_or(0, Offset::get);
         let mut borders: Vec<i64> = (before.iter().chain(&change.batches))
             .flat_map(|batch| [batch.first_offset, batch.last_offset + 1])
             .map(|border| border.max(start))
@@ -171,7 +184,7 @@ pub(super) mod tests {
     pub(in crate::share_state) fn any_state() -> impl Strategy<Value = ShareState> {
         let batch = (0..4_i64, 0..6_i64, 0..3_i32, 1..4_i16);
         (0..12_i64, prop::collection::vec(batch, 0..6)).prop_map(|(start, batches)| {
-            let mut state = ShareState::starting_at(Some(start));
+            let mut state = ShareState::starting_at(Some(Offset::new(start)));
             let mut next = 0;
             for (gap, more, id, delivery_count) in batches {
                 state.push(StateBatch {
@@ -205,7 +218,7 @@ pub(super) mod tests {
                     .filter(|batch| (batch.first_offset..=batch.last_offset).contains(&offset))
                     .map(StateBatch::progress)
                     .max()
-                    .filter(|_| Some(offset) >= state.start_offset);
+                    .filter(|_| Some(Offset::new(offset)) >= state.start_offset);
                 prop_assert_eq!(batch_at(&state.batches, offset).map(|it| it.progress()), furthest);
             }
         }

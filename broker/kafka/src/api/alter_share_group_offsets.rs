@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::ids::Offset;
 use chronik_base::security::acl::AclOperation;
 use chronik_coordinator::group::GroupError;
 use chronik_coordinator::group::share::StateRequest;
@@ -59,10 +60,7 @@ async fn alter(
                 response.error_message = denial(error).message_field();
             } else if let Some(id) = existing_partition(&image, &topic.topic_name, partition_index)
             {
-                offsets.insert(
-                    id,
-                    (partition.start_offset >= 0).then_some(partition.start_offset),
-                );
+                offsets.insert(id, Offset::try_from(partition.start_offset).ok());
             } else {
                 response.error_code = ErrorCode::UnknownTopicOrPartition.code();
                 response.error_message = Some(unknown.clone());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_protocol::ErrorCode;
@@ -79,8 +80,8 @@ async fn describe(
             let offset = id.map(|id| offsets[&id]).unwrap_or_default();
             message!(ResponsePartition {
                 partition_index,
-                start_offset: offset.start_offset.unwrap_or(-1),
-                leader_epoch: offset.leader_epoch,
+                start_offset: offset.start_offset.map_or(-1, Offset::get),
+                leader_epoch: offset.leader_epoch.map_or(0, LeaderEpoch::get),
                 lag: offset.lag.unwrap_or(-1),
             })
         });

@@ -86,7 +86,7 @@ impl Queue {
     }
 
     async fn reset(&self, offset: Option<i64>) {
-        let request = StateRequest::Reset([(self.partition.id(), offset)].into());
+        let request = StateRequest::Reset([(self.partition.id(), offset.map(Offset::new))].into());
         let groups = &self.test.broker.share_groups;
         let reset = self
             .flushing(groups.change_state(&"g".into(), request))
@@ -100,7 +100,7 @@ impl Queue {
             .flushing(groups.offsets(&"g".into(), vec![self.partition.id()]))
             .await;
         let offset = offsets.expect("the coordinator is there")[0];
-        offset.start_offset.zip(offset.lag)
+        offset.start_offset.map(Offset::get).zip(offset.lag)
     }
 
     /// A request that opens a session and waits for records.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::metadata::{Image, Topic};
 use chronik_protocol::ErrorCode;
@@ -22,7 +22,7 @@ static TOO_MANY_PARTITIONS: RateLimitedLog =
 pub const STATE_CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// `None` leaves the choice to `share.auto.offset.reset`.
-type StartOffsets = BTreeMap<TopicPartition, Option<i64>>;
+type StartOffsets = BTreeMap<TopicPartition, Option<Offset>>;
 
 /// What an administrator can ask of a group without members.
 #[derive(Debug)]
@@ -99,7 +99,10 @@ impl ShareGroup {
             .flat_map(|topic| partitions_of(topic))
             .filter(|id| !contains(initialized, id))
             // The group must not miss the first records of a partition that is added to its topic.
-            .map(|id| (id, initialized.contains_key(&id.topic).then_some(0)))
+            .map(|id| {
+                let is_added = initialized.contains_key(&id.topic);
+                (id, is_added.then_some(Offset::FIRST))
+            })
             .collect();
         if !missing.is_empty() {
             match self.start_state_change(cx, self.state_partitions.clone(), missing) {

@@ -1,6 +1,6 @@
 //! Heartbeats and changes of the share state, with a model of the share coordinator.
 
-use chronik_base::ids::{PartitionIndex, TopicPartition};
+use chronik_base::ids::{Offset, PartitionIndex, TopicPartition};
 use chronik_core::metadata::testing::Cluster;
 use proptest::prelude::*;
 
@@ -14,7 +14,7 @@ struct TestGroup {
     /// The change that is under way.
     change: Option<StateChange>,
     /// The start offsets that the share coordinator has.
-    stored: BTreeMap<TopicPartition, Option<i64>>,
+    stored: BTreeMap<TopicPartition, Option<Offset>>,
 }
 
 fn partitions(assignment: &Assignment) -> impl Iterator<Item = TopicPartition> {
@@ -165,7 +165,7 @@ fn a_further_partition_of_a_known_topic_is_read_from_its_beginning() {
     let mut test = TestGroup::new();
     let first = test.context.cluster.first_partition_of("t");
     assert_eq!(
-        test.request(StateRequest::Reset([(first, Some(7))].into())),
+        test.request(StateRequest::Reset([(first, Some(Offset::new(7)))].into())),
         Ok(())
     );
     for topic in ["t", "u"] {
@@ -175,7 +175,7 @@ fn a_further_partition_of_a_known_topic_is_read_from_its_beginning() {
     test.finish(true);
     assert_eq!(
         test.stored.into_values().collect::<Vec<_>>(),
-        [Some(7), Some(0), None, None]
+        [Some(Offset::new(7)), Some(Offset::FIRST), None, None]
     );
 }
 
@@ -184,7 +184,7 @@ fn nobody_joins_during_a_reset() {
     let mut test = TestGroup::new();
     let first = test.context.cluster.first_partition_of("t");
     assert_eq!(
-        test.request(StateRequest::Reset([(first, Some(7))].into())),
+        test.request(StateRequest::Reset([(first, Some(Offset::new(7)))].into())),
         Ok(())
     );
     assert_eq!(

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_core::metadata::Image;
 use chronik_protocol::ErrorCode;
 
 use super::records::{ShareRecord, ShareSnapshot, ShareUpdate, ShareValue};
-use super::state::{SharePartitionKey, ShareState};
+use super::state::{SharePartitionKey, ShareState, StateEpoch};
 use crate::runtime::{
     CoordinatorShard, CurrentTime, LogWrite, RecordPosition, Reply, WriteError, WriteKind, respond,
 };
@@ -19,25 +20,25 @@ use crate::runtime::{
 pub(super) enum StateOperation {
     /// Creates the state if there is none.
     Initialize {
-        start_offset: Option<i64>,
+        start_offset: Option<Offset>,
     },
     /// Replaces the state with an initial one.
     Reset {
-        state_epoch: i32,
-        start_offset: Option<i64>,
+        state_epoch: StateEpoch,
+        start_offset: Option<Offset>,
     },
     Delete {
-        state_epoch: i32,
+        state_epoch: StateEpoch,
     },
     /// Returns the state, if there is one.
     Describe,
     /// Like `Describe`, and fences the former leaders of the partition.
     Read {
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
     },
     Write {
-        state_epoch: i32,
-        leader_epoch: i32,
+        state_epoch: StateEpoch,
+        leader_epoch: LeaderEpoch,
         change: ShareState,
     },
 }
@@ -45,8 +46,8 @@ pub(super) enum StateOperation {
 /// The state of a share partition with its epochs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredState {
-    pub state_epoch: i32,
-    pub leader_epoch: i32,
+    pub state_epoch: StateEpoch,
+    pub leader_epoch: LeaderEpoch,
     pub state: ShareState,
 }
 
@@ -80,7 +81,7 @@ pub(super) struct ShareCoordinatorShard {
     partitions: BTreeMap<SharePartitionKey, SharePartitionState>,
     /// The highest of all share partitions. So a group that is deleted and created again does not
     /// get a state epoch that a leader still uses.
-    last_state_epoch: i32,
+    last_state_epoch: StateEpoch,
     writes: Vec<LogWrite<ShareRecord, Completion>>,
 }
 
@@ -89,7 +90,7 @@ impl ShareCoordinatorShard {
         Self {
             updates_per_snapshot,
             partitions: BTreeMap::new(),
-            last_state_epoch: 0,
+            last_state_epoch: StateEpoch::NONE,
             writes: Vec::new(),
         }
     }
@@ -109,8 +110,8 @@ impl ShareCoordinatorShard {
         let initial = |start_offset| {
             ShareValue::Snapshot(ShareSnapshot {
                 snapshot_epoch: stored.map_or(0, |it| it.current.snapshot_epoch.wrapping_add(1)),
-                state_epoch: self.last_state_epoch.wrapping_add(1),
-                leader_epoch: stored.map_or(0, |it| it.current.leader_epoch),
+                state_epoch: self.last_state_epoch.next(),
+                leader_epoch: stored.map_or(LeaderEpoch::FIRST, |it| it.current.leader_epoch),
                 create_timestamp_ms: now.wall_ms,
                 write_timestamp_ms: now.wall_ms,
                 state: ShareState::starting_at(start_offset),
@@ -145,7 +146,7 @@ impl ShareCoordinatorShard {
     fn update(
         &self,
         stored: &SharePartitionState,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         change: ShareState,
         now: CurrentTime,
     ) -> Result<ShareValue, ErrorCode> {

@@ -18,11 +18,29 @@ fn key(partition: i32) -> SharePartitionKey {
         .expect("it is valid")
 }
 
+fn initialize(start_offset: i64) -> StateOperation {
+    Initialize {
+        start_offset: Some(Offset::new(start_offset)),
+    }
+}
+
+fn read(leader_epoch: i32) -> StateOperation {
+    Read {
+        leader_epoch: LeaderEpoch::new(leader_epoch),
+    }
+}
+
+fn delete(state_epoch: i32) -> StateOperation {
+    Delete {
+        state_epoch: StateEpoch(state_epoch),
+    }
+}
+
 fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64) -> StateOperation {
     Write {
-        state_epoch,
-        leader_epoch,
-        change: ShareState::starting_at(Some(start_offset)),
+        state_epoch: StateEpoch(state_epoch),
+        leader_epoch: LeaderEpoch::new(leader_epoch),
+        change: ShareState::starting_at(Some(Offset::new(start_offset))),
     }
 }
 
@@ -30,51 +48,25 @@ fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64) -> StateOperati
 fn former_leaders_and_former_initializations_are_fenced() {
     let mut shard = ShareCoordinatorShard::new(500);
     let reset = Reset {
-        state_epoch: 1,
-        start_offset: Some(2),
+        state_epoch: StateEpoch(1),
+        start_offset: Some(Offset::new(2)),
     };
     for (operation, error, start_offset) in [
         (write(0, 0, 1), Some(ErrorCode::FencedStateEpoch), None),
-        (
-            Initialize {
-                start_offset: Some(0),
-            },
-            None,
-            Some(0),
-        ),
+        (initialize(0), None, Some(0)),
         (write(1, 3, 5), None, Some(5)),
-        (
-            Initialize {
-                start_offset: Some(0),
-            },
-            None,
-            Some(5),
-        ),
-        (Read { leader_epoch: 4 }, None, Some(5)),
+        (initialize(0), None, Some(5)),
+        (read(4), None, Some(5)),
         (write(1, 3, 6), Some(ErrorCode::FencedLeaderEpoch), Some(5)),
-        (
-            Read { leader_epoch: 3 },
-            Some(ErrorCode::FencedLeaderEpoch),
-            Some(5),
-        ),
+        (read(3), Some(ErrorCode::FencedLeaderEpoch), Some(5)),
         (reset.clone(), None, Some(2)),
         (write(1, 4, 7), Some(ErrorCode::FencedStateEpoch), Some(2)),
         (write(2, 4, 3), None, Some(3)),
         (reset, Some(ErrorCode::FencedStateEpoch), Some(3)),
-        (Delete { state_epoch: 2 }, None, None),
-        (
-            Initialize {
-                start_offset: Some(1),
-            },
-            None,
-            Some(1),
-        ),
+        (delete(2), None, None),
+        (initialize(1), None, Some(1)),
         (write(1, 4, 8), Some(ErrorCode::FencedStateEpoch), Some(1)),
-        (
-            Delete { state_epoch: 2 },
-            Some(ErrorCode::FencedStateEpoch),
-            Some(1),
-        ),
+        (delete(2), Some(ErrorCode::FencedStateEpoch), Some(1)),
     ] {
         assert_eq!(
             shard.operate(key(0), operation.clone(), NOW).err(),
@@ -86,7 +78,7 @@ fn former_leaders_and_former_initializations_are_fenced() {
             .expect("it cannot fail");
         assert_eq!(
             stored.and_then(|it| it.state.start_offset),
-            start_offset,
+            start_offset.map(Offset::new),
             "{operation:?}"
         );
     }
@@ -114,7 +106,7 @@ proptest! {
     ) {
         let mut shard = ShareCoordinatorShard::new(3);
         let mut log = Vec::new();
-        for (leader_epoch, (partition, kind, change)) in (0..).zip(steps) {
+        for (leader_epoch, (partition, kind, change)) in (0..).map(LeaderEpoch::new).zip(steps) {
             let stored = shard.partitions.get(&key(partition));
             let operation = match (stored.map(|it| it.current.state_epoch), kind) {
                 (None, _) => Initialize { start_offset: None },

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::Offset;
 use chronik_coordinator::share_state::{RecordState, ShareState, StateBatch};
 #[cfg(any(test, feature = "testing"))]
 use chronik_core::planted_bugs::{PlantedBug, is_planted};
@@ -237,7 +238,7 @@ impl InFlightRecords {
                 });
             }
         }
-        change.start_offset = Some(start_offset);
+        change.start_offset = Offset::try_from(start_offset).ok();
         (start_offset > self.start_offset || !change.batches.is_empty()).then_some(change)
     }
 

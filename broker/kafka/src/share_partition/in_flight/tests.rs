@@ -39,7 +39,7 @@ impl Leader {
         Self {
             log: log.collect(),
             records: InFlightRecords::load(0, &[]),
-            stored: ShareState::starting_at(Some(0)),
+            stored: ShareState::starting_at(Some(Offset::new(0))),
             now: Duration::ZERO,
         }
     }
@@ -101,7 +101,7 @@ impl Leader {
 
     fn reloaded(&self) -> InFlightRecords {
         InFlightRecords::load(
-            self.stored.start_offset.expect("it is set"),
+            self.stored.start_offset.expect("it is set").get(),
             &self.stored.batches,
         )
     }
@@ -186,7 +186,7 @@ fn a_record_that_crashes_its_consumers_is_archived_alone() {
         [(0, 7, 1), (0, 7, 2), (0, 7, 3), (0, 3, 4), (4, 7, 4)]
     );
     assert_eq!(deliveries[5..], [4, 5, 6, 7].map(|it| (it, it, 5)));
-    assert_eq!(leader.stored, ShareState::starting_at(Some(8)));
+    assert_eq!(leader.stored, ShareState::starting_at(Some(Offset::new(8))));
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -371,7 +371,7 @@ fn deliverable_offsets(leader: &Leader) -> BTreeSet<i64> {
 
 /// The state of the records without the deliveries and transitions that are under way.
 fn durable_state(records: &InFlightRecords) -> ShareState {
-    let mut state = ShareState::starting_at(Some(records.start_offset));
+    let mut state = ShareState::starting_at(Some(Offset::new(records.start_offset)));
     let mut next = records.start_offset;
     for (&first_offset, batch) in &records.batches {
         assert_eq!(first_offset, next, "the batches have no gaps");
@@ -406,7 +406,7 @@ proptest! {
         // The faults end, and a new member accepts everything.
         model.finish_write(&mut leader, WriteOutcome::Committed);
         leader.pass(30);
-        let end = leader.log.last().map(|batch| batch.last_offset + 1);
+        let end = leader.log.last().map(|batch| Offset::new(batch.last_offset + 1));
         for _ in 0..200 {
             model.step(&mut leader, Step::StartWrite);
             model.finish_write(&mut leader, WriteOutcome::Committed);

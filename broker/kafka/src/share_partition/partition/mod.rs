@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_base::ids::LeaderEpoch;
 use chronik_base::io::clock::Clock;
 use chronik_coordinator::runtime::Reply;
-use chronik_coordinator::share_state::{ShareCoordinator, SharePartitionKey};
+use chronik_coordinator::share_state::{ShareCoordinator, SharePartitionKey, StateEpoch};
 #[cfg(any(test, feature = "testing"))]
 use chronik_core::planted_bugs::{PlantedBug, is_planted};
 use chronik_core::stream::{DataWaiter, Partition};
@@ -55,7 +55,7 @@ struct PartitionState {
     phase: Phase,
     options: ShareOptions,
     /// `None` before the first read, when there are no records either.
-    state_epoch: Option<i32>,
+    state_epoch: Option<StateEpoch>,
     records: InFlightRecords,
     /// Acknowledgements that wait for the next write.
     queued_replies: Vec<Reply<Result<(), ShareError>>>,

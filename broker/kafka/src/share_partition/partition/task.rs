@@ -9,7 +9,7 @@ use chronik_base::io::blocking;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_config::OffsetReset;
 use chronik_coordinator::runtime::respond;
-use chronik_coordinator::share_state::ShareState;
+use chronik_coordinator::share_state::{ShareState, StateEpoch};
 use chronik_core::stream::PartitionError;
 use chronik_protocol::ErrorCode;
 use tokio::time::sleep;
@@ -125,7 +125,7 @@ impl SharePartition {
     }
 
     /// Returns whether the change is known to be stored.
-    async fn store(&self, state_epoch: i32, change: ShareState) -> Result<bool, ShareError> {
+    async fn store(&self, state_epoch: StateEpoch, change: ShareState) -> Result<bool, ShareError> {
         let coordinator = &self.context.coordinator;
         let written = coordinator
             .write(&self.key, state_epoch, self.leader_epoch, change)
@@ -187,7 +187,7 @@ impl SharePartition {
     }
 
     /// Returns the state epoch and the records, or `None` if that is not possible now.
-    async fn load(&self) -> Result<Option<(i32, InFlightRecords)>, ShareError> {
+    async fn load(&self) -> Result<Option<(StateEpoch, InFlightRecords)>, ShareError> {
         let read = self
             .context
             .coordinator
@@ -201,15 +201,18 @@ impl SharePartition {
             Some(offset) => Some(offset),
             None => self.store_start_offset(stored.state_epoch).await?,
         };
-        let records = start_offset.map(|it| InFlightRecords::load(it, &stored.state.batches));
+        let records = start_offset.map(|it| InFlightRecords::load(it.get(), &stored.state.batches));
         Ok(records.map(|records| (stored.state_epoch, records)))
     }
 
     /// Chooses where the group starts. That is stored before the first delivery, because the next
     /// leader would choose a later `latest` and skip the records in between.
-    async fn store_start_offset(&self, state_epoch: i32) -> Result<Option<i64>, ShareError> {
+    async fn store_start_offset(
+        &self,
+        state_epoch: StateEpoch,
+    ) -> Result<Option<Offset>, ShareError> {
         let offset = match self.reset_offset().await {
-            Ok(offset) => Some(offset.get()),
+            Ok(offset) => Some(offset),
             Err(PartitionError::NotLeader | PartitionError::OffsetNotAvailable) => return Ok(None),
             Err(error) => {
                 self.log_failure(&error);
