@@ -102,9 +102,7 @@ impl NamedAddress {
 
     /// The name, or that of the only listener of a node that gives it none.
     pub fn name_or_default(&self) -> &str {
-        self.name
-            .as_deref()
-            .unwrap_or(SecurityProtocol::Plaintext.name())
+        name_or_default(self.name.as_deref())
     }
 }
 
@@ -170,11 +168,13 @@ impl ListenerConfig {
 
     /// The name for people and for Kafka's tools.
     pub fn name(&self) -> &str {
-        self.id
-            .name
-            .as_deref()
-            .unwrap_or(SecurityProtocol::Plaintext.name())
+        name_or_default(self.id.name.as_deref())
     }
+}
+
+/// A listener without a name is a plaintext listener, and is named after that protocol.
+fn name_or_default(name: Option<&str>) -> &str {
+    name.unwrap_or(SecurityProtocol::Plaintext.name())
 }
 
 #[cfg(test)]

@@ -251,14 +251,7 @@ mod tests {
                         let transaction = (step > 3).then_some(producer);
                         offsets.add_pending_commit(&key, transaction);
                         prop_assert!(transaction.is_none() || offsets.is_unstable(&key));
-                        offsets.complete_commit(&key, Some(CommittedOffset {
-                            offset,
-                            leader_epoch: -1,
-                            metadata: "".into(),
-                            commit_timestamp_ms: 0,
-                            expire_timestamp_ms: None,
-                            topic_id: None,
-                        }));
+                        offsets.complete_commit(&key, Some(CommittedOffset::at(offset)));
                         log.push((offset, transaction));
                     }
                 }

@@ -229,14 +229,7 @@ pub mod testing {
     pub(super) fn group_offsets(committed: &[(&str, i32, i64)]) -> GroupOffsets {
         let mut offsets = GroupOffsets::default();
         for &(topic, partition, offset) in committed {
-            let value = CommittedOffset {
-                offset,
-                leader_epoch: -1,
-                metadata: "".into(),
-                commit_timestamp_ms: 0,
-                expire_timestamp_ms: None,
-                topic_id: None,
-            };
+            let value = CommittedOffset::at(offset);
             let topic = topic.into();
             offsets.replay(OffsetKey { topic, partition }, Some(value));
         }

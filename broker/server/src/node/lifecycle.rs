@@ -12,7 +12,7 @@ use chronik_core::metadata::controller::{
 use chronik_core::metadata::{
     ClusterVersion, DiskState, Endpoint, Membership as _, MetadataPlane as _, Node,
 };
-use chronik_core::raft::{LocalNode, ProbeDialler, RaftNode};
+use chronik_core::raft::{ProbeDialler, RaftNode};
 use chronik_core::stream::ReplicaManager;
 use chronik_core::wal::{Durability, GroupCommitWal};
 use chronik_kafka::configs::initial_settings;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::addresses::AdvertisedAddresses;
 use super::tasks::TaskResult;
-use super::{DiskWatchdog, Io, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
+use super::{DiskWatchdog, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
 use crate::datadir::DataDir;
 
 /// How long an orderly shutdown waits until other nodes lead this node's partitions. A cluster with
@@ -35,23 +35,19 @@ const LEAVE_ISRS_TIMEOUT: Duration = Duration::from_secs(1);
 const RAFT_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the controller. It only acts while this node leads the Raft group.
-pub(super) fn run_controller(
+pub(super) async fn run_controller(
     controller: Arc<ControllerService>,
     raft: Arc<RaftNode>,
-    local_node: &LocalNode,
-    io: &Io,
+    prober: Arc<ProbeDialler>,
     stop: CancellationToken,
-) -> impl Future<Output = TaskResult> + Send + 'static {
-    let dialler = Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone()));
-    async move {
-        let (leadership, lost_peers) = (raft.leadership(), raft.lost_peers());
-        match stop
-            .run_until_cancelled(controller.run(leadership, lost_peers, dialler))
-            .await
-        {
-            None => Ok(()),
-            Some(()) => Err(METADATA_PLANE_ENDED.into()),
-        }
+) -> TaskResult {
+    let (leadership, lost_peers) = (raft.leadership(), raft.lost_peers());
+    match stop
+        .run_until_cancelled(controller.run(leadership, lost_peers, prober))
+        .await
+    {
+        None => Ok(()),
+        Some(()) => Err(METADATA_PLANE_ENDED.into()),
     }
 }
 

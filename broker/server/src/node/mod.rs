@@ -177,6 +177,7 @@ impl Planes {
             grpc_server,
             raft,
             controller,
+            prober,
             tasks: mut metadata_tasks,
         } = MetadataServices::start(
             &io,
@@ -304,7 +305,7 @@ impl Planes {
             epoch,
             raft,
             quorum,
-            prober: Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone())),
+            prober,
             disk,
             wal,
             logs,
@@ -421,6 +422,7 @@ struct MetadataServices {
     grpc_server: GrpcServer,
     raft: Arc<RaftNode>,
     controller: Arc<ControllerService>,
+    prober: Arc<ProbeDialler>,
     tasks: TaskGroup,
 }
 
@@ -460,8 +462,9 @@ impl MetadataServices {
         let controller =
             ControllerService::new(local_node.node, raft.clone(), controller_options(settings));
         raft.set_heartbeat_sink(controller.clone());
+        let prober = Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone()));
         tasks.spawn("run the controller", |stop| {
-            lifecycle::run_controller(controller.clone(), raft.clone(), &local_node, io, stop)
+            lifecycle::run_controller(controller.clone(), raft.clone(), prober.clone(), stop)
         });
         Ok(Self {
             local_node,
@@ -470,6 +473,7 @@ impl MetadataServices {
             grpc_server,
             raft,
             controller,
+            prober,
             tasks,
         })
     }

@@ -15,6 +15,7 @@
 //! - `producers` and `consumers`: the load
 //! - `nemesis` and `voters`: random faults, and the work of administrators
 //! - `fault_sequences`: faults that build on each other
+//! - `batches`: record batches, as clients and checkers read them
 //! - `checker` and `views`: the rules that must hold
 //! - `absences`: runs in which a node is away for longer than records and producers are kept
 //! - `disk_faults`: disks that are slow or hang, and what the cluster must do then
@@ -23,6 +24,7 @@
 //! - `trace`: the events of a run, for the report of a failed seed
 
 mod absences;
+mod batches;
 mod checker;
 mod clock;
 mod cluster;

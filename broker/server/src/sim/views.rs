@@ -7,8 +7,8 @@ use bytes::Bytes;
 use chronik_base::ids::TopicPartition;
 use chronik_core::stream::{Partition, PartitionError, ReadRequest};
 
+use super::batches::{Record, parse_batches, without_aborted};
 use super::cluster::Cluster;
-use super::coordinators::batches::{Record, parse_batches, without_aborted};
 
 /// The offset and the value of each key's newest record. Deleted keys are missing.
 pub(super) type View = BTreeMap<Bytes, (i64, Bytes)>;

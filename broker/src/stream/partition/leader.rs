@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 use super::Partition;
+use super::purge_holds::advance_purge_hold;
 use super::state::ReplicaState;
 use crate::log::{FetchIsolation, LogReadRequest, trim_empty_batch};
 use crate::metadata::{AlterPartition, Image, Node};
@@ -52,7 +53,8 @@ impl Partition {
         {
             return Err(NotLeading);
         }
-        self.advance_purge_hold(leader, follower);
+        self.log
+            .with_purge_state(|purge| advance_purge_hold(purge, leader, follower));
         leader.isr.reset(follower);
         let offsets = self.log.offsets();
         let batch_at_log_start = leader

@@ -1,5 +1,5 @@
 //! The leader's side of rule 17: no follower misses a tombstone or a transaction marker for records
-//! that it has. The log's [`crate::log::PurgeState`] decides, and learns here where the followers are.
+//! that it has. The log's [`PurgeState`] decides, and learns here where the followers are.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::Partition;
 use super::state::{LeaderRole, ReplicaState};
+use crate::log::PurgeState;
 use crate::stream::replication::{NotLeading, ResumePoint};
 
 impl Partition {
@@ -47,16 +48,10 @@ impl Partition {
         may_send.then_some(()).ok_or(NotLeading)
     }
 
-    /// Moves a follower's hold to what it has acknowledged in its current session.
-    pub(super) fn advance_purge_hold(&self, leader: &LeaderRole, follower: NodeId) {
-        if let Some(end) = leader.isr.flushed_end(follower) {
-            self.log
-                .with_purge_state(|purge| purge.advance_hold(follower, end));
-        }
-    }
-
     /// Moves the holds of all followers, and lets those expire that make no progress. A replica gets as
     /// long as a consumer does, `delete.retention.ms`, but at least as long as it may lag in the ISR.
+    ///
+    /// Topics that are not compacted have holds too, because their cleanup policy can change.
     pub(super) fn update_purge_holds(
         &self,
         state: &ReplicaState,
@@ -65,11 +60,11 @@ impl Partition {
     ) {
         let Some(leader) = state.leader() else { return };
         let is_follower = |node| leader.isr_planner.has_follower(node);
-        for follower in leader.isr.replicas().filter(|node| is_follower(*node)) {
-            self.advance_purge_hold(leader, follower);
-        }
         let patience = Duration::from_millis(self.log.config().delete_retention_ms).max(lag_max);
         self.log.with_purge_state(|purge| {
+            for follower in leader.isr.replicas().filter(|node| is_follower(*node)) {
+                advance_purge_hold(purge, leader, follower);
+            }
             purge.retain_holds(is_follower);
             purge.expire_holds(now, patience, state.high_watermark);
         });
@@ -79,6 +74,13 @@ impl Partition {
     pub(super) fn release_purge_holds(&self) {
         self.log
             .with_purge_state(|purge| purge.retain_holds(|_| false));
+    }
+}
+
+/// Moves a follower's hold to what it has acknowledged in its current session.
+pub(super) fn advance_purge_hold(purge: &mut PurgeState, leader: &LeaderRole, follower: NodeId) {
+    if let Some(end) = leader.isr.flushed_end(follower) {
+        purge.advance_hold(follower, end);
     }
 }
 

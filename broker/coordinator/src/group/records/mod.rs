@@ -53,6 +53,21 @@ pub struct CommittedOffset {
     pub topic_id: Option<TopicId>,
 }
 
+#[cfg(test)]
+impl CommittedOffset {
+    /// An offset without any of the optional fields, committed at time 0.
+    pub(super) fn at(offset: i64) -> Self {
+        Self {
+            offset,
+            leader_epoch: -1,
+            metadata: "".into(),
+            commit_timestamp_ms: 0,
+            expire_timestamp_ms: None,
+            topic_id: None,
+        }
+    }
+}
+
 /// The partition that an offset is committed for. As in Kafka, records name the topic instead of its
 /// id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

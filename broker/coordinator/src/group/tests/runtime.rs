@@ -128,14 +128,7 @@ fn key() -> OffsetKey {
 }
 
 fn commit(offset: i64) -> CommitOffsetsRequest {
-    let value = CommittedOffset {
-        offset,
-        leader_epoch: -1,
-        metadata: "".into(),
-        commit_timestamp_ms: 0,
-        expire_timestamp_ms: None,
-        topic_id: None,
-    };
+    let value = CommittedOffset::at(offset);
     CommitOffsetsRequest {
         group: GROUP.into(),
         generation: -1,

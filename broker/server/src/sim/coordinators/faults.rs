@@ -7,10 +7,11 @@ use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_core::stream::Partition;
 use tokio::time::{Instant, sleep};
 
-use super::batches::{Batch, Record, TransactionState, uncommitted_batches};
 use super::client::CoordinatorType;
 use super::plan::TOPIC;
 use super::producer::COMMITS;
+use super::records::TransactionState;
+use crate::sim::batches::{Batch, Record, uncommitted_batches};
 use crate::sim::fault_sequences::{REACTION_TIMEOUT, other_replicas};
 use crate::sim::nemesis::Nemesis;
 use crate::sim::scenario::Fault;

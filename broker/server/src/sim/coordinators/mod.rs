@@ -7,10 +7,9 @@
 //! - `producer`, `reader` and `member`: the load
 //! - `share`: the share group that a third of the runs have
 //! - `faults`: faults that aim at coordinators
-//! - `batches`: record batches, as the readers and the checker see them
+//! - `records`: the coordinators' records, as the checker reads them
 //! - `checker`: the rules that must hold
 
-pub(super) mod batches;
 mod checker;
 mod client;
 mod faults;
@@ -18,6 +17,7 @@ mod member;
 pub(super) mod plan;
 mod producer;
 mod reader;
+mod records;
 mod share;
 mod tests;
 

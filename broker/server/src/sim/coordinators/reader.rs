@@ -11,11 +11,11 @@ use kafka_wire::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_wire::{FetchRequest, OffsetFetchRequest};
 
 use super::Workload;
-use super::batches::{Record, parse_batches, without_aborted};
 use super::checker::{OffsetRead, RecordsRead};
 use super::client::{Client, CoordinatorType, Destination};
 use super::plan::{GROUP, TOPIC};
 use super::producer::transactional_id;
+use crate::sim::batches::{Record, parse_batches, without_aborted};
 use crate::sim::machine::ServingNode;
 
 /// Reads random partitions at leaders and followers, and sometimes seeks back.

@@ -276,14 +276,7 @@ fn commits_are_fenced_by_task() {
             topic: topic.into(),
             partition,
         };
-        let offset = CommittedOffset {
-            offset: 1,
-            leader_epoch: -1,
-            metadata: "".into(),
-            commit_timestamp_ms: 0,
-            expire_timestamp_ms: None,
-            topic_id: None,
-        };
+        let offset = CommittedOffset::at(1);
         assert_eq!(
             test.group.validate_commit(&committer, &[(key, offset)]),
             expected,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_base::record::TransactionResult;
 
-use crate::sim::coordinators::batches::{Batch, Record};
+use crate::sim::batches::{Batch, Record};
 
 pub(super) struct LogEntry {
     pub(super) record: Record,

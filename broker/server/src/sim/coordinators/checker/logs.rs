@@ -14,11 +14,10 @@ use chronik_core::log::ReadError;
 
 use super::ProducerIdAndEpoch;
 use super::committed_log::CommittedLog;
+use crate::sim::batches::{Batch, read_batches, uncommitted_batches};
 use crate::sim::cluster::Cluster;
-use crate::sim::coordinators::batches::{
-    Batch, TransactionState, read_batches, uncommitted_batches,
-};
 use crate::sim::coordinators::client::CoordinatorType;
+use crate::sim::coordinators::records::TransactionState;
 use crate::sim::machine::ServingNode;
 
 #[derive(Default)]

@@ -11,8 +11,8 @@ use std::time::Duration;
 use super::WriteId;
 use super::committed_log::LogEntry;
 use super::logs::Logs;
-use crate::sim::coordinators::batches::OffsetKey;
 use crate::sim::coordinators::client::CoordinatorType;
+use crate::sim::coordinators::records::OffsetKey;
 
 /// What OffsetFetch returns for a partition without a commit.
 const NO_OFFSET: WriteId = -1;

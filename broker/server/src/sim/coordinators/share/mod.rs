@@ -21,12 +21,12 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::batches::{Record, parse_batches};
 use super::checker::Delivery;
 use super::client::{Client, CoordinatorType, Destination};
 use super::plan::{HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS, TOPIC};
 use super::{STEP_TIMEOUT, Workload};
 use crate::sim::CHECK_INTERVAL;
+use crate::sim::batches::{Record, parse_batches};
 use crate::sim::machine::ServingNode;
 use crate::sim::scenario::one_of;
 use crate::sim::trace::note;

@@ -14,7 +14,7 @@ use kafka_wire::{
 };
 
 use super::{SHARE_GROUP, acquired_records};
-use crate::sim::coordinators::batches::Record;
+use crate::sim::batches::Record;
 use crate::sim::coordinators::client::Client;
 
 const VERSION: i16 = 2;
