@@ -19,7 +19,7 @@ pub enum PlantedBug {
     LostReplyIsRefusal,
     /// Produce requests keep waiting for their acknowledgement when the leader epoch ends.
     WaiterSurvivesEpoch,
-    /// A node that registers with a new data folder stays in the ISRs.
+    /// A node that registers with a new data directory stays in the ISRs.
     WipedElectable,
     /// Compaction includes records above the high watermark.
     CompactionAboveHighWatermark,

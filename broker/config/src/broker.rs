@@ -323,7 +323,7 @@ const QUOTAS: &[ConfigDefinition] = &[
         replication_quota::FOLLOWER_RATE,
         "Rate at which the broker receives throttled replicas, in bytes per second.",
     ),
-    // Chronik has one data folder, so there is nothing to limit.
+    // Chronik has one data directory, so there is nothing to limit.
     quota("replica.alter.log.dirs.io.max.bytes.per.second", ""),
 ];
 

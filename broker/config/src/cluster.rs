@@ -16,7 +16,7 @@ const ALLOWED_VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 /// How the links between nodes (WAL, Raft, admin) are protected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkSecurity {
-    /// Mutual TLS with the credentials in this folder: `ca.crt`, `tls.crt` and `tls.key`.
+    /// Mutual TLS with the credentials in this directory: `ca.crt`, `tls.crt` and `tls.key`.
     Tls(PathBuf),
     /// Plaintext, only between nodes on the same machine.
     LoopbackOnly,
@@ -135,7 +135,7 @@ impl LinkSecurity {
 
     /// Returns the address to listen on: the given value of `setting`, or its default. Without TLS
     /// and without `insecure_links` it must be a loopback address. The addresses of a host name are
-    /// checked when the node listens on them (`io::net::plain`).
+    /// checked when the node listens on them (`chronik_base::io::net::plain`).
     pub(super) fn listen_addr(
         &self,
         setting: &str,

@@ -1,4 +1,4 @@
-//! Chronik's own settings of a node: addresses, data folder, identity and durability.
+//! Chronik's own settings of a node: addresses, data directory, identity and durability.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,7 +87,7 @@ pub struct NodeConfig {
     /// A file with advertised addresses that become known or change while the node runs.
     pub advertised_listeners_file: Option<PathBuf>,
     pub http_addr: HostPort,
-    /// The folder with the certificate of the HTTP port. `None` if it is plaintext.
+    /// The directory with the certificate of the HTTP port. `None` if it is plaintext.
     pub http_tls_dir: Option<PathBuf>,
     pub data_dir: PathBuf,
     pub node_id: NodeId,

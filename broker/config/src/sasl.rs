@@ -86,7 +86,7 @@ pub enum JwksEndpoint {
     },
 }
 
-/// The authorities that may sign the certificate of an HTTPS endpoint.
+/// The CAs that may sign the certificate of an HTTPS endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JwksTrust {
     System,

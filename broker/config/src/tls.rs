@@ -45,7 +45,7 @@ impl TlsConfig {
         if applies && effective.ssl_client_auth != "none" {
             let truststore = source(settings, "ssl.truststore.certificates", &[TRUSTSTORE]);
             acceptor.client_auth = Some(ClientAuth {
-                // Kafka falls back to Java's public authorities, which sign certificates for anyone.
+                // Kafka falls back to Java's public CAs, which sign certificates for anyone.
                 truststore: truststore.ok_or_else(|| {
                     format!(
                         "ssl.client.auth needs the authorities of clients, in PEM: set {TRUSTSTORE}"

@@ -16,7 +16,7 @@ use super::leader_epochs::{EpochEntry, LeaderEpochCache};
 
 const VERSION: u32 = 1;
 /// Adds `SegmentCheckpoint::aborted`. Only written if a segment has aborted transactions, so that
-/// until then a program without transactions can read the file.
+/// until then a release without transactions can read the file.
 const TRANSACTIONS_VERSION: u32 = 2;
 /// Adds `LogCheckpoint::purged_end`. Only written from cluster version 4 on.
 const PURGE_VERSION: u32 = 3;

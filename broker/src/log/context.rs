@@ -22,7 +22,7 @@ pub(super) struct LogContext {
     pub counters: Arc<LogCounters>,
     pub topic_stats: BrokerTopicStats,
     pub checkpoints: CheckpointFile,
-    /// Folder for the logs of partitions that this node should not have.
+    /// Directory for the logs of partitions that this node should not have.
     pub stray_dir: PathBuf,
     pub delayed_deletions: Mutex<Vec<DelayedDeletion>>,
     pub shutdown: ShutdownSignal,
@@ -33,7 +33,7 @@ pub(super) struct LogContext {
     pub writes_format_4: AtomicBool,
 }
 
-/// A renamed file or folder that will be deleted.
+/// A renamed file or directory that will be deleted.
 pub(super) struct DelayedDeletion {
     /// In ms of the monotonic clock.
     pub due_ms: u64,
@@ -57,7 +57,7 @@ impl LogContext {
         self.shutdown.recheck_sleepers();
     }
 
-    /// Deletes a file or folder after a delay. It was renamed before.
+    /// Deletes a file or directory after a delay. It was renamed before.
     pub(super) fn delete_later(&self, path: PathBuf, delay_ms: u64) {
         let now_ms = self.clock.monotonic().as_millis() as u64;
         self.delayed_deletions.lock().push(DelayedDeletion {

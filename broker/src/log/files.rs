@@ -1,4 +1,4 @@
-//! The layout of a partition's folder: file names, and the contents of `partition.json`.
+//! The layout of a partition's directory: file names, and the contents of `partition.json`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::error::LogError;
 
-/// Holds the id of the topic that the folder belongs to.
+/// Holds the id of the topic that the directory belongs to.
 pub(crate) const METADATA_FILE: &str = "partition.json";
-/// Suffix of files and folders that will be deleted after a delay.
+/// Suffix of files and directories that will be deleted after a delay.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 /// Suffix of a compacted segment that is still being written.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
@@ -33,12 +33,12 @@ pub(crate) fn encode_metadata(topic: TopicId) -> Vec<u8> {
         version: METADATA_VERSION,
         topic_id: topic.uuid(),
     };
-    serde_json::to_vec(&metadata).expect("encoded because a number and a UUID always are")
+    serde_json::to_vec(&metadata).expect("a number and a UUID always serialize")
 }
 
-/// The id of the topic that the folder belongs to. `None` if `partition.json` is missing, or if a
-/// crash has left only its beginning or zeros. Any other damage is an error, because the folder may
-/// hold acknowledged records.
+/// The id of the topic that the directory belongs to. `None` if `partition.json` is missing, or if a
+/// crash has left only its beginning or zeros. Any other damage is an error, because the directory
+/// may hold acknowledged records.
 pub(crate) fn read_topic_id(disk: &dyn Disk, folder: &Path) -> io::Result<Option<TopicId>> {
     let Some(bytes) = read_small(disk, &folder.join(METADATA_FILE), MAX_METADATA_BYTES)? else {
         return Ok(None);
@@ -67,7 +67,7 @@ pub(crate) fn read_topic_id(disk: &dyn Disk, folder: &Path) -> io::Result<Option
         .ok_or_else(|| damaged("names no topic".to_owned()))
 }
 
-/// Whether a partition's folder has a segment that is not empty.
+/// Whether a partition's directory has a segment that is not empty.
 pub(crate) fn holds_records(disk: &dyn Disk, folder: &Path) -> io::Result<bool> {
     for entry in disk.list(folder)? {
         let is_segment =
@@ -144,14 +144,14 @@ fn parse_offset(digits: &str) -> Option<Offset> {
         .and_then(|offset| Offset::try_from(offset).ok())
 }
 
-/// Makes the creation, renaming and removal of files in a folder durable.
+/// Makes the creation, renaming and removal of files in a directory durable.
 pub(crate) fn sync_folder(disk: &dyn Disk, folder: &Path) -> Result<(), LogError> {
     disk.sync_dir(folder)
         .map_err(LogError::io("syncing", folder))
 }
 
 /// Like `sync_folder` for a log that may never have been written to. Its first write creates the
-/// folder; before that there is nothing to sync.
+/// directory; before that there is nothing to sync.
 pub(crate) fn sync_folder_if_exists(disk: &dyn Disk, folder: &Path) -> Result<(), LogError> {
     match disk.sync_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

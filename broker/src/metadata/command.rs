@@ -210,10 +210,10 @@ pub enum Command {
         command: Box<Command>,
     },
     /// Admits a node to the Raft group, or updates the address of a member. Refused while the node
-    /// is a member with another data folder.
+    /// is a member with another data directory.
     AdmitMember {
         node: NodeId,
-        /// The id of the node's data folder.
+        /// The id of the node's data directory.
         directory: Uuid,
         /// The address for its peers, `host:port`.
         address: String,
@@ -224,7 +224,8 @@ pub enum Command {
     /// Makes a learner a voter once it has caught up, or makes a voter a learner.
     SetMemberVote {
         node: NodeId,
-        /// The id of the member's data folder. A member with another data folder is not changed.
+        /// The id of the member's data directory. A member with another data directory is not
+        /// changed.
         directory: Uuid,
         /// Whether the member is to be a voter.
         vote: bool,
@@ -232,7 +233,8 @@ pub enum Command {
     /// Removes a node from the Raft group.
     RemoveMember {
         node: NodeId,
-        /// The id of the member's data folder. A member with another data folder is not removed.
+        /// The id of the member's data directory. A member with another data directory is not
+        /// removed.
         directory: Uuid,
     },
 }

@@ -57,8 +57,8 @@ pub(super) fn initial_registration(
 }
 
 /// Chooses the next leader: the first replica in the ISR that is alive, or else in the ELR. If both
-/// are empty, the last leader may lead again, provided that it still has its data folder. Otherwise
-/// there is no leader.
+/// are empty, the last leader may lead again, provided that it still has its data directory.
+/// Otherwise there is no leader.
 ///
 /// A node that is stopping or awaits addresses is elected only if there is no better candidate. Among
 /// such nodes of the same rank, the current leader stays.

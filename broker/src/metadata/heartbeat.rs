@@ -11,7 +11,7 @@ use uuid::Uuid;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     pub node: NodeId,
-    /// The id of the node's data folder.
+    /// The id of the node's data directory.
     pub directory: Uuid,
     /// The node's registration.
     pub epoch: BrokerEpoch,

@@ -40,7 +40,7 @@ pub enum VotingRole {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub node: NodeId,
-    /// The id of its data folder. A node whose disk was wiped is a new member, because as the old
+    /// The id of its data directory. A node whose disk was wiped is a new member, because as the old
     /// one it could vote twice in a term.
     pub directory: Uuid,
     /// The address for its peers, `host:port`.

@@ -142,7 +142,7 @@ pub enum Refused {
     /// Too few of the remaining replicas are in sync.
     #[error("the replicas that would be left are not in sync")]
     NotEnoughInSync,
-    /// The Raft group has no such member, or the member has another data folder.
+    /// The Raft group has no such member, or the member has another data directory.
     #[error("the node is not a member of the metadata plane, or has another data folder")]
     UnknownMember,
     #[error("the node is being removed from the metadata plane")]

@@ -11,10 +11,10 @@ pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// The topic name of Kafka's metadata log.
 pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// Names that would conflict with other folders in the data folder: the metadata log and the
+/// Names that would conflict with other directories in the data directory: the metadata log and the
 /// journal.
 const RESERVED: &[&str] = &["__meta", "__commit"];
-/// A folder name has at most 255 characters, including the partition number.
+/// A directory name has at most 255 characters, including the partition number.
 const MAX_NAME_LENGTH: usize = 249;
 
 /// The reason for which a topic can't have a name.

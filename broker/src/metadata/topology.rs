@@ -66,7 +66,7 @@ impl std::fmt::Display for Endpoint {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     pub id: NodeId,
-    /// The id of the node's data folder.
+    /// The id of the node's data directory.
     pub directory: Uuid,
     /// The epoch of this registration.
     pub epoch: BrokerEpoch,
@@ -119,7 +119,7 @@ pub struct StopGrant {
     pub granted_at: u64,
 }
 
-/// The right to operate the cluster, which one operator holds at a time.
+/// The permission to operate the cluster, which one operator holds at a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OperatorLease {
     /// The Raft index at which the lease was acquired. Commands under an older lease are refused.
@@ -145,11 +145,11 @@ pub struct PartitionRegistration {
     pub leader_epoch: LeaderEpoch,
     /// Incremented by each change of this registration.
     pub partition_epoch: PartitionEpoch,
-    /// The last leader, if it still has the data folder with which it led. When the ISR and the ELR
-    /// are empty, only this node may become the leader.
+    /// The last leader, if it still has the data directory with which it led. When the ISR and the
+    /// ELR are empty, only this node may become the leader.
     pub last_leader: Option<NodeId>,
-    /// The last leader and the data folder with which it led, if the node has another data folder
-    /// now. With the old folder it may lead again.
+    /// The last leader and the data directory with which it led, if the node has another data
+    /// directory now. With the old directory it may lead again.
     pub lost_leader: Option<(NodeId, Uuid)>,
     /// The reassignment in progress.
     pub reassignment: Option<Box<Reassignment>>,

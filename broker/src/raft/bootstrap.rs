@@ -234,7 +234,7 @@ pub async fn decide(
 /// address, and joins again if it was removed while it was away. Returns when the node hears a
 /// leader, or when a leader has admitted it.
 ///
-/// If another process has its node id, it waits instead of failing: its folder may hold data that
+/// If another process has its node id, it waits instead of failing: its directory may hold data that
 /// no other node has.
 pub async fn rejoin(
     node: &RaftNode,

@@ -19,18 +19,18 @@ pub enum RaftError {
         path: PathBuf,
         source: std::io::Error,
     },
-    /// A file holds bytes that this program never wrote there.
+    /// A file holds bytes that this binary never wrote there.
     #[error("{path} is corrupt: {source}")]
     Corrupt {
         path: PathBuf,
         source: Box<dyn Error + Send + Sync>,
     },
-    /// The folder has no snapshot, although this node has joined a cluster.
+    /// The directory has no snapshot, although this node has joined a cluster.
     #[error(
         "{0} holds no metadata, but this node was part of a cluster: its data is lost or not mounted"
     )]
     Empty(PathBuf),
-    /// A data folder, this node's or those of a majority, was restored from an old copy. Votes and
+    /// A data directory, this node's or those of a majority, was restored from an old copy. Votes and
     /// acknowledgements given since the copy was made are forgotten, so Raft is no longer safe.
     #[error(
         "{path} does not match the cluster: {source}. One of the two is an old copy. To continue with the cluster as it is, \

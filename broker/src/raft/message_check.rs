@@ -1,5 +1,5 @@
 //! Checks a peer's Raft message before raft-rs handles it. raft-rs panics on some messages that no
-//! correct peer sends, and on those that prove that a data folder was restored from an old copy.
+//! correct peer sends, and on those that prove that a data directory was restored from an old copy.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -18,17 +18,17 @@ pub enum InvalidMessage {
     #[error("its entries do not form a log")]
     Entries,
     /// The leader believes that this node has entries that it does not have. So this node's data
-    /// folder was restored from an old copy.
+    /// directory was restored from an old copy.
     #[error("the folder lacks metadata that this node had acknowledged")]
     MissingAcknowledgedEntries,
-    /// The leader lacks entries that this node knows to be committed. So the data folders of a
+    /// The leader lacks entries that this node knows to be committed. So the data directories of a
     /// majority were restored from old copies.
     #[error("the leader lacks metadata that this folder knows to be committed")]
     MissingCommittedEntries,
 }
 
 impl InvalidMessage {
-    /// Whether the message proves that a data folder has lost entries.
+    /// Whether the message proves that a data directory has lost entries.
     pub fn proves_data_loss(self) -> bool {
         matches!(
             self,

@@ -213,7 +213,7 @@ impl Peers for PeersService {
         let decoded = codec::decode(command.clone())
             .map_err(|why| Status::invalid_argument(why.to_string()))?;
         // The sender checks this too. If it has applied a raise of the version before this node, it
-        // repeats the request.
+        // retries the request.
         if !node.image().allows(&decoded) {
             let why = Refused::ClusterVersionTooOld;
             return Err(Status::failed_precondition(why.to_string()));

@@ -48,7 +48,8 @@ impl ProbeDialler {
                 let found = answer.into_inner().node.as_ref().map(MemberId::try_from);
                 match found {
                     Some(Ok(found)) if found == expected => ProbeResult::Answered,
-                    // The node has another data folder now, so the process with the former one is gone.
+                    // The node has another data directory now, so the process with the former one
+                    // is gone.
                     Some(Ok(found)) if found.node == expected.node => ProbeResult::Refused,
                     // The address may be outdated. The node's heartbeats decide.
                     _ => ProbeResult::Silent,

@@ -14,7 +14,7 @@ use crate::metadata::{AlterPartition, Command, MetadataPlane, Outcome, ProposeEr
 
 /// Open proposals at a time. The others follow as these end.
 const MAX_PROPOSALS: usize = 1000;
-/// The time after which a proposal with an unknown outcome is repeated.
+/// The time after which a proposal with an unknown outcome is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long to wait for the reply to a proposal. It may be lost with its connection although the
 /// metadata leader stays the same.
@@ -63,9 +63,9 @@ pub async fn maintain_isrs(
     }
 }
 
-/// Repeats a proposal until its outcome is known and this node has applied it.
+/// Retries a proposal until its outcome is known and this node has applied it.
 ///
-/// A proposal without a reply may have been committed. So the leader repeats this one and proposes
+/// A proposal without a reply may have been committed. So the leader retries this one and proposes
 /// no other, and the metadata image decides what became of it (rule 6).
 async fn complete_proposal(
     partitions: &ReplicaManager,

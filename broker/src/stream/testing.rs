@@ -387,7 +387,7 @@ pub struct LossyPlane {
 
 #[derive(Debug, Clone, Copy)]
 pub enum Loss {
-    /// The command is applied, and the proposer gets a time-out.
+    /// The command is applied, and the proposer gets a timeout.
     Reply,
     /// The command is lost too, and the proposer gets no reply at all.
     CommandAndReply,

@@ -100,8 +100,8 @@ impl SyncPass {
         let paths = unsynced_names.iter().map(|(file, _)| file.path());
         for folder in all_folders(paths, &context.root) {
             match context.cache.sync_dir(folder) {
-                // A folder may be deleted after its files were retired (see `GroupCommitWal::retire`).
-                // Retiring has synced their names already.
+                // A directory may be deleted after its files were retired (see
+                // `GroupCommitWal::retire`). Retiring has synced their names already.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     let mut in_folder = unsynced_names
                         .iter()

@@ -17,7 +17,7 @@ const CHECKS_PER_RESERVE: u64 = 8;
 
 pub(super) struct WalContext {
     pub(super) disk: Arc<dyn Disk>,
-    /// The folder that contains the journal's folder and those of the logs.
+    /// The directory that contains the journal's directory and those of the logs.
     pub(super) root: PathBuf,
     /// Handle for `syncfs`. Linux reports a writeback error to each handle that was open when the
     /// error occurred, so this one is opened before anything is written, and never closed.
@@ -61,8 +61,8 @@ impl WalContext {
     }
 
     /// The path under which the journal registers a file: relative to `root`, so that the data
-    /// folder can be moved or mounted elsewhere even after a crash. Paths outside of `root` stay as
-    /// they are.
+    /// directory can be moved or mounted elsewhere even after a crash. Paths outside of `root` stay
+    /// as they are.
     pub(super) fn journal_path<'a>(&self, path: &'a Path) -> &'a Path {
         path.strip_prefix(&self.root).unwrap_or(path)
     }

@@ -26,7 +26,7 @@ const WRITE_UNIT_BYTES: u64 = 64 << 10;
 /// other processes.
 pub(super) const MAX_FILES_SYNCED_SINGLY: usize = 64;
 
-/// The right to write to a file. It excludes other writers, but not readers.
+/// Write access to a file. It excludes other writers, but not readers.
 type WriteAccess<'a> = RwLockUpgradableReadGuard<'a, DeferredWrites>;
 
 /// A file that is written through the WAL.
@@ -72,7 +72,7 @@ struct FileState {
     /// Number of calls of `retire`.
     retirements: u64,
     /// `writes` at the last `retire`. If there was no write since, nothing needs a sync, and the
-    /// file's folder may be deleted.
+    /// file's directory may be deleted.
     writes_at_retire: u64,
 }
 
@@ -426,8 +426,8 @@ impl WalFile {
         state.writes_at_retire = state.writes;
     }
 
-    /// Makes the contents and the names of a written file durable. `root` and the folders above it
-    /// are durable already.
+    /// Makes the contents and the names of a written file durable. `root` and the directories above
+    /// it are durable already.
     pub(super) fn sync_with_names(&self, root: &Path) -> io::Result<()> {
         self.sync()?;
         let names = self.name_state();
@@ -513,7 +513,7 @@ impl WalFile {
     }
 }
 
-/// The folders whose entries lead from `root` to a file. Only the file's own folder if it is
+/// The directories whose entries lead from `root` to a file. Only the file's own directory if it is
 /// outside of `root`.
 pub(super) fn folders_to_sync<'a>(
     path: &'a Path,
@@ -528,7 +528,7 @@ pub(super) fn folders_to_sync<'a>(
     path.ancestors().skip(1).take(count.max(1))
 }
 
-/// The folders to sync for several files, without duplicates.
+/// The directories to sync for several files, without duplicates.
 pub(super) fn all_folders<'a>(
     paths: impl Iterator<Item = &'a Path>,
     root: &'a Path,

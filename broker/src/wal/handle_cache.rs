@@ -99,7 +99,7 @@ impl HandleCache {
         file.upgrade().is_some_and(|file| !file.evict(policy))
     }
 
-    /// Syncs a folder, which makes the names in it durable.
+    /// Syncs a directory, which makes the names in it durable.
     pub(super) fn sync_dir(&self, folder: &Path) -> io::Result<()> {
         self.with_descriptor(|| self.disk.sync_dir(folder))
     }

@@ -76,7 +76,7 @@ pub(super) fn recover(
         }
     }
     scan.check_unbroken()?;
-    // The last process may have been killed after creating these files and folders and before
+    // The last process may have been killed after creating these files and directories and before
     // syncing their names. Rounds are written only to files with durable names.
     if existing.iter().any(|(_, _, generation)| *generation == 0) || scan.generations.is_empty() {
         for folder in dir.ancestors().take(4) {

@@ -16,7 +16,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::journal::ring::create_zeroed;
 
-/// Name of the file in the journal's folder.
+/// Name of the file in the journal's directory.
 const FILE_NAME: &str = "ballast";
 
 /// A file that may have deferred writes.
@@ -53,8 +53,8 @@ pub(super) fn disk_space_for(bytes: usize) -> u64 {
 }
 
 impl ReserveFile {
-    /// Finds the reserve file of the last run in the journal's folder `dir`. A file of another size
-    /// is removed: its creation was interrupted, or the setting has changed.
+    /// Finds the reserve file of the last run in the journal's directory `dir`. A file of another
+    /// size is removed: its creation was interrupted, or the setting has changed.
     pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
         let length = match disk.open(&path, OpenMode::Read) {

@@ -1,5 +1,5 @@
 //! Random numbers and new ids. All those of a node come from one generator, so that the simulation
-//! can repeat a run from its seed.
+//! can reproduce a run from its seed.
 
 use std::sync::Arc;
 

@@ -172,7 +172,7 @@ fn value_text(value: &serde_yaml::Value) -> Option<String> {
     }
 }
 
-/// Variables, without `CHRONIK_`, that set flags of the command line and are no settings of a node.
+/// Variables, without `CHRONIK_`, that set flags of the command line and are not settings of a node.
 const FLAG_VARIABLES: &[&str] = &[
     "CONFIG",
     "LOG",

@@ -73,7 +73,7 @@ pub(super) fn offsets_topic(settings: &Settings) -> InternalTopic {
     )
 }
 
-/// Kafka's defaults. `config/broker.rs` has the defaults of a broker.
+/// Kafka's defaults. `chronik_config` has the defaults of a broker.
 #[cfg(test)]
 impl Default for GroupOptions {
     fn default() -> Self {

@@ -98,7 +98,7 @@ impl InternalTopic {
 }
 
 /// The topic's `segment.bytes`, given the name and the value of the broker setting for it. Too small
-/// a value is no error, because release 0.2 has started with it.
+/// a value is not an error, because release 0.2 has started with it.
 pub(super) fn segment_bytes(setting: &'static str, bytes: i32) -> (&'static str, String) {
     let usable = usable_segment_bytes(bytes);
     if usable != bytes {

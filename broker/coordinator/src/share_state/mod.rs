@@ -32,7 +32,7 @@ use super::context::CoordinatorContext;
 use super::internal_topic::{InternalTopic, segment_bytes};
 use super::runtime::CoordinatorRuntime;
 
-/// How long an operation is repeated while its coordinator moves. Clients wait 30 s.
+/// How long an operation is retried while its coordinator moves. Clients wait 30 s.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(10);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(200);

@@ -62,7 +62,7 @@ pub enum RecordState {
     Available = 0,
     /// A member has accepted it.
     Acknowledged = 2,
-    /// It was rejected, has reached the delivery limit, or is no record for consumers.
+    /// It was rejected, has reached the delivery limit, or is not a record for consumers.
     Archived = 4,
 }
 

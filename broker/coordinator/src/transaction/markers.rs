@@ -81,7 +81,7 @@ impl MarkerWriter {
     }
 
     /// Resolves when the marker is committed in all partitions that still exist. There is no time
-    /// limit, because a partition without its marker would block its consumers for ever.
+    /// limit, because a partition without its marker would block its consumers forever.
     pub(super) async fn write_all(
         &self,
         marker: TransactionMarker,

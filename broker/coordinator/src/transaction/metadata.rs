@@ -59,7 +59,7 @@ pub struct TransactionTopic {
 pub struct TransactionMetadata {
     pub producer: Producer,
     /// The id and epoch that the same client had before. It may not have got the new ones, and then
-    /// repeats its request. `None` if another client has taken over the transactional id.
+    /// retries its request. `None` if another client has taken over the transactional id.
     pub previous: Option<Producer>,
     /// The producer id after this transaction, if it has used up the epochs.
     pub next_producer_id: Option<ProducerId>,

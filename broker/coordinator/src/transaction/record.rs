@@ -19,7 +19,7 @@ const VALUE_VERSION: i16 = 1;
 const PREVIOUS_PRODUCER_ID_TAG: u32 = 0;
 const NEXT_PRODUCER_ID_TAG: u32 = 1;
 const TRANSACTION_VERSION_TAG: u32 = 2;
-/// Chronik's own. Without it, a request that is repeated after a failover would be fenced.
+/// Chronik's own. Without it, a request that is retried after a failover would be fenced.
 const PREVIOUS_EPOCH_TAG: u32 = 10_000;
 /// Chronik's own, in each topic. It tells a deleted topic from a new one with the same name.
 const TOPIC_ID_TAG: u32 = 10_000;

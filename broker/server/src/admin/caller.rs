@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 /// The metadata key of the claimed node id.
 const NODE_KEY: &str = "chronik-node";
-/// The metadata key of the claimed data folder, which is its UUID.
+/// The metadata key of the claimed data directory, which is its UUID.
 const DIRECTORY_KEY: &str = "chronik-directory";
 
 /// The identity that a caller claims with each request.
@@ -36,7 +36,7 @@ impl ClaimedIdentity {
         directory: None,
     };
 
-    /// The identity of a node. `directory` is the UUID of its data folder, or `None` if the caller
+    /// The identity of a node. `directory` is the UUID of its data directory, or `None` if the caller
     /// is not the broker itself.
     pub fn node(node: NodeId, directory: Option<Uuid>) -> Self {
         Self {
@@ -145,7 +145,7 @@ pub struct CallerAuthenticator {
 }
 
 impl CallerAuthenticator {
-    /// `metadata` has the members, with the data folder of each.
+    /// `metadata` has the members, with the data directory of each.
     pub fn new(cluster: &str, metadata: Arc<dyn MetadataPlane>) -> Self {
         Self {
             cluster: cluster.into(),
@@ -167,7 +167,7 @@ impl CallerAuthenticator {
             (_, Some(node)) => return Err(IdentityError::OtherNode(proven.clone(), node)),
         };
         let image = self.metadata.image();
-        // A node that is still joining is not a member yet, so its data folder can't be checked.
+        // A node that is still joining is not a member yet, so its data directory can't be checked.
         match (claimed.directory, image.member(node)) {
             (Some(directory), Some(member)) if member.directory != directory => {
                 Err(IdentityError::OtherDirectory(node))

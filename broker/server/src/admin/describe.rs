@@ -195,7 +195,7 @@ impl AdminService {
     pub(super) fn node_description(&self) -> proto::DescribeNodeResponse {
         let image = self.image();
         let status = self.options.metadata.status();
-        // The id may be registered to a process with another data folder.
+        // The id may be registered to a process with another data directory.
         let registration = image
             .node(self.options.node)
             .filter(|node| node.directory == self.options.directory);

@@ -193,7 +193,7 @@ mod tests {
         assert!(!message(Refused::UnknownNode).contains("wide"));
     }
 
-    /// An operator that has lost its lease must not take this for an error that passes by itself.
+    /// An operator that has lost its lease must not take this for a transient error.
     #[test]
     fn a_stale_lease_has_a_code_of_its_own() {
         for (why, code) in [

@@ -13,7 +13,7 @@ use super::progress;
 use super::proto;
 use super::service::AdminService;
 
-/// The replicas in this node's data folder.
+/// The replicas in this node's data directory.
 pub trait LocalReplicas: Send + Sync + 'static {
     /// The size of a partition's log in bytes, or `None` if this node has no replica.
     fn bytes(&self, partition: &TopicPartition) -> Option<u64>;

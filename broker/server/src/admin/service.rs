@@ -32,7 +32,7 @@ const MAX_HOLDER_BYTES: usize = 256;
 /// What the service needs from its node.
 pub struct AdminOptions {
     pub node: NodeId,
-    /// The UUID of the node's data folder.
+    /// The UUID of the node's data directory.
     pub directory: Uuid,
     /// A clock that started with the process. It gives the process's uptime.
     pub clock: Arc<dyn Clock>,

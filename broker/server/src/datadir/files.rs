@@ -1,4 +1,4 @@
-//! Reads and atomically replaces small files in the data folder.
+//! Reads and atomically replaces small files in the data directory.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -7,7 +7,7 @@ use chronik_base::io::disk::{Disk, OpenMode};
 
 use super::{DataDirError, io_error};
 
-/// Whether a folder is empty or does not exist.
+/// Whether a directory is empty or does not exist.
 pub(super) fn is_empty(disk: &dyn Disk, dir: &Path) -> Result<bool, DataDirError> {
     if !disk.exists(dir).map_err(io_error("look for", dir))? {
         return Ok(true);

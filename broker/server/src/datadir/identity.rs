@@ -1,4 +1,4 @@
-//! `node.json`: the identity of a data folder.
+//! `node.json`: the identity of a data directory.
 
 use std::path::Path;
 
@@ -12,21 +12,21 @@ use uuid::Uuid;
 use super::files::{is_empty, read, replace};
 use super::{DataDirError, WAL_DIR};
 
-/// The format of a folder until its cluster has version 2. Every release can read it.
+/// The format of a directory until its cluster has version 2. Every release can read it.
 const FIRST_FORMAT: u32 = 1;
-/// The newest format that this program can read. A folder has the format with the number of its
+/// The newest format that this binary can read. A directory has the format with the number of its
 /// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
 pub const FORMAT_VERSION: u32 = 4;
 
 pub(super) const IDENTITY_FILE: &str = "node.json";
 
-/// The node and the cluster to which a data folder belongs.
+/// The node and the cluster to which a data directory belongs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataDirIdentity {
     /// The cluster id, as clients see it.
     pub cluster_id: String,
     pub node: NodeId,
-    /// Identifies the folder itself. A folder that was emptied or replaced gets a new id.
+    /// Identifies the directory itself. A directory that was emptied or replaced gets a new id.
     pub directory: Uuid,
 }
 
@@ -37,7 +37,7 @@ struct IdentityFile {
     cluster_id: String,
     node_id: i32,
     directory_id: Uuid,
-    /// Whether the node has formed or joined a cluster. If so, the folder must contain its
+    /// Whether the node has formed or joined a cluster. If so, the directory must contain its
     /// metadata.
     formed: bool,
 }
@@ -48,7 +48,7 @@ struct FormatOnly {
     format_version: u32,
 }
 
-/// Creates the identity of a new folder, which must be empty. Does not write it.
+/// Creates the identity of a new directory, which must be empty. Does not write it.
 pub(super) fn new_identity(
     disk: &dyn Disk,
     path: &Path,
@@ -75,7 +75,7 @@ pub(super) fn new_identity(
     })
 }
 
-/// Checks that the folder belongs to this node, and to this cluster if one is given.
+/// Checks that the directory belongs to this node, and to this cluster if one is given.
 pub(super) fn check_identity(
     path: &Path,
     found: &DataDirIdentity,
@@ -159,7 +159,7 @@ pub(super) fn write_identity(
     write_file(disk, dir, &file)
 }
 
-/// Gives an open data folder at least this format, so that older releases refuse it before they
+/// Gives an open data directory at least this format, so that older releases refuse it before they
 /// change a file. Blocks on the disk.
 pub fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), DataDirError> {
     let mut file = read_file(disk, dir)?.ok_or_else(|| DataDirError::NoIdentity(dir.to_owned()))?;

@@ -1,8 +1,8 @@
-//! The data folder: its identity, its lock, and whether its last use ended with a clean shutdown.
+//! The data directory: its identity, its lock, and whether its last use ended with a clean shutdown.
 //!
-//! `node.json` contains the identity: a directory id that is created with the folder, the node and
-//! the cluster to which the folder belongs, and whether the node has been part of a cluster. The
-//! folder is refused if it belongs to another node or cluster, has the format of a newer version,
+//! `node.json` contains the identity: a directory id that is created with the directory, the node and
+//! the cluster to which the directory belongs, and whether the node has been part of a cluster. The
+//! directory is refused if it belongs to another node or cluster, has the format of a newer version,
 //! or is in use.
 
 mod files;
@@ -28,10 +28,10 @@ const UNFLUSHED_FILE: &str = "unflushed";
 /// This file exists if the node found its cluster by the quorum variables of Kafka's images.
 const QUORUM_MARK_FILE: &str = "kafka-quorum";
 const WAL_DIR: &str = "wal";
-/// Name of the metadata log's folder, which is among those of the topics.
+/// Name of the metadata log's directory, which is among those of the topics.
 pub(crate) const META: &str = "__meta";
 
-/// Why a data folder can't be used. Each message is one line with the path of the folder.
+/// Why a data directory can't be used. Each message is one line with the path of the directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     #[error("the data folder {0} is in use by another process")]
@@ -52,17 +52,17 @@ pub enum DataDirError {
         found: String,
         given: String,
     },
-    /// The folder contains data, but `node.json` is missing.
+    /// The directory contains data, but `node.json` is missing.
     #[error(
         "the data folder {0} holds data but no node.json: the file was lost, or this is not a data folder"
     )]
     NoIdentity(PathBuf),
-    /// The node was part of a cluster, but the folder contains no metadata.
+    /// The node was part of a cluster, but the directory contains no metadata.
     #[error(
         "the data folder {0} holds no metadata, but its node was part of a cluster: the data was lost or is not mounted"
     )]
     NoMetadata(PathBuf),
-    /// A file in the folder is damaged.
+    /// A file in the directory is damaged.
     #[error("{path} is damaged: {what}")]
     Damaged { path: PathBuf, what: String },
     #[error("{action} {path}: {source}")]
@@ -84,7 +84,7 @@ fn io_error<'a>(
     }
 }
 
-/// What a folder shows of its node without being opened.
+/// What a directory shows of its node without being opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundNode {
     /// Whether it has any log. A node that still waits for its cluster has none.
@@ -93,7 +93,7 @@ pub struct FoundNode {
     pub has_quorum_mark: bool,
 }
 
-/// Returns `None` if no node has used the folder. Changes nothing.
+/// Returns `None` if no node has used the directory. Changes nothing.
 pub fn find_node(disk: &dyn Disk, path: &Path) -> Result<Option<FoundNode>, DataDirError> {
     let has = |name| {
         disk.exists(&path.join(name))
@@ -106,7 +106,7 @@ pub fn find_node(disk: &dyn Disk, path: &Path) -> Result<Option<FoundNode>, Data
     Ok((found.has_data || has(IDENTITY_FILE)?).then_some(found))
 }
 
-/// An open data folder. It is locked against other processes until this is dropped.
+/// An open data directory. It is locked against other processes until this is dropped.
 pub struct DataDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -120,7 +120,7 @@ pub struct DataDir {
     _lock: Box<dyn Send + Sync>,
 }
 
-/// Whether the folder has an identity on disk.
+/// Whether the directory has an identity on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IdentityState {
     /// `node.json` is up to date.
@@ -128,16 +128,17 @@ enum IdentityState {
     /// `node.json` does not exist, or its node was never part of a cluster. Then it must be written
     /// again.
     Unwritten,
-    /// This start has created the folder, and not written `node.json` yet.
+    /// This start has created the directory, and not written `node.json` yet.
     NewFolder,
 }
 
 impl DataDir {
-    /// Opens the folder, and creates it if it does not exist. Checks `cluster_id` if the folder has
-    /// one already. If neither exists, creates a new one. `new_uuid` returns random UUIDs.
+    /// Opens the directory, and creates it if it does not exist. Checks `cluster_id` if the
+    /// directory has one already. If neither exists, creates a new one. `new_uuid` returns random
+    /// UUIDs.
     ///
     /// Changes no existing file. So if the start fails before `begin_use`, the mark of a clean
-    /// shutdown stays, and a new folder is removed again.
+    /// shutdown stays, and a new directory is removed again.
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
@@ -205,8 +206,8 @@ impl DataDir {
         Ok(dir)
     }
 
-    /// Must be called before anything else is written to the folder. Writes the identity of a new
-    /// folder, and whether this run acknowledges unflushed records. Removes the mark of a clean
+    /// Must be called before anything else is written to the directory. Writes the identity of a new
+    /// directory, and whether this run acknowledges unflushed records. Removes the mark of a clean
     /// shutdown, which is valid for one start only.
     pub fn begin_use(&mut self, durability: Durability) -> Result<(), DataDirError> {
         if self.identity_state != IdentityState::Written {
@@ -300,17 +301,17 @@ impl DataDir {
         )
     }
 
-    /// The folder that contains the logs and the commit journal.
+    /// The directory that contains the logs and the commit journal.
     pub fn wal_dir(&self) -> PathBuf {
         self.path.join(WAL_DIR)
     }
 
-    /// The folder of the metadata log.
+    /// The directory of the metadata log.
     pub fn meta_dir(&self) -> PathBuf {
         self.path.join(WAL_DIR).join(META)
     }
 
-    /// Removes a folder that this start has created and not used. Removing the lock file is safe,
+    /// Removes a directory that this start has created and not used. Removing the lock file is safe,
     /// because a process that gets the lock checks that the file still has this name
     /// ([`Disk::lock`]).
     fn remove_unused(&self) -> Result<(), DataDirError> {

@@ -12,7 +12,7 @@
 //! - `storage` opens the message WAL and the logs.
 //! - `rack` finds out in which rack the node is.
 //! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
-//! - `upgrade` raises the cluster version of a standalone node, and the format of the data folder.
+//! - `upgrade` raises the cluster version of a standalone node, and the format of the data directory.
 //! - `endpoints` publishes the addresses of its listeners.
 //! - `replication` starts the links between leaders and followers.
 
@@ -86,7 +86,7 @@ pub struct Io {
 /// The reason why a node did not start or could not continue, in one line.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The administrator must change something: a setting, the data folder, or an address.
+    /// The administrator must change something: a setting, the data directory, or an address.
     #[error("{0}")]
     Refused(String),
     /// Something failed. A restart may help.
@@ -375,8 +375,8 @@ impl Planes {
 
     /// The second step of an orderly shutdown, after the node has stopped to serve clients. The
     /// node leaves the ISRs, transfers the Raft leadership, writes everything to disk, and marks
-    /// the shutdown as clean if nothing has failed. The data folder stays locked until the returned
-    /// value is dropped.
+    /// the shutdown as clean if nothing has failed. The data directory stays locked until the
+    /// returned value is dropped.
     pub async fn stop(self) -> Result<DataDir, NodeError> {
         self.coordinators.stop().await;
         self.registration_tasks.stop().await;

@@ -54,7 +54,7 @@ pub(super) fn raft_options(
     }
 }
 
-/// Marks the data folder as in use, and returns whether it contains metadata. Fails if the last
+/// Marks the data directory as in use, and returns whether it contains metadata. Fails if the last
 /// shutdown was clean but metadata is missing. Blocks briefly on the disk.
 pub(super) fn open_data_dir(
     options: &RaftOptions,
@@ -70,7 +70,7 @@ pub(super) fn open_data_dir(
     RaftNode::is_formed(options).map_err(metadata_error)
 }
 
-/// Starts the node's member of the Raft group. If the data folder does not belong to a group yet,
+/// Starts the node's member of the Raft group. If the data directory does not belong to a group yet,
 /// the node forms a new group or joins an existing one. See [`wait_for_voting_roles`].
 pub(super) async fn join(
     options: RaftOptions,

@@ -19,7 +19,7 @@ use super::tasks::{TaskGroup, TaskResult};
 use super::{Io, METADATA_PLANE_ENDED, NodeError, failed};
 use crate::datadir::DataDir;
 
-/// The folder of the journal, next to the folders of the topics.
+/// The directory of the journal, next to the directories of the topics.
 pub const JOURNAL_DIR: &str = "__commit";
 /// How often the log manager checks whether maintenance is due. Each kind of maintenance has its
 /// own, longer interval.

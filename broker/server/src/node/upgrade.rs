@@ -15,11 +15,11 @@ use super::tasks::TaskResult;
 use super::{METADATA_PLANE_ENDED, NodeError, failed};
 use crate::datadir::{DataDirError, raise_format};
 
-/// The time until the next attempt to write the format of the data folder.
+/// The time until the next attempt to write the format of the data directory.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Raises the cluster version if this registered node is standalone. In a cluster the administrator
-/// decides when, because nodes can't return to the earlier release afterwards.
+/// decides when, because nodes can't roll back to the earlier release afterwards.
 pub(super) async fn raise_version_if_alone(
     metadata: &dyn MetadataPlane,
     cluster: &ClusterConfig,
@@ -45,7 +45,7 @@ pub(super) async fn raise_version_if_alone(
     Ok(())
 }
 
-/// Raises the format of the data folder with the cluster version. The cluster refuses the
+/// Raises the format of the data directory with the cluster version. The cluster refuses the
 /// registration of an older release anyway, but by then that release has opened the logs.
 pub(super) async fn raise_data_format(
     disk: Arc<dyn Disk>,

@@ -41,8 +41,8 @@ use crate::node::{Io, NodeError, Planes, PlanesOptions, failed, refused, wal_opt
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time for closing the sockets of clients when a shutdown is given up.
 const CLOSE_SOCKETS_TIME: Duration = Duration::from_secs(1);
-/// How long a start waits for a data folder that is in use, because the process that uses it may be
-/// stopping.
+/// How long a start waits for a data directory that is in use, because the process that uses it may
+/// be stopping.
 const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(3);
 const DATA_DIR_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The transaction coordinator does little work for a request, so a few threads are enough.
@@ -111,7 +111,7 @@ async fn stop(server: Server, signals: &mut StopSignals) -> Result<(), NodeError
     }))
 }
 
-/// Returns the name under which this program was started.
+/// Returns the name under which the binary was started.
 fn program_name() -> String {
     std::env::args()
         .next()
@@ -273,7 +273,7 @@ impl Server {
         let dir = self.planes.stop().await?;
         self.transaction_threads.stop().await;
         self.http_tasks.stop().await;
-        // This unlocks the data folder. All ports are free by now, so the next process can start.
+        // This unlocks the data directory. All ports are free by now, so the next process can start.
         drop(dir);
         Ok(())
     }
@@ -302,7 +302,7 @@ async fn open_data_dir(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<Data
     })
 }
 
-/// Repeats the attempt to open a data folder while another process uses it, for a limited time.
+/// Retries opening a data directory while another process uses it, for a limited time.
 async fn retry_while_in_use<T, A: Future<Output = Result<T, DataDirError>>>(
     mut open: impl FnMut() -> A,
 ) -> Result<T, DataDirError> {
@@ -337,7 +337,7 @@ async fn serve_kafka(
 mod tests {
     use super::*;
 
-    /// Opens a data folder that is in use for the given number of attempts. Returns the result and
+    /// Opens a data directory that is in use for the given number of attempts. Returns the result and
     /// the number of attempts that were made.
     async fn open_when_in_use_for(busy_attempts: u32) -> (Result<u32, DataDirError>, u32) {
         let mut attempts = 0;

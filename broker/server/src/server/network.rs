@@ -12,7 +12,7 @@ use chronik_config::{LinkSecurity, NodeConfig};
 use crate::node::tasks::TaskGroup;
 use crate::node::{NodeError, refused};
 
-/// Returns the network for the links to other nodes. `cluster_id` is the id in the data folder.
+/// Returns the network for the links to other nodes. `cluster_id` is the id in the data directory.
 pub(super) async fn peer_network(
     config: &NodeConfig,
     cluster_id: &str,

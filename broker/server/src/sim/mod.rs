@@ -2,7 +2,7 @@
 //! checker of what they do. `make sim` runs it.
 //!
 //! The nodes run the same code as in production (`node::Planes`), but in one thread, and with
-//! simulated disks, clocks and network. All random choices come from a seed, so a seed repeats a
+//! simulated disks, clocks and network. All random choices come from a seed, so a seed reproduces a
 //! run.
 //!
 //! This is a module of the broker's tests, and not a crate, so that it can read the internal state

@@ -1,7 +1,7 @@
 //! What a seed decides before a run begins: the nodes, the topics, the speed of disks and network,
 //! and the faults that can happen.
 //!
-//! The scenario of a recorded seed must never change, because the seed would then no longer repeat
+//! The scenario of a recorded seed must never change, because the seed would then no longer reproduce
 //! the run that found a bug. So new options are drawn after all others, from random numbers of
 //! their own, and each earlier version of the scenario stays available.
 

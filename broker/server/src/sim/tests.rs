@@ -337,7 +337,7 @@ fn by_hand() {
     }
 }
 
-/// Finds seeds that do not repeat their run, among `SEEDS` seeds from `SEED` on.
+/// Finds seeds that do not reproduce their run, among `SEEDS` seeds from `SEED` on.
 #[test]
 #[ignore = "by hand"]
 fn repeats_by_hand() {

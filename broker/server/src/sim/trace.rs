@@ -1,4 +1,4 @@
-//! The events of a run, in order. They show whether a seed repeats its run, and the last notes are
+//! The events of a run, in order. They show whether a seed reproduces its run, and the last notes are
 //! the report of a failed run.
 
 use std::collections::BTreeMap;

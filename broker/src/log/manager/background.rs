@@ -137,8 +137,8 @@ impl LogManager {
         self.context.checkpoints.store(&*self.context.disk)
     }
 
-    /// Deletes the files and folders whose delay has passed. If the disk is full, deletes all. After
-    /// an error the rest is due again next time.
+    /// Deletes the files and directories whose delay has passed. If the disk is full, deletes all.
+    /// After an error the rest is due again next time.
     fn do_delayed_deletions(&self, now_ms: u64) -> Result<(), LogError> {
         let is_full = self.context.wal.is_full();
         let deletions = &self.context.delayed_deletions;
@@ -151,7 +151,7 @@ impl LogManager {
         done
     }
 
-    /// Deletes files and folders until an error occurs. Leaves in `due` what is not deleted.
+    /// Deletes files and directories until an error occurs. Leaves in `due` what is not deleted.
     fn delete_all(&self, due: &mut Vec<DelayedDeletion>) -> Result<(), LogError> {
         while let Some(DelayedDeletion { path, .. }) = due.last() {
             remove_file_or_folder(&*self.context.disk, path)
@@ -166,15 +166,15 @@ impl LogManager {
         Ok(())
     }
 
-    /// Removes the folder of a topic, unless it has partitions.
+    /// Removes the directory of a topic, unless it has partitions.
     fn remove_unused_topic_folder(&self, folder: &Path) -> Result<(), LogError> {
-        // Held so that no log is created meanwhile, whose files would need the folder.
+        // Held so that no log is created meanwhile, whose files would need the directory.
         let _changing = self.changing.lock();
         if self.logs.read().has_logs_in(folder) {
             return Ok(());
         }
         match self.context.disk.remove_dir(folder) {
-            // Other partitions are still to be deleted, or the folder is gone already.
+            // Other partitions are still to be deleted, or the directory is gone already.
             Err(error)
                 if matches!(
                     error.kind(),
@@ -203,7 +203,7 @@ pub(super) fn postpone_if_full(outcome: Result<(), LogError>) -> Result<(), LogE
     }
 }
 
-/// Removes a file or a folder, which may be gone already.
+/// Removes a file or a directory, which may be gone already.
 fn remove_file_or_folder(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.list(path) {
         Ok(entries) => {
@@ -216,7 +216,7 @@ fn remove_file_or_folder(disk: &dyn Disk, path: &Path) -> io::Result<()> {
         Err(error) => match error.kind() {
             io::ErrorKind::NotADirectory => remove_if_there(disk, path),
             io::ErrorKind::NotFound => Ok(()),
-            // It may be a folder, for which there was no file descriptor.
+            // It may be a directory, for which there was no file descriptor.
             _ => Err(error),
         },
     }

@@ -1,7 +1,7 @@
 //! Decides which log is compacted next, and with how much memory.
 //!
 //! Logs are compacted in rounds. Each log that is due gets one pass in a round, the dirtiest first,
-//! so none waits for ever. A pass may take hours. So the internal topics, whose load time grows
+//! so none waits forever. A pass may take hours. So the internal topics, whose load time grows
 //! while they wait, have their own rounds, thread and memory.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -21,15 +21,15 @@ use crate::log::segment::SegmentListenerCell;
 /// Number of threads that open logs. Most of the time they wait for the disk.
 const MAX_LOADING_THREADS: usize = 8;
 
-/// A partition's folder.
+/// A partition's directory.
 pub(super) struct PartitionFolder {
     topic: String,
     partition: PartitionIndex,
     path: PathBuf,
 }
 
-/// Finds the folders of all partitions. Removes folders that were being deleted, and empty topic
-/// folders.
+/// Finds the directories of all partitions. Removes directories that were being deleted, and empty
+/// topic directories.
 pub(super) fn find_partition_folders(
     disk: &dyn Disk,
     root: &Path,
@@ -68,7 +68,7 @@ pub(super) fn find_partition_folders(
     Ok(folders)
 }
 
-/// Opens the logs in all folders, on several threads.
+/// Opens the logs in all directories, on several threads.
 pub(super) fn open_logs(
     context: &Arc<LogContext>,
     folders: &[PartitionFolder],
@@ -105,8 +105,8 @@ pub(super) fn open_logs(
     Ok(logs)
 }
 
-/// Opens the log in a folder. A folder without a topic id is moved to the stray folder, or removed
-/// if it has no records.
+/// Opens the log in a directory. A directory without a topic id is moved to the stray directory, or
+/// removed if it has no records.
 fn open_log(
     context: &Arc<LogContext>,
     folder: &PartitionFolder,

@@ -32,15 +32,15 @@ use super::segment::SegmentListenerCell;
 use super::shutdown::ShutdownSignal;
 use crate::wal::GroupCommitWal;
 
-/// Name of the checkpoint file. It is beside the folder of the logs, so no topic can have this name
-/// there.
+/// Name of the checkpoint file. It is beside the directory of the logs, so no topic can have this
+/// name there.
 const CHECKPOINT_FILE: &str = "log-checkpoint";
-/// Folders in `data/wal` that don't belong to topics.
+/// Directories in `data/wal` that don't belong to topics.
 const RESERVED_FOLDERS: [&str; 2] = ["__meta", "__commit"];
 /// The same limit as in Kafka.
 const MAX_TOPIC_NAME_BYTES: usize = 249;
 
-/// All logs of a node, in the folders `data/wal/{topic}/{partition}/`.
+/// All logs of a node, in the directories `data/wal/{topic}/{partition}/`.
 pub struct LogManager {
     context: Arc<LogContext>,
     options: Mutex<LogManagerOptions>,
@@ -55,7 +55,7 @@ pub struct LogManager {
     cleaner: Mutex<Cleaner>,
 }
 
-/// The logs of a node, with an index by folder.
+/// The logs of a node, with an index by directory.
 #[derive(Default)]
 struct LogTable {
     by_id: HashMap<TopicPartition, Arc<Log>>,
@@ -74,7 +74,7 @@ impl LogTable {
         }
     }
 
-    /// Whether a log has its folder in that of this topic.
+    /// Whether a log has its directory in that of this topic.
     fn has_logs_in(&self, topic_folder: &Path) -> bool {
         let after = (Bound::Excluded(topic_folder), Bound::Unbounded);
         let next = self.by_folder.range::<Path, _>(after).next();
@@ -188,8 +188,8 @@ impl LogManager {
         self.logs.read().by_id.get(id).cloned()
     }
 
-    /// Returns the log of a partition. Creates it if it does not exist. If the folder belongs to
-    /// another topic id, it is moved to the stray folder first.
+    /// Returns the log of a partition. Creates it if it does not exist. If the directory belongs to
+    /// another topic id, it is moved to the stray directory first.
     pub fn open_or_create(
         &self,
         topic: &str,
@@ -249,15 +249,15 @@ impl LogManager {
         self.close_and_remove(id, Removal::Delete)
     }
 
-    /// Closes the log of a partition that this node should not have, and moves its folder to the
-    /// stray folder. `why` is for the operator. Blocks.
+    /// Closes the log of a partition that this node should not have, and moves its directory to the
+    /// stray directory. `why` is for the operator. Blocks.
     pub fn set_aside(&self, id: &TopicPartition, why: &str) -> Result<(), LogError> {
         let _changing = self.changing.lock();
         self.close_and_remove(id, Removal::Stray(why))
     }
 
-    /// Closes a log and removes its folder. If that fails, for example because the disk is full,
-    /// the closed log stays, so that no other log uses the folder. The caller may try again.
+    /// Closes a log and removes its directory. If that fails, for example because the disk is full,
+    /// the closed log stays, so that no other log uses the directory. The caller may try again.
     fn close_and_remove(&self, id: &TopicPartition, removal: Removal<'_>) -> Result<(), LogError> {
         let Some(log) = self.get(id) else {
             return Ok(());
@@ -298,13 +298,13 @@ impl LogManager {
                 }
             }
         }
-        // Last, because a folder that could not be moved needs its entry at the next start. Without
-        // it the log counts as new, and recovery removes records of it.
+        // Last, because a directory that could not be moved needs its entry at the next start.
+        // Without it the log counts as new, and recovery removes records of it.
         self.context.checkpoints.current().remove(&id);
         Ok(())
     }
 
-    /// Renames the folder of a closed log, durably, and deletes it after a delay.
+    /// Renames the directory of a closed log, durably, and deletes it after a delay.
     fn delete_folder(&self, log: &Log) -> Result<(), LogError> {
         let disk = &*self.context.disk;
         let folder = log.folder();
@@ -371,15 +371,15 @@ impl LogManager {
     }
 }
 
-/// What happens to the folder of a log that is removed.
+/// What happens to the directory of a log that is removed.
 #[derive(Clone, Copy)]
 enum Removal<'a> {
     Delete,
-    /// The folder is moved to the stray folder, for this reason.
+    /// The directory is moved to the stray directory, for this reason.
     Stray(&'a str),
 }
 
-/// Whether a folder in `data/wal` can be a topic's. Such a name cannot refer to another folder.
+/// Whether a directory in `data/wal` can be a topic's. Such a name cannot refer to another directory.
 fn is_topic_folder(name: &str) -> bool {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     !name.is_empty()
@@ -390,7 +390,7 @@ fn is_topic_folder(name: &str) -> bool {
         && !RESERVED_FOLDERS.contains(&name)
 }
 
-/// An unused name for a partition's folder that waits for its deletion.
+/// An unused name for a partition's directory that waits for its deletion.
 fn deleted_folder_name(
     disk: &dyn Disk,
     parent: &Path,

@@ -1,6 +1,6 @@
-//! Stray folders: those of partitions that this node should not have, or that can't be identified because
-//! `partition.json` is lost. They are moved aside and never deleted, because they may hold the only copy of
-//! some records.
+//! Stray directories: those of partitions that this node should not have, or that can't be
+//! identified because `partition.json` is lost. They are moved aside and never deleted, because
+//! they may hold the only copy of some records.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +9,10 @@ use chronik_base::io::disk::{Disk, create_dir_durably};
 
 use crate::log::error::LogError;
 
-/// Name of the stray folder, which is beside `wal` in the data folder.
+/// Name of the stray directory, which is beside `wal` in the data directory.
 pub(super) const STRAY_DIR: &str = "stray";
 
-/// A partition's folder that is to be moved aside.
+/// A partition's directory that is to be moved aside.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StrayFolder<'a> {
     pub path: &'a Path,
@@ -23,8 +23,8 @@ pub(super) struct StrayFolder<'a> {
 }
 
 impl StrayFolder<'_> {
-    /// Moves the folder to `{stray_dir}/{topic}/{partition}.{topic id}`, durably. Replaces nothing
-    /// that exists there. Nothing may write to the folder any more. `why` is logged.
+    /// Moves the directory to `{stray_dir}/{topic}/{partition}.{topic id}`, durably. Replaces nothing
+    /// that exists there. Nothing may write to the directory any more. `why` is logged.
     pub(super) fn move_to(
         &self,
         disk: &dyn Disk,

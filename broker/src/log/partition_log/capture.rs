@@ -157,7 +157,7 @@ impl Log {
                 all || segment.base() != active,
             );
             match stored {
-                // The first append creates the log's folder. An index can always be built again.
+                // The first append creates the log's directory. An index can always be built again.
                 Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
                 other => other?,
             }

@@ -1,4 +1,4 @@
-//! `partition.json`, the file with the id of the topic that a partition's folder belongs to.
+//! `partition.json`, the file with the id of the topic that a partition's directory belongs to.
 //!
 //! It is queued to the WAL before the first record, and no record counts as durable before it. So
 //! creating a partition needs no sync of its own.
@@ -42,7 +42,7 @@ impl FlushListener for WriteStatus {
 }
 
 impl PartitionMetadataFile {
-    /// The file of a folder that already has one.
+    /// The file of a directory that already has one.
     pub(crate) fn existing(
         wal: &GroupCommitWal,
         folder: &Path,
@@ -52,7 +52,7 @@ impl PartitionMetadataFile {
         Self::register(wal, folder, topic, listener, true)
     }
 
-    /// The file of a new folder. It is queued to the WAL.
+    /// The file of a new directory. It is queued to the WAL.
     pub(crate) fn create(
         wal: &GroupCommitWal,
         folder: &Path,

@@ -10,7 +10,7 @@ use crate::planted_bugs::{PlantedBug, is_planted};
 /// Ends with an empty list.
 const SNAPSHOT_VERSION: u32 = 1;
 /// The list at the end has the transactions whose markers are not committed (rule stable-offset).
-/// Only written if there are any, so that until then a program without transactions can read the
+/// Only written if there are any, so that until then a release without transactions can read the
 /// file.
 const TRANSACTIONS_VERSION: u32 = 2;
 /// Each producer has the time for which it was idle when the file was written. Only written from

@@ -121,7 +121,8 @@ impl ProducerSnapshots {
     }
 
     /// Makes the latest snapshot durable. Needed before batches are removed, because recovery can't
-    /// compute the state from them any more. A full disk is no error, because the removal frees it.
+    /// compute the state from them any more. A full disk is not an error, because the removal frees
+    /// it.
     pub(crate) fn sync_latest(&self, disk: &dyn Disk, folder: &Path) -> Result<(), LogError> {
         let Some(at) = self.latest else { return Ok(()) };
         let path = files::snapshot_path(folder, at);

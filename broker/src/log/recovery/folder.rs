@@ -1,4 +1,4 @@
-//! The files in a partition's folder at the start of the node.
+//! The files in a partition's directory at the start of the node.
 
 use std::io;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::log::error::LogError;
 use crate::log::files::{self, CLEANED_SUFFIX, DELETED_SUFFIX};
 use crate::log::segment::finish_swap;
 
-/// The segments and producer snapshots in a folder, by offset.
+/// The segments and producer snapshots in a directory, by offset.
 #[derive(Default)]
 pub(super) struct FolderContent {
     pub segments: Vec<Offset>,

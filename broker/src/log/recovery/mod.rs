@@ -52,7 +52,7 @@ pub(super) struct RecoveryMode {
 }
 
 impl RecoveryMode {
-    /// For a log that is being created. It is in no checkpoint, but its folder may have old files.
+    /// For a log that is being created. It is in no checkpoint, but its directory may have old files.
     pub(super) const NEW_LOG: Self = Self {
         checkpoint_status: CheckpointStatus::Valid,
         is_synced: false,

@@ -1,8 +1,8 @@
 //! The state of a log in memory.
 //!
 //! [`LogState`] changes with each append, and has a short lock: no I/O happens while it is held.
-//! Its fields are private to this folder, which keeps its invariants: the order of the offsets, and
-//! that the segments, the epochs and the producers match the log's end. [`MaintenanceState`]
+//! Its fields are private to this directory, which keeps its invariants: the order of the offsets,
+//! and that the segments, the epochs and the producers match the log's end. [`MaintenanceState`]
 //! belongs to background work, whose lock may be held for long.
 
 mod appends;

@@ -68,7 +68,7 @@ fn background_work_is_postponed_while_the_disk_is_full() {
 /// failure would lose what it appends there.
 #[test]
 fn a_replacement_of_segments_that_fails_half_way_ends_the_node_and_loses_nothing() {
-    // Syncing the folder before and after the old segments are removed, the final rename, and the
+    // Syncing the directory before and after the old segments are removed, the final rename, and the
     // sync after it.
     let failures = [
         (Operation::SyncDir, 1),

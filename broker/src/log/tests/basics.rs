@@ -333,7 +333,7 @@ fn time_look_ups_find_the_first_record_at_or_after() {
 }
 
 /// A disk that opens a file only after another thread has read from the log and appended to it, or
-/// after a time-out.
+/// after a timeout.
 struct SlowDisk {
     disk: SimDisk,
     log: Arc<Log>,

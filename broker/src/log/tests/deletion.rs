@@ -118,7 +118,7 @@ fn deletions_wait_for_a_free_file_descriptor() {
         node.manager.delete(&id(1, partition)).expect("deleted");
     }
     node.clock.advance(10);
-    // Each deletion lists its folder twice.
+    // Each deletion lists its directory twice.
     node.disk.fail(Operation::List, ".deleted", 3, EMFILE);
     let count_left = || {
         node.manager.maintain().expect("it is no failure");

@@ -33,7 +33,7 @@ fn refusal(disk: SimDisk, clean: bool) -> String {
     Node::try_start(disk, clean).err().expect("refused")
 }
 
-/// Names of the folders that were moved aside.
+/// Names of the directories that were moved aside.
 fn strays(disk: &SimDisk) -> Vec<String> {
     let names = disk
         .list(Path::new("data/stray/topic"))

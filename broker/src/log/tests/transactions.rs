@@ -159,7 +159,7 @@ fn txn_rule_3_a_batch_that_a_marker_has_overtaken_is_refused() {
     };
     assert_eq!(offsets(late), NOT_IN_TRANSACTION);
     assert_eq!(offsets(next), Ok(()));
-    // After a time-out, clients recover only from the error about the epoch.
+    // After a timeout, clients recover only from the error about the epoch.
     it.end(1, Abort);
     assert_eq!(it.send(0, 0, next), fenced(1, 0));
     let again = it.log.start_verification(PRODUCER, ProducerEpoch::FIRST, 0);

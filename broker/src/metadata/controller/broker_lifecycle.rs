@@ -17,8 +17,8 @@ use crate::metadata::topology::Node;
 use crate::metadata::{Image, MetadataPlane, ProposeError, VotingRole};
 
 /// How long a node waits to register once it knows that its id is registered with another data
-/// folder. This is longer than that registration's session can last, even if the controller changes
-/// meanwhile.
+/// directory. This is longer than that registration's session can last, even if the controller
+/// changes meanwhile.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time between attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -37,9 +37,9 @@ pub enum RegisterError {
 /// leader epoch. The node's image should have caught up before, because the node may become a
 /// leader at once.
 ///
-/// Retries while there is no metadata leader. If the node id is registered with another data folder
-/// and that node is alive, this waits for its session to end. If the session does not end, another
-/// process runs with this node id, and the registration is refused.
+/// Retries while there is no metadata leader. If the node id is registered with another data
+/// directory and that node is alive, this waits for its session to end. If the session does not
+/// end, another process runs with this node id, and the registration is refused.
 ///
 /// `acked_may_be_lost`: the node's last run acknowledged records before flushing them
 /// (`chronik.durability=os`) and then stopped uncleanly.

@@ -366,7 +366,7 @@ impl Controller {
 
     /// Elects the preferred leaders at each interval. One command elects a limited number. If there
     /// are more, the next command follows as soon as this one is applied. It begins after the last
-    /// partition of this one, so that an election that is refused is not repeated at once.
+    /// partition of this one, so that an election that is refused is not retried at once.
     fn elect_preferred_leaders(&mut self, actions: &mut Vec<ControllerAction>, now: Duration) {
         let Some(interval) = self.options.preferred_election_interval else {
             return;

@@ -19,8 +19,8 @@ use crate::metadata::image::Image;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProbeResult {
     Answered,
-    /// The address refuses connections, or the node answers there with another data folder. So the process
-    /// is dead or just starting.
+    /// The address refuses connections, or the node answers there with another data directory. So
+    /// the process is dead or just starting.
     Refused,
     /// The probe shows nothing: there was no answer in time, or another error. The heartbeats decide.
     Silent,

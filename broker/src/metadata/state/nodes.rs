@@ -11,9 +11,9 @@ use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::{Node, PartitionRegistration};
 
 impl State {
-    /// A registration from the same data folder replaces the old one at once. One from another data
-    /// folder is refused until the old one is fenced. The broker epoch is the command's Raft index,
-    /// so it grows with each registration.
+    /// A registration from the same data directory replaces the old one at once. One from another
+    /// data directory is refused until the old one is fenced. The broker epoch is the command's
+    /// Raft index, so it grows with each registration.
     ///
     /// Kafka's brokers start fenced (KIP-631). Here a node is alive from its registration on,
     /// because it registers only once its image has caught up.
@@ -55,7 +55,7 @@ impl State {
                 if wiped || acked_may_be_lost {
                     election::remove_from_isr_and_elr(partition, id);
                 }
-                // The last leader may lead again only with the data folder with which it led.
+                // The last leader may lead again only with the data directory with which it led.
                 if partition.lost_leader == Some((id, directory)) {
                     (partition.last_leader, partition.lost_leader) = (Some(id), None);
                 } else if let Some(lost) = lost.filter(|_| partition.last_leader == Some(id)) {
@@ -150,7 +150,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// The cluster forgets the node's data folder. If the node registers again later, its data no
+    /// The cluster forgets the node's data directory. If the node registers again later, its data no
     /// longer counts. So this is refused while the node is the only possible leader of a
     /// partition. With `only_if_empty`, it must also be fenced and have no replicas.
     pub(super) fn unregister_node(

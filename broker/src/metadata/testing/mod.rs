@@ -23,7 +23,7 @@ pub use member::TestMember;
 pub use self::security::security_commands;
 
 thread_local! {
-    /// A bug that the simulation can plant: a node that registers with a new data folder stays in
+    /// A bug that the simulation can plant: a node that registers with a new data directory stays in
     /// the ISRs.
     pub static WIPED_ELECTABLE: Cell<bool> = const { Cell::new(false) };
 }

@@ -11,7 +11,7 @@ const MAX_CAMPAIGNS: u32 = 5;
 
 /// The election timeout in `term`: one to two times [`ELECTION_TICKS`]. raft-rs would draw it from
 /// the thread's random generator. This one depends on the node's seed and the term only, so that
-/// the simulation can repeat a run.
+/// the simulation can reproduce a run.
 pub(super) fn election_timeout_ticks(seed: u64, term: u64) -> usize {
     ELECTION_TICKS + (mix(seed ^ mix(term)) % ELECTION_TICKS as u64) as usize
 }

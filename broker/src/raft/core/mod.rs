@@ -90,7 +90,7 @@ pub struct RaftCore<W> {
 }
 
 impl<W> RaftCore<W> {
-    /// Continues from what the folder holds. A group of one elects itself at once. `process` is a
+    /// Continues from what the directory holds. A group of one elects itself at once. `process` is a
     /// random number that no other process has.
     pub fn open(
         node: NodeId,
@@ -152,7 +152,7 @@ impl<W> RaftCore<W> {
     }
 
     /// The leader, as far as this node knows. `None` after the leader was silent for long. raft-rs
-    /// itself would let a learner believe in a silent leader for ever, because a learner never
+    /// itself would let a learner believe in a silent leader forever, because a learner never
     /// stands for election.
     pub fn leader(&self) -> Option<NodeId> {
         let is_silent = !self.is_leader() && self.raw.raft.election_elapsed >= 2 * ELECTION_TICKS;
@@ -199,7 +199,7 @@ impl<W> RaftCore<W> {
     }
 
     /// Handles a peer's message. An invalid message is dropped, as if the network had lost it. The
-    /// exception is a message that proves that a data folder was restored from an old copy: after
+    /// exception is a message that proves that a data directory was restored from an old copy: after
     /// that error the process must end.
     pub fn step(&mut self, message: Message) -> Result<(), RaftError> {
         let raft = &self.raw.raft;
@@ -229,7 +229,7 @@ impl<W> RaftCore<W> {
         if is_for_leader && !self.is_leader() {
             // raft-rs would forward it to the leader. But it panics on the term of a forwarded
             // leadership transfer, and peers close a stream on which a ReadIndex request arrives in
-            // another node's name. The sender repeats both requests.
+            // another node's name. The sender retries both requests.
             return Ok(());
         }
         if message.get_msg_type() == MessageType::MsgTransferLeader {
@@ -293,7 +293,7 @@ impl<W> RaftCore<W> {
 
     /// Starts a ReadIndex request (Raft's dissertation, section 6.4) and returns its number, which
     /// appears in [`CoreOutput::completed_reads`] when the image is as new as the cluster's state
-    /// is now. The request may be lost with a message or a leader; the caller must repeat it then.
+    /// is now. The request may be lost with a message or a leader; the caller must retry it then.
     pub fn read_index(&mut self) -> u64 {
         self.last_read += 1;
         // The context must be unique in the whole group. Otherwise raft-rs takes the request for an

@@ -1,10 +1,10 @@
 //! How the leader decides whether a node may join the metadata plane.
 //!
-//! The node may come with another data folder than the member that has its id. Then either the
+//! The node may come with another data directory than the member that has its id. Then either the
 //! member's disk was wiped, or this is a second process with the same id. The leader distinguishes
 //! them by whether it still hears the member: as long as it does, the other process is refused. A
 //! wiped voter must be removed before it can join again, because the entries and votes in its old
-//! folder are lost.
+//! directory are lost.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::raft::peers::MemberId;
 static DUPLICATE_IDS: RateLimitedLog = RateLimitedLog::new("node ids that are in use");
 
 /// A member that was silent for this long is considered gone when its id comes with another data
-/// folder.
+/// directory.
 const GONE_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl RaftNode {
         ))
     }
 
-    /// Removes a member whose id now comes with another data folder, unless its process is still
+    /// Removes a member whose id now comes with another data directory, unless its process is still
     /// running.
     async fn replace_member(
         &self,

@@ -3,7 +3,7 @@
 //!
 //! A node may need the newer list to hear its leader. Suppose that while it was away, another node
 //! was wiped, joined again and became the leader. The returning node refuses this leader's
-//! messages, because it does not know the leader's new data folder, and so it would never learn of
+//! messages, because it does not know the leader's new data directory, and so it would never learn of
 //! it. That is why a node without a leader asks all members that it knows for their lists. All
 //! lists contain only committed changes, so the newest one counts until the image has caught up
 //! with it.
@@ -145,7 +145,7 @@ impl KnownMembers {
 }
 
 /// Asks the known members for newer lists whenever there is no leader. Ends the process if this
-/// node was removed, because removed nodes get no messages and it would wait for ever.
+/// node was removed, because removed nodes get no messages and it would wait forever.
 pub(super) async fn refresh_without_leader(
     known: Weak<KnownMembers>,
     leader: watch::Receiver<LeaderAndTerm>,

@@ -22,7 +22,7 @@ use crate::raft::peers::peers_client::PeersClient;
 
 /// For a transfer of the leadership, and for a ReadIndex request.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// A request to the leader may be lost, so it is repeated after this time.
+/// A request to the leader may be lost, so it is retried after this time.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(250);
 
 impl RaftNode {

@@ -90,14 +90,14 @@ pub struct RaftNode {
 }
 
 impl RaftNode {
-    /// Whether the folder holds the metadata of a group that was formed or joined.
+    /// Whether the directory holds the metadata of a group that was formed or joined.
     pub fn is_formed(options: &RaftOptions) -> Result<bool, RaftError> {
         RaftWalStorage::is_formed(options.disk.as_ref(), &options.dir)
     }
 
-    /// Forms a group of this node alone. Does nothing if the folder holds metadata already. The
-    /// caller must do this only once for each data folder: if a formed folder is empty later, its
-    /// data is lost.
+    /// Forms a group of this node alone. Does nothing if the directory holds metadata already. The
+    /// caller must do this only once for each data directory: if a formed directory is empty later,
+    /// its data is lost.
     pub fn form(options: &RaftOptions, version: ClusterVersion) -> Result<(), RaftError> {
         let local = &options.local;
         let mut state = State::new(Image::empty_at(&local.cluster_id, version));
@@ -120,8 +120,8 @@ impl RaftNode {
         RaftWalStorage::form(options.disk.as_ref(), &options.dir, voters, state)
     }
 
-    /// Prepares the folder of a node that a group has admitted. The node starts with the group's
-    /// members and gets the rest of the metadata from the leader. Does nothing if the folder holds
+    /// Prepares the directory of a node that a group has admitted. The node starts with the group's
+    /// members and gets the rest of the metadata from the leader. Does nothing if the directory holds
     /// metadata already.
     pub fn join(
         options: &RaftOptions,
@@ -138,7 +138,7 @@ impl RaftNode {
         RaftWalStorage::check_clean_shutdown(options.disk.as_ref(), &options.dir)
     }
 
-    /// Opens the folder and starts the driver. Must be called in a Tokio runtime, which then also
+    /// Opens the directory and starts the driver. Must be called in a Tokio runtime, which then also
     /// runs the connections. Blocks on files.
     ///
     /// In a group of one, everything that was ever committed is applied when this returns. The

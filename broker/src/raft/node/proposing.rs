@@ -28,7 +28,7 @@ const MAX_COMMAND_BYTES: usize = 8 << 20;
 /// The largest `ProposeRequest`: a command, and space for the other fields.
 pub(in crate::raft) const MAX_REQUEST_BYTES: usize = MAX_COMMAND_BYTES + 4096;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause before a proposal that had no effect is repeated. A change of the leader ends it
+/// The pause before a proposal that had no effect is retried. A change of the leader ends it
 /// early.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -36,7 +36,7 @@ static REFUSED_COMMANDS: RateLimitedLog = RateLimitedLog::new("commands that are
 
 enum Attempt {
     Decided(Result<Outcome, ProposeError>),
-    /// The proposal had no effect and never will have one, so it can be repeated.
+    /// The proposal had no effect and never will have one, so it can be retried.
     HadNoEffect,
 }
 

@@ -1,8 +1,8 @@
 //! The messages between the nodes of a cluster, and the check of their senders.
 //!
 //! Each request names its cluster, its sender and its receiver. Sender and receiver are named with
-//! their data folders. A sender must be a member with that data folder: a wiped node, or a second
-//! process with a node's id, cannot speak as that node.
+//! their data directories. A sender must be a member with that data directory: a wiped node, or a
+//! second process with a node's id, cannot speak as that node.
 
 mod frames;
 pub mod proto;
@@ -20,17 +20,17 @@ use crate::metadata::{ClusterVersion, Member};
 pub struct LocalNode {
     pub cluster_id: String,
     pub node: NodeId,
-    /// The identity of its data folder.
+    /// The identity of its data directory.
     pub directory: Uuid,
     /// Where peers reach it: `host:port`.
     pub address: String,
 }
 
-/// A node and its data folder, which together identify a member of the metadata plane.
+/// A node and its data directory, which together identify a member of the metadata plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberId {
     pub node: NodeId,
-    /// The identity of its data folder.
+    /// The identity of its data directory.
     pub directory: Uuid,
 }
 
@@ -143,7 +143,7 @@ impl LocalNode {
     }
 }
 
-/// Refuses a sender unless `member`, the known member with its node id, has its data folder.
+/// Refuses a sender unless `member`, the known member with its node id, has its data directory.
 pub(super) fn check_member(from: MemberId, member: Option<&Member>) -> Result<(), PeerRefusal> {
     let is_member = member.is_some_and(|member| member.directory == from.directory);
     if is_member {

@@ -1,4 +1,4 @@
-//! Prepares the folder of a node that forms or joins a group: it gets its first snapshot.
+//! Prepares the directory of a node that forms or joins a group: it gets its first snapshot.
 
 use std::path::Path;
 
@@ -17,13 +17,14 @@ use crate::raft::error::RaftError;
 const FIRST_SNAPSHOT: EntryId = EntryId { index: 1, term: 1 };
 
 impl RaftWalStorage {
-    /// Whether a group was formed or joined in this folder.
+    /// Whether a group was formed or joined in this directory.
     pub fn is_formed(disk: &dyn Disk, dir: &Path) -> Result<bool, RaftError> {
         Ok(snapshot_file::newest_index(disk, dir)?.is_some())
     }
 
     /// Writes the first snapshot of a new group: its voters, and its state after the entry at
-    /// [`RaftWalStorage::first_snapshot_index`]. Does nothing if the folder holds metadata already.
+    /// [`RaftWalStorage::first_snapshot_index`]. Does nothing if the directory holds metadata
+    /// already.
     pub fn form(
         disk: &dyn Disk,
         dir: &Path,
@@ -37,8 +38,8 @@ impl RaftWalStorage {
         Self::write_initial_snapshot(disk, dir, FIRST_SNAPSHOT, members, state)
     }
 
-    /// Prepares the folder of a node that was admitted to an existing group: a state at index 0,
-    /// without members, which the leader's snapshot will replace. Does nothing if the folder holds
+    /// Prepares the directory of a node that was admitted to an existing group: a state at index 0,
+    /// without members, which the leader's snapshot will replace. Does nothing if the directory holds
     /// metadata already.
     pub fn join(disk: &dyn Disk, dir: &Path, state: Bytes) -> Result<(), RaftError> {
         let before_all = EntryId { index: 0, term: 0 };
@@ -67,8 +68,8 @@ impl RaftWalStorage {
     }
 
     /// Keeps other users of the machine from reading the metadata, which has the keys of SCRAM.
-    /// Some file systems, and folders of another owner, don't allow that. The node runs on them all
-    /// the same.
+    /// Some file systems, and directories of another owner, don't allow that. The node runs on them
+    /// all the same.
     pub(super) fn make_private(disk: &dyn Disk, dir: &Path) {
         if let Err(error) = disk.make_private(dir) {
             tracing::warn!(%error, dir = %dir.display(), "cannot keep other users from reading the metadata");

@@ -72,7 +72,7 @@ impl RaftWalStorage {
         LogSegments::check_clean_shutdown(disk, dir)
     }
 
-    /// Opens the folder, and returns the newest snapshot's state with it.
+    /// Opens the directory, and returns the newest snapshot's state with it.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,

@@ -4,7 +4,7 @@
 //! So a node with a full disk can still vote, start, and apply changes of the metadata. It needs
 //! this to get free space: the deletion of a topic is a change of the metadata too.
 //!
-//! Nothing relies on the file. A folder without it is valid, and earlier releases ignore it.
+//! Nothing relies on the file. A directory without it is valid, and earlier releases ignore it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 
 use crate::raft::error::RaftError;
 
-/// Name of the file in the folder of the metadata.
+/// Name of the file in the directory of the metadata.
 pub const FILE_NAME: &str = "ballast";
 
-/// The reserve file of one folder.
+/// The reserve file of one directory.
 pub struct ReserveFile {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -93,7 +93,7 @@ impl ReserveFile {
         }
     }
 
-    /// Carries out a write. If the disk is full, deletes the reserve file and repeats the write.
+    /// Carries out a write. If the disk is full, deletes the reserve file and retries the write.
     pub fn make_room_for<T>(
         &self,
         mut write: impl FnMut() -> Result<T, RaftError>,

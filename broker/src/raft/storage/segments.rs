@@ -22,7 +22,7 @@ const EXTENSION: &str = ".log";
 /// What an operator can do about a damaged log.
 const REMEDY: &str = "nothing was changed: restore the folder from a back-up";
 
-/// The segments of one folder.
+/// The segments of one directory.
 pub struct LogSegments {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -49,7 +49,7 @@ struct ActiveSegment {
 }
 
 impl LogSegments {
-    /// Opens the folder's segments, cuts off a torn last record, and returns all whole records in
+    /// Opens the directory's segments, cuts off a torn last record, and returns all whole records in
     /// order.
     pub fn open(
         disk: Arc<dyn Disk>,
@@ -124,7 +124,7 @@ impl LogSegments {
     /// durable, so the process must end.
     ///
     /// If the disk is full, the record gets the space of the reserve file. A failed sync is never
-    /// repeated, because the system may have dropped the data.
+    /// retried, because the system may have dropped the data.
     pub fn append(&mut self, record: &proto::LogRecord) -> Result<(), RaftError> {
         if self
             .active
@@ -258,7 +258,7 @@ impl LogSegments {
     }
 }
 
-/// The numbers of the segments in a folder, oldest first.
+/// The numbers of the segments in a directory, oldest first.
 fn numbers(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, RaftError> {
     let entries = disk.list(dir).map_err(RaftError::io("list", dir))?;
     let mut numbers: Vec<u64> = entries

@@ -76,7 +76,7 @@ pub fn write(disk: &dyn Disk, dir: &Path, snapshot: &SnapshotFile) -> Result<(),
     disk.sync_dir(dir).map_err(RaftError::io("sync", dir))
 }
 
-/// The index of the newest snapshot; `None` if there is no snapshot, or no such folder.
+/// The index of the newest snapshot; `None` if there is no snapshot, or no such directory.
 pub fn newest_index(disk: &dyn Disk, dir: &Path) -> Result<Option<u64>, RaftError> {
     if !disk.exists(dir).map_err(RaftError::io("look for", dir))? {
         return Ok(None);

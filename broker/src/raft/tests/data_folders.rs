@@ -1,4 +1,4 @@
-//! Nodes whose data folder is not the one that the cluster knows, or is an old copy of it.
+//! Nodes whose data directory is not the one that the cluster knows, or is an old copy of it.
 
 use std::pin::pin;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Sends Raft's messages to the other members, over one connection to each of them.
 //!
 //! Each peer has a bounded queue. If it is full, or the peer cannot be reached, messages are
-//! dropped and raft-rs is informed; Raft repeats what matters. The `connection` module has the task
+//! dropped and raft-rs is informed; Raft resends what matters. The `connection` module has the task
 //! that keeps a peer connected.
 
 use std::collections::BTreeMap;

@@ -217,7 +217,7 @@ impl Partition {
             };
             // A follower has no more than the leader has on disk. The leader's own flush is in the
             // log's offsets before `LogListener::flushed` reports it here. An acknowledgement that
-            // arrives in between must count in full, because the follower will not repeat it.
+            // arrives in between must count in full, because the follower will not resend it.
             let log = self.log.offsets();
             let end = offsets.flushed_end.min(log.flushed_end);
             if leader
@@ -275,7 +275,7 @@ impl Partition {
     /// start later than the leader's.
     ///
     /// A follower outside the ISR may receive nothing more, and a consumer that reads from it would
-    /// wait for ever.
+    /// wait forever.
     pub fn followers_with(&self, offset: Offset) -> Vec<(NodeId, Offset)> {
         let state = self.state.lock();
         let Some(leader) = state.leader() else {

@@ -192,7 +192,7 @@ fn restarted(node: &TestNode, plane: &InMemoryMetadata) -> Arc<ReplicaManager> {
     restarted
 }
 
-/// The partition folders of a topic in this part of the data folder.
+/// The partition directories of a topic in this part of the data directory.
 fn folders(node: &TestNode, place: &str, topic: &str) -> Vec<String> {
     let path = std::path::Path::new("data").join(place).join(topic);
     if !node.disk.exists(&path).expect("looked") {
@@ -288,7 +288,7 @@ fn what_was_taken_from_a_node_that_was_down_is_deleted_when_it_comes_back() {
     );
 }
 
-/// A node whose disk has a log of an unknown topic, in the folder that topic `later` needs.
+/// A node whose disk has a log of an unknown topic, in the directory that topic `later` needs.
 fn node_with_stray_log() -> TestNode {
     let node = TestNode::running();
     let topic = TopicId::from_uuid(uuid::Uuid::from_u128(7)).expect("it is not nil");

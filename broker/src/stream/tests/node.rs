@@ -165,7 +165,7 @@ impl Member {
         self.wipes += 1;
     }
 
-    /// The id of the data folder, which changes with each wipe. `first` is the original one.
+    /// The id of the data directory, which changes with each wipe. `first` is the original one.
     pub(super) fn directory(&self, first: Uuid) -> Uuid {
         Uuid::from_u128(first.as_u128() + (self.wipes << 64))
     }

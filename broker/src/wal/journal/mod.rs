@@ -77,7 +77,7 @@ pub enum Entry<'a> {
     /// The path that the id stands for in this journal file.
     Registered {
         file: FileId,
-        /// The path, relative to the folder that contains the journal's folder.
+        /// The path, relative to the directory that contains the journal's directory.
         path: &'a Path,
     },
     /// An append with its data.

@@ -530,7 +530,7 @@ fn from_environment(name: &str) -> Option<u64> {
         .map(|value| value.parse().expect("a number"))
 }
 
-/// A file is removed without syncing its folder, and the process is killed. One run later there is
+/// A file is removed without syncing its directory, and the process is killed. One run later there is
 /// a power loss.
 #[test]
 fn an_unsynced_removal_may_be_undone_by_a_later_power_loss() {

@@ -336,7 +336,7 @@ fn a_retired_file_whose_folder_is_gone_stops_no_sync() {
     f.stepper.retire(&f.file).expect("retired again");
 }
 
-/// An operation on one of three files, each in its own folder, or on the whole WAL.
+/// An operation on one of three files, each in its own directory, or on the whole WAL.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Append(usize),
@@ -382,7 +382,8 @@ fn run_steps(steps: &[Step], options: WalOptions) {
                 let whole =
                     contents(&f.disk, &path(n)).expect("retiring has written what was queued");
                 assert_eq!(whole.len() as u64, count * 4);
-                // Like the logs, sync the parent folder: a power loss may undo an unsynced removal.
+                // Like the logs, sync the parent directory: a power loss may undo an unsynced
+                // removal.
                 f.disk
                     .remove_dir_all(path(n).parent().expect("a folder"))
                     .expect("removed");

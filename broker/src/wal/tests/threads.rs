@@ -184,7 +184,7 @@ fn whoever_waits_for_a_failed_background_sync_hears_of_it_after_the_cause() {
     }
 }
 
-/// Writes files and deletes them with their folders, as fast as possible, while another thread
+/// Writes files and deletes them with their directories, as fast as possible, while another thread
 /// syncs all files in a loop.
 #[test]
 fn deletions_under_a_busy_background_end_nothing() {

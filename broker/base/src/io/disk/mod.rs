@@ -1,4 +1,5 @@
-//! Files and folders behind a trait, so that the WAL and the logs run on a simulated disk in tests.
+//! Files and directories behind a trait, so that the WAL and the logs run on a simulated disk in
+//! tests.
 
 pub mod aligned;
 pub mod real;
@@ -43,7 +44,7 @@ pub enum OpenMode {
     Direct,
 }
 
-/// An entry of a folder.
+/// An entry of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
     pub name: String,
@@ -53,29 +54,30 @@ pub struct DirEntry {
 /// A file system. Paths may be absolute or relative.
 ///
 /// Writes survive a power loss only after `sync_data` or `sync_all` of the file. New, changed and
-/// removed names survive it only after `sync_dir` of their folder.
+/// removed names survive it only after `sync_dir` of their directory.
 pub trait Disk: Send + Sync + 'static {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
-    /// Creates a folder and its missing parents.
+    /// Creates a directory and its missing parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Takes all rights on a folder from other users. A disk without users does nothing.
+    /// Revokes all permissions of other users on a directory. A disk without users does nothing.
     fn make_private(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }
-    /// Renames a file or folder. Replaces an existing file at `to`.
+    /// Renames a file or directory. Replaces an existing file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes an empty folder. Returns `DirectoryNotEmpty` if there is something in it.
+    /// Removes an empty directory. Returns `DirectoryNotEmpty` if there is something in it.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
-    /// Removes a folder and everything in it.
+    /// Removes a directory and everything in it.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// The entries of a folder, in no particular order.
+    /// The entries of a directory, in no particular order.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Whether a file or folder exists at `path`.
+    /// Whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// Makes the entries of a folder durable.
+    /// Makes the entries of a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes all data and names below the folder `path` durable, with `syncfs` if that reports errors.
+    /// Makes all data and names below the directory `path` durable, with `syncfs` if that reports
+    /// errors.
     fn sync_filesystem(&self, path: &Path) -> io::Result<()>;
     /// Whether [`DiskFile::sync_filesystem`] fails if data was lost. If not, it must not be used.
     fn syncfs_reports_errors(&self) -> bool {
@@ -167,7 +169,7 @@ pub fn is_full_error(error: &io::Error) -> bool {
 /// disk is busy: 64 MiB in one sync delay them by tens of ms, 1 MiB by a few.
 pub const ZERO_CHUNK: usize = 1 << 20;
 
-/// Creates a file in the folder `dir`, filled with zeros, and makes it and its name durable.
+/// Creates a file in the directory `dir`, filled with zeros, and makes it and its name durable.
 pub fn create_filled_with_zeros(
     disk: &dyn Disk,
     path: &Path,
@@ -202,7 +204,7 @@ pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates a folder and its missing parents, and makes their names durable.
+/// Creates a directory and its missing parents, and makes their names durable.
 pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let mut changed = Vec::new();
     let mut missing = path;

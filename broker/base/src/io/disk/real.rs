@@ -143,7 +143,7 @@ fn has_path(file: &File, path: &Path) -> io::Result<bool> {
 }
 
 /// The parent of a relative path with one component is the empty path, which stands for the current
-/// folder.
+/// directory.
 fn or_current_dir(path: &Path) -> &Path {
     if path.as_os_str().is_empty() {
         Path::new(".")

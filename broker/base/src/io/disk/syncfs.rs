@@ -27,7 +27,7 @@ fn reports_errors(release: &str) -> bool {
     version.is_some_and(|version| version >= FIRST_REPORTING_KERNEL)
 }
 
-/// Syncs a folder, and all files and folders below it. Skips what is removed meanwhile.
+/// Syncs a directory, and all files and directories below it. Skips what is removed meanwhile.
 pub(super) fn sync_tree(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

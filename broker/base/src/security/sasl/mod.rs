@@ -134,7 +134,7 @@ impl Exchange {
 struct Gs2Header<'a> {
     /// The whole header, with both commas.
     text: &'a str,
-    /// The authorization identity (RFC 4422): the user whose rights the client asks for.
+    /// The authorization identity (RFC 4422): the user whose permissions the client asks for.
     authorization_id: Option<String>,
 }
 

@@ -166,7 +166,7 @@ impl ModernGroup for ShareGroup {
         Err(ErrorCode::GroupIdNotFound)
     }
 
-    /// The group has no committed offsets, which is no error.
+    /// The group has no committed offsets, which is not an error.
     fn validate_fetch(&self, _member_id: Option<&str>, _epoch: i32) -> Result<(), ErrorCode> {
         Ok(())
     }

@@ -130,7 +130,7 @@ impl ShareGroup {
             ));
         }
         if self.is_changing_state(cx) {
-            // Clients repeat the request after this error.
+            // Clients retry the request after this error.
             let message = "Another change of the group's offsets is under way.";
             return Err(GroupError::new(
                 ErrorCode::CoordinatorLoadInProgress,

@@ -1,4 +1,4 @@
-//! Who is a member: epochs, static members, leaving and time-outs (rule heartbeat-epochs).
+//! Who is a member: epochs, static members, leaving and timeouts (rule heartbeat-epochs).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a heartbeat tells a member about its group. A status is no error: the member stays.
+//! What a heartbeat tells a member about its group. A status is not an error: the member stays.
 
 /// The most items that a status lists.
 const MAX_LISTED: usize = 3;

@@ -107,7 +107,8 @@ async fn a_process_describes_itself_even_if_its_id_was_taken_over() {
         (1, true, 1, 10)
     );
     assert_eq!((one.role(), one.leader), (RaftRole::Voter, Some(0)));
-    // A process with another data folder registers the id. This process is not registered any more.
+    // A process with another data directory registers the id. This process is not registered any
+    // more.
     cluster.fence(1).await;
     let other = NodeRegistration {
         directory: Uuid::from_u128(99),

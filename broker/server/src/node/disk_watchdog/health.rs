@@ -67,7 +67,7 @@ impl DiskHealth {
             waited >= self.timeout || age.min(awake) >= self.timeout * MAX_TIMEOUTS
         };
         // A long wait delays the end of the recovery, but does not start it again. Otherwise a disk
-        // that is too fast to stall could stay fenced for ever.
+        // that is too fast to stall could stay fenced forever.
         let recovered_at = self.last_stalled.unwrap_or_default() + self.recovery_time();
         let has_recovered = now >= recovered_at && waited < self.timeout / 2;
         self.state = if is_stalled {

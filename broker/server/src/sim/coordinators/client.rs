@@ -35,7 +35,7 @@ const MAX_LATE_MS: u64 = 600;
 /// Maximum pause before a request is sent again.
 const MAX_BACKOFF_MS: u64 = 150;
 
-/// After these errors a client looks for the node again, and repeats its request.
+/// After these errors a client looks for the node again, and retries its request.
 const RETRIABLE_ERRORS: [ErrorCode; 14] = [
     ErrorCode::ConcurrentTransactions,
     ErrorCode::CoordinatorLoadInProgress,

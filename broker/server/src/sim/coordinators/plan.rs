@@ -1,5 +1,5 @@
 //! What a seed decides about a run with coordinators. The runs are short, with few partitions,
-//! short time-outs and dense faults, so that many seeds are cheap.
+//! short timeouts and dense faults, so that many seeds are cheap.
 
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -15,7 +15,7 @@ pub(super) const TOPIC: &str = "orders";
 pub(in crate::sim) const SCRATCH_TOPIC: &str = "scratch";
 /// The group that has members.
 pub(super) const GROUP: &str = "group";
-/// The session time-out of all members, and their rebalance time-out.
+/// The session timeout of all members, and their rebalance timeout.
 pub(super) const SESSION_TIMEOUT_MS: u64 = 1_000;
 pub(super) const HEARTBEAT_INTERVAL_MS: u64 = 150;
 const SEGMENT_MS: u32 = 700;
@@ -167,7 +167,7 @@ impl Scenario {
             scenario.topics.push(topic(SCRATCH_TOPIC, 1, rng));
         }
         if recreates_topic || scenario.topics[0].replicas == 1 {
-            // The disk may be the only one in an ISR. Markers would wait for the partition for ever.
+            // The disk may be the only one in an ISR. Markers would wait for the partition forever.
             scenario.faults.retain(|fault| *fault != Fault::Wipe);
         }
         let rng = &mut SmallRng::seed_from_u64(seed ^ 0x0ab5_e9ce);

@@ -1,5 +1,5 @@
 //! Transactional producers of both protocol versions. They write records and offsets, and then
-//! commit, abort, crash, or stall beyond the time-out of the transaction.
+//! commit, abort, crash, or stall beyond the timeout of the transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::sim::clock::START_MS;
 /// The name under which a run counts confirmed commits.
 pub(super) const COMMITS: &str = "transactions committed";
 const TRANSACTION_TIMEOUT_MS: u64 = 1_000;
-/// How long a request is repeated.
+/// How long a request is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// What a new producer sends in InitProducerId.
 const NO_PRODUCER: ProducerIdAndEpoch = (-1, -1);

@@ -27,7 +27,7 @@ use super::trace::Trace;
 pub(super) const METADATA_PORT: u16 = 9391;
 /// The port for WAL streaming.
 pub(super) const WAL_PORT: u16 = 9291;
-/// How long a connection attempt waits before it is repeated because there was no answer.
+/// How long a connection attempt waits before it is retried because there was no answer.
 const DIAL_RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Number of attempts after which a connection fails.
 const MAX_DIAL_ATTEMPTS: u32 = 60;

@@ -1,4 +1,4 @@
-//! Elections, ReadIndex requests, and that a run can be repeated. A test named `trap_…` covers a
+//! Elections, ReadIndex requests, and that a run can be reproduced. A test named `trap_…` covers a
 //! behaviour of raft-rs that is easy to get wrong.
 
 use chronik_base::ids::NodeId;

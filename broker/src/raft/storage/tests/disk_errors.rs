@@ -18,7 +18,7 @@ fn open_reserve_file(disk: &SimDisk) -> ReserveFile {
     ReserveFile::open(Arc::new(disk.clone()), dir(), RESERVE_BYTES).expect("no faults")
 }
 
-/// A formed folder with a reserve file, on a disk without free space.
+/// A formed directory with a reserve file, on a disk without free space.
 fn full_disk() -> (SimDisk, Model, RaftWalStorage) {
     let disk = SimDisk::new();
     let model = form(&disk);

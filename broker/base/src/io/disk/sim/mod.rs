@@ -36,19 +36,19 @@ pub const SECTOR: usize = 512;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Read,
-    /// Listing a folder.
+    /// Listing a directory.
     List,
-    /// Creating a file or folder.
+    /// Creating a file or directory.
     Create,
     Write,
     /// Truncating or extending a file.
     SetLen,
     /// Syncing a file or the file system.
     Sync,
-    /// Syncing a folder.
+    /// Syncing a directory.
     SyncDir,
     Rename,
-    /// Removing a file or folder.
+    /// Removing a file or directory.
     Remove,
 }
 

@@ -1,4 +1,4 @@
-//! The simulated directory tree. Changes become durable, in order, when their folder is synced.
+//! The simulated directory tree. Changes become durable, in order, when their directory is synced.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +8,7 @@ use rand::rngs::SmallRng;
 
 use super::super::DirEntry;
 
-/// Identifies a file or folder independently of its name.
+/// Identifies a file or directory independently of its name.
 pub(super) type Inode = u64;
 
 /// What an inode is.
@@ -25,7 +25,7 @@ type Change = Vec<(Inode, String, Option<Inode>)>;
 
 const ROOT: Inode = 0;
 
-/// Folders and their entries.
+/// Directories and their entries.
 #[derive(Clone)]
 pub(super) struct DirectoryTree {
     kinds: BTreeMap<Inode, NodeKind>,
@@ -60,7 +60,7 @@ impl DirectoryTree {
         }
     }
 
-    /// The file or folder at a path.
+    /// The file or directory at a path.
     pub(super) fn find(&self, path: &Path) -> io::Result<Option<(Inode, NodeKind)>> {
         let mut at = ROOT;
         for component in path.components() {
@@ -90,7 +90,7 @@ impl DirectoryTree {
         }
     }
 
-    /// The parent folder of a path, which need not exist itself, and the path's last component.
+    /// The parent directory of a path, which need not exist itself, and the path's last component.
     fn parent_and_name(&self, path: &Path) -> io::Result<(Inode, String)> {
         let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         let name = path
@@ -124,7 +124,7 @@ impl DirectoryTree {
         Ok(inode)
     }
 
-    /// Renames a file or folder. Returns the file that was replaced.
+    /// Renames a file or directory. Returns the file that was replaced.
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<Option<Inode>> {
         let (inode, _) = self.find(from)?.ok_or_else(not_found)?;
         let replaced = self

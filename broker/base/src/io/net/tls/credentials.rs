@@ -1,5 +1,5 @@
-//! A node's TLS credentials: its certificate, its key and the trusted authorities, in three files
-//! of a folder, as Kubernetes mounts a TLS secret.
+//! A node's TLS credentials: its certificate, its key and the trusted CAs, in three files
+//! of a directory, as Kubernetes mounts a TLS secret.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use super::trust::{ClientVerifier, ServerVerifier, TrustStore};
 use crate::io::net::PeerIdentity;
 use crate::io::pem::{certificates, private_key};
 
-/// The certificate authorities that sign the certificates of nodes and operators. There are two
+/// The CAs that sign the certificates of nodes and operators. There are two
 /// while one replaces the other.
 const CA: &str = "ca.crt";
 /// This node's certificate, followed by the intermediate ones.
@@ -27,7 +27,7 @@ const KEY: &str = "tls.key";
 /// The protocol name for gRPC in ALPN (RFC 7301).
 const ALPN: &[u8] = b"h2";
 
-/// Why the credentials in a folder can't be used.
+/// Why the credentials in a directory can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
     #[error("read {}: {source}", path.display())]
@@ -129,7 +129,7 @@ impl Credentials {
         Ok(Self::new(Arc::new(own), Arc::new(trust)))
     }
 
-    /// TLS sessions are never resumed, because the trusted authorities may have changed since.
+    /// TLS sessions are never resumed, because the trusted CAs may have changed since.
     fn new(own: Arc<OwnCertificate>, trust: Arc<TrustStore>) -> Self {
         let mut server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_protocol_versions(&[&TLS13])

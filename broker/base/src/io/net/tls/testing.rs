@@ -2,7 +2,7 @@ use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType};
 
-/// A certificate authority for tests.
+/// A CA for tests.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
@@ -18,7 +18,7 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, key).expect("an authority can be made"))
     }
 
-    /// The authority's certificate.
+    /// The CA's certificate.
     pub fn pem(&self) -> String {
         self.0.pem()
     }
@@ -27,7 +27,7 @@ impl Authority {
         self.0.key().serialize_pem()
     }
 
-    /// Writes credentials to `dir`: a certificate with these URIs, its key, and this authority as
+    /// Writes credentials to `dir`: a certificate with these URIs, its key, and this CA as
     /// the trusted one.
     pub fn issue(&self, dir: &Path, uris: &[&str]) {
         let name = |uri: &&str| SanType::URI((*uri).try_into().expect("a URI is ASCII"));

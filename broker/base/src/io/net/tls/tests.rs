@@ -94,7 +94,7 @@ async fn another_authority_is_not_trusted_on_either_end() {
     let (one, two) = (network(&one).await, network(&two).await);
     let (dialled, accepted) = meet(&one, &two).await;
     assert!(dialled.is_err() && accepted.is_none());
-    // A client that trusts the server's authority, with a certificate of another one.
+    // A client that trusts the server's CA, with a certificate of another one.
     let trusting = tempfile::tempdir().unwrap();
     Authority::new().issue(trusting.path(), &["chronik://c1/node/1"]);
     std::fs::copy(two.dir.join("ca.crt"), trusting.path().join("ca.crt")).unwrap();
@@ -133,7 +133,7 @@ async fn new_files_are_taken_without_touching_connections_that_stand() {
     let (mut standing, mut accepted) = (standing.unwrap(), accepted.unwrap());
     assert!(!network_one.reload().await.unwrap(), "nothing has changed");
 
-    // While the certificates are replaced one by one, both authorities are trusted.
+    // While the certificates are replaced one by one, both CAs are trusted.
     let both = old.pem() + &new.pem();
     new.issue(one.path(), &["chronik://c1/node/1"]);
     write(one.path(), "ca.crt", &both);

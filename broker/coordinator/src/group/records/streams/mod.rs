@@ -57,7 +57,7 @@ pub struct StreamsMemberMetadata {
     pub client_host: Arc<str>,
     pub rebalance_timeout_ms: i32,
     pub topology_epoch: i32,
-    /// The members of a process share one folder for the state of their tasks.
+    /// The members of a process share one directory for the state of their tasks.
     pub process_id: Arc<str>,
     pub endpoint: Option<Endpoint>,
     pub client_tags: KeyValues,

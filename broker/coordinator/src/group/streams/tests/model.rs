@@ -151,7 +151,7 @@ impl Model {
         assert_exclusive(clients.iter().map(|it| (&it.id[..1], &it.running)));
     }
 
-    /// Runs without faults for a session time-out and a few heartbeats.
+    /// Runs without faults for a session timeout and a few heartbeats.
     fn settle(&mut self) {
         for _ in 0..16 {
             self.run(Step::Wait(5));

@@ -57,7 +57,7 @@ impl Member {
                 self.renew_lease(answer.exchange);
                 self.work().await;
             } else {
-                // The rebalance time-out runs, so the lease is not renewed. A slow member sends more
+                // The rebalance timeout runs, so the lease is not renewed. A slow member sends more
                 // heartbeats before it has revoked.
                 self.work().await;
                 if !workload.fault(40) {

@@ -1,7 +1,7 @@
 //! Which certificates of peers are trusted. Every TLS connection of Chronik decides this here.
 //!
 //! A trust store often holds the peers' own certificates. rustls takes each certificate that it is
-//! given for a CA, so such a peer could issue itself any name. Here a certificate that is no CA
+//! given for a CA, so such a peer could issue itself any name. Here a certificate that is not a CA
 //! vouches only for itself.
 
 mod certificate;
@@ -83,7 +83,7 @@ impl TrustStore {
     }
 
     /// Returns the store that replaces this one, or `None` if `pem` has the same certificates. A file
-    /// without certificates is no error here: that is how the last CA is removed.
+    /// without certificates is not an error here: that is how the last CA is removed.
     pub(super) fn renew(
         &self,
         pem: &[u8],
