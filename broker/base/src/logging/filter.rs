@@ -8,13 +8,15 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
+use super::aliases;
+
 const LEVELS: &str = "off, error, warn, info, debug and trace";
 const AUDIT_TARGET: &str = "audit";
 
 /// A log filter that cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "invalid log filter {filter:?}: {reason}; it must be a level, or a list of targets with levels like info,chronik_broker::wal=debug"
+    "invalid log filter {filter:?}: {reason}; it must be a level, or a list of targets with levels like info,chronik_core::wal=debug"
 )]
 pub struct InvalidLogFilter {
     filter: String,
@@ -30,11 +32,20 @@ impl InvalidLogFilter {
     }
 }
 
+/// A filter that was parsed.
+#[derive(Debug)]
+pub(super) struct Directives {
+    /// The user's directives, and those that their [`aliases`] stand for.
+    expanded: EnvFilter,
+    /// Only the user's directives.
+    pub(super) text: String,
+}
+
 /// The user's filter, which does not apply to the audit log at the level info. It can be changed
 /// without a login, so it must not be able to hide what happens next.
 #[derive(Debug)]
 pub(super) struct LogFilter {
-    pub(super) directives: EnvFilter,
+    pub(super) directives: Directives,
     /// False if the node was started with a filter that turns the audit log off by its name.
     keeps_audit: bool,
 }
@@ -63,15 +74,20 @@ impl Layer<Registry> for LogFilter {
         if self.keeps(metadata) {
             return Interest::always();
         }
-        Layer::<Registry>::register_callsite(&self.directives, metadata)
+        Layer::<Registry>::register_callsite(&self.directives.expanded, metadata)
     }
 
     fn enabled(&self, metadata: &Metadata<'_>, context: Context<'_, Registry>) -> bool {
-        self.keeps(metadata) || self.directives.enabled(metadata, context)
+        self.keeps(metadata) || self.directives.expanded.enabled(metadata, context)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(self.directives.max_level_hint()?.max(LevelFilter::INFO))
+        Some(
+            self.directives
+                .expanded
+                .max_level_hint()?
+                .max(LevelFilter::INFO),
+        )
     }
 
     fn on_new_span(
@@ -80,27 +96,29 @@ impl Layer<Registry> for LogFilter {
         id: &span::Id,
         context: Context<'_, Registry>,
     ) {
-        self.directives.on_new_span(attributes, id, context);
+        self.directives
+            .expanded
+            .on_new_span(attributes, id, context);
     }
 
     fn on_record(&self, id: &span::Id, values: &span::Record<'_>, context: Context<'_, Registry>) {
-        self.directives.on_record(id, values, context);
+        self.directives.expanded.on_record(id, values, context);
     }
 
     fn on_enter(&self, id: &span::Id, context: Context<'_, Registry>) {
-        self.directives.on_enter(id, context);
+        self.directives.expanded.on_enter(id, context);
     }
 
     fn on_exit(&self, id: &span::Id, context: Context<'_, Registry>) {
-        self.directives.on_exit(id, context);
+        self.directives.expanded.on_exit(id, context);
     }
 
     fn on_close(&self, id: span::Id, context: Context<'_, Registry>) {
-        self.directives.on_close(id, context);
+        self.directives.expanded.on_close(id, context);
     }
 }
 
-pub(super) fn parse_filter(filter: &str) -> Result<EnvFilter, InvalidLogFilter> {
+pub(super) fn parse_filter(filter: &str) -> Result<Directives, InvalidLogFilter> {
     let mut parts = filter.split(',').map(str::trim).filter(|it| !it.is_empty());
     // `EnvFilter` takes a word that is not a level for a target, and then logs nothing else. It takes
     // no text for the level `error`.
@@ -115,7 +133,13 @@ pub(super) fn parse_filter(filter: &str) -> Result<EnvFilter, InvalidLogFilter> 
         let reason = format!("{word:?} is not one of the levels {LEVELS}");
         return Err(InvalidLogFilter::new(filter, &reason));
     }
-    EnvFilter::from_str(filter).map_err(|error| InvalidLogFilter::new(filter, &error))
+    let parse = |text: &str| {
+        EnvFilter::from_str(text).map_err(|error| InvalidLogFilter::new(filter, &error))
+    };
+    Ok(Directives {
+        text: parse(filter)?.to_string(),
+        expanded: parse(&aliases::expand(filter))?,
+    })
 }
 
 pub(super) fn is_empty(filter: &str) -> bool {

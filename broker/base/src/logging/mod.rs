@@ -4,6 +4,7 @@
 //! Messages and fields have text from clients. Both formats escape it, so it can neither begin a
 //! line nor control a terminal.
 
+mod aliases;
 mod filter;
 mod queue;
 #[cfg(any(test, feature = "testing"))]
@@ -66,7 +67,7 @@ pub struct LogLevelHandle(reload::Handle<LogFilter, Registry>);
 impl LogLevelHandle {
     /// Returns the current filter.
     pub fn filter(&self) -> String {
-        let filter = self.0.with_current(|it| it.directives.to_string());
+        let filter = self.0.with_current(|it| it.directives.text.clone());
         filter.unwrap_or_default()
     }
 
