@@ -113,6 +113,12 @@ pub enum LogError {
     /// The segment left its log during a read. The log reads again, unless that happens repeatedly.
     #[error("{0} was replaced or removed while it was read")]
     Replaced(PathBuf),
+    /// The directory of a new log would be that of another topic.
+    #[error(
+        "topic {topic} would share its directory with {other}, because the file system ignores case; use another name, \
+         or delete the other one and restart this node"
+    )]
+    FolderTaken { topic: String, other: String },
     #[error(transparent)]
     Wal(#[from] WalError),
 }
@@ -137,16 +143,18 @@ impl LogError {
         match self {
             Self::Corrupt { .. } => true,
             Self::Io { action, .. } => *action == "reading" && !self.is_retriable(),
-            Self::Replaced(_) | Self::Wal(_) => false,
+            Self::Replaced(_) | Self::FolderTaken { .. } | Self::Wal(_) => false,
         }
     }
 
-    /// Whether the disk was full, or no file descriptor was free. The operation may succeed later.
+    /// Whether the disk was full, no file descriptor was free, or another topic has the directory. The
+    /// operation may succeed later.
     pub fn is_retriable(&self) -> bool {
-        let Self::Io { source, .. } = self else {
-            return false;
-        };
-        is_full_error(source) || is_out_of_descriptors(source)
+        match self {
+            Self::Io { source, .. } => is_full_error(source) || is_out_of_descriptors(source),
+            Self::FolderTaken { .. } => true,
+            Self::Corrupt { .. } | Self::Replaced(_) | Self::Wal(_) => false,
+        }
     }
 }
 

@@ -46,6 +46,8 @@ pub struct LogManager {
     options: Mutex<LogManagerOptions>,
     /// `data/wal`.
     root: PathBuf,
+    /// Whether `a` and `A` are the same directory, as by default on macOS.
+    ignores_case: bool,
     logs: RwLock<LogTable>,
     /// Held while logs are created or deleted.
     changing: Mutex<()>,
@@ -97,6 +99,10 @@ impl LogManager {
         let root = data_dir.join("wal");
         disk.create_dir_all(&root)
             .map_err(LogError::io("creating", &root))?;
+        let in_capitals = data_dir.join("WAL");
+        let ignores_case = disk
+            .exists(&in_capitals)
+            .map_err(LogError::io("looking for", &in_capitals))?;
         let path = data_dir.join(CHECKPOINT_FILE);
         let loaded = checkpoint::load(&*disk, &path).map_err(LogError::io("reading", &path))?;
         let checkpoint_status = match loaded {
@@ -143,6 +149,7 @@ impl LogManager {
             context,
             options: Mutex::new(options),
             root,
+            ignores_case,
             logs: RwLock::new(logs),
             changing: Mutex::default(),
             checkpointing: Mutex::default(),
@@ -208,6 +215,7 @@ impl LogManager {
             )?;
         }
         let folder = self.partition_folder(topic, id.partition)?;
+        self.check_case(topic)?;
         let other = self.logs.read().by_folder.get(&folder).copied();
         if let Some(other) = other {
             self.close_and_remove(
@@ -241,6 +249,26 @@ impl LogManager {
         let log = Log::new(Arc::clone(&self.context), topic, id, folder, config, parts);
         self.logs.write().insert(Arc::clone(&log));
         Ok(log)
+    }
+
+    /// Fails if the topic's directory would be one whose name differs only in case. That of a
+    /// deleted topic counts too: it keeps its spelling, from which the next start takes the name.
+    fn check_case(&self, topic: &str) -> Result<(), LogError> {
+        if !self.ignores_case || self.logs.read().has_logs_in(&self.root.join(topic)) {
+            return Ok(());
+        }
+        let folders = self.context.disk.list(&self.root);
+        let folders = folders.map_err(LogError::io("listing", &self.root))?;
+        // The directory of a new log is created only with its first write.
+        let open = self.topics().into_iter().map(|(_, name)| name);
+        let mut names = open.chain(folders.into_iter().map(|entry| entry.name));
+        match names.find(|other| other != topic && other.eq_ignore_ascii_case(topic)) {
+            None => Ok(()),
+            Some(other) => Err(LogError::FolderTaken {
+                topic: topic.to_owned(),
+                other,
+            }),
+        }
     }
 
     /// Closes and deletes a partition's log, durably. Blocks.

@@ -87,6 +87,35 @@ fn a_recreated_topic_adopts_no_old_file() {
 }
 
 #[test]
+fn topics_that_differ_in_case_never_share_a_folder() {
+    let create = |node: &Node, topic: &str, id| {
+        node.manager
+            .open_or_create(topic, id, Arc::new(small_segments()))
+    };
+    let is_refused = |node: &Node, topic: &str| {
+        let error = create(node, topic, id(2, 0)).err();
+        error.is_some_and(|it| matches!(it, LogError::FolderTaken { .. }) && it.is_retriable())
+    };
+    let node = Node::start(SimDisk::new());
+    node.log(small_segments());
+    create(&node, "Topic", id(2, 0)).expect("this file system tells them apart");
+
+    // With this folder, the disk looks like one that ignores case.
+    let disk = SimDisk::new();
+    disk.create_dir_all(Path::new("data/WAL")).expect("made");
+    let node = Node::start(disk);
+    let log = node.log(small_segments());
+    assert!(is_refused(&node, "Topic"));
+    assert!(is_refused(&node, "__COMMIT"));
+    append_flushed(&node, &log, batch(&["kept"]));
+    assert_eq!(values(&log), ["kept"]);
+    create(&node, "other", id(3, 0)).expect("its name is free");
+    node.manager.delete(&id(1, 0)).expect("deleted");
+    assert!(is_refused(&node, "Topic"), "the old folder is still there");
+    create(&node, "topic", id(4, 0)).expect("it has the folder's spelling");
+}
+
+#[test]
 fn a_deleted_log_does_not_come_back() {
     let node = Node::start(SimDisk::new());
     append_flushed(&node, &node.log(small_segments()), batch(&["old"]));

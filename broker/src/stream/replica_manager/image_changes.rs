@@ -189,7 +189,7 @@ impl<'a> ImageChanges<'a> {
             .collect()
     }
 
-    /// Opens a replica's log, or creates it. `None` if the disk is full: the replica is offline.
+    /// Opens a replica's log, or creates it. `None` if that may succeed later: the replica is offline.
     fn open_replica(
         &mut self,
         id: TopicPartition,
