@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test test-long sim lint bench wire-diff fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
+.PHONY: help run build test test-long sim lint check-macos bench wire-diff fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -38,6 +38,9 @@ lint: ## format, clippy, links, scripts, dependency licences and bans, unused de
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy -j$(JOBS) --workspace --all-targets -- -D warnings
 	.ci/lint
+
+check-macos: ## type-check the broker and the kubectl plugin for macOS; needs `rustup target add aarch64-apple-darwin`
+	broker/check-macos -j$(JOBS)
 
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
 	broker/fuzz/run $(FUZZ_SECONDS)

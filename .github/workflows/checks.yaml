@@ -56,5 +56,10 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: ./.github/actions/rust
-      - run: cargo check --locked --workspace --exclude chronik-tests --exclude chronik-k8s-tests
-      - run: cargo test --locked --workspace --exclude chronik-tests --exclude chronik-k8s-tests --lib --bins
+      - run: cargo build --locked -p chronik-broker -p kubectl-chronik
+      - name: Unit tests of the broker
+        run: >-
+          cargo test --locked --workspace --lib --bins
+          --exclude chronik-operator --exclude chronik-tests --exclude chronik-k8s-tests
+      - name: Kill and restart a node
+        run: cargo test --locked -p chronik-tests --test process portable_io

@@ -51,15 +51,18 @@ fn create_topic(number: usize, assignment: Vec<Vec<NodeId>>) -> Command {
     })
 }
 
-/// The resident memory of this process.
-fn resident_bytes() -> u64 {
+/// The resident memory of this process. `None` where there is no `/proc`.
+fn resident_bytes() -> Option<u64> {
+    if !cfg!(target_os = "linux") {
+        return None;
+    }
     let statm = std::fs::read_to_string("/proc/self/statm").expect("Linux has this file");
     let pages: u64 = statm
         .split(' ')
         .nth(1)
         .and_then(|pages| pages.parse().ok())
         .expect("the second field is a number");
-    pages * 4096
+    Some(pages * 4096)
 }
 
 fn assert_takes_less_than(limit: Duration, what: &str, time: Duration) {
@@ -101,9 +104,13 @@ fn a_state_of_100_000_partitions() {
         assert_eq!(outcome, Outcome::Done);
     }
     let image = state.image();
-    let image_bytes = resident_bytes().saturating_sub(before);
-    println!("image of 100,000 partitions: {} MB", image_bytes >> 20);
-    assert!(image_bytes < 200 << 20, "{image_bytes} bytes");
+    if let Some((before, after)) = before.zip(resident_bytes()) {
+        let image_bytes = after.saturating_sub(before);
+        println!("image of 100,000 partitions: {} MB", image_bytes >> 20);
+        assert!(image_bytes < 200 << 20, "{image_bytes} bytes");
+    } else {
+        eprintln!("skipped: only Linux reports the resident memory in /proc");
+    }
 
     let start = Instant::now();
     let bytes = snapshot::encode(&image);

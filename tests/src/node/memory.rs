@@ -1,4 +1,5 @@
-//! The memory of a node's process, as Linux reports it.
+//! The memory of a node's process, as Linux reports it. On other systems every size is 0, so that a
+//! test skips only its limit on memory.
 
 use super::Node;
 
@@ -25,6 +26,10 @@ impl Node {
     }
 
     fn status_bytes(&self, field: &str) -> u64 {
+        if !cfg!(target_os = "linux") {
+            crate::skip("the limit on memory, because only Linux reports it in /proc");
+            return 0;
+        }
         let value = self.process_status(field);
         let kibibytes: Option<u64> = value.strip_suffix(" kB").and_then(|kib| kib.parse().ok());
         kibibytes.unwrap_or_else(|| panic!("{field} {value}")) * 1024

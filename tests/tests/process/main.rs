@@ -26,6 +26,7 @@ mod metrics;
 mod mixed;
 mod offsets_topic;
 mod partitions;
+mod portable_io;
 mod sasl;
 mod secured_commands;
 mod share_groups;

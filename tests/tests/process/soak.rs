@@ -88,6 +88,9 @@ fn median(values: &[f64]) -> f64 {
 /// would grow for hours without any allocation.
 #[test]
 fn a_node_uses_no_transparent_huge_pages() {
+    if !cfg!(target_os = "linux") {
+        return chronik_tests::skip("only Linux has transparent huge pages");
+    }
     let node = Node::start_default();
     assert_eq!(node.process_status("THP_enabled:"), "0");
 }

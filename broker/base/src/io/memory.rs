@@ -3,12 +3,23 @@
 use std::path::Path;
 
 /// The size of the machine's memory, or the lowest limit of the process's cgroups if that is less.
+/// `u64::MAX` on systems other than Linux, where no limit is known.
 pub fn memory_limit_bytes() -> u64 {
-    let machine = rustix::system::sysinfo();
-    let machine_bytes = machine.totalram as u64 * u64::from(machine.mem_unit);
+    let machine_bytes = machine_bytes();
     // A file that can't be read belongs to a cgroup version or a controller that is not in use.
     let limit = cgroup_limit(|path| std::fs::read_to_string(path).ok());
     limit.map_or(machine_bytes, |limit| limit.min(machine_bytes))
+}
+
+#[cfg(target_os = "linux")]
+fn machine_bytes() -> u64 {
+    let machine = rustix::system::sysinfo();
+    machine.totalram as u64 * u64::from(machine.mem_unit)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn machine_bytes() -> u64 {
+    u64::MAX
 }
 
 /// A cgroup is also limited by those above it. In a container only some of them are visible, and

@@ -11,6 +11,7 @@ pub mod net;
 pub mod path;
 pub mod pem;
 pub mod printable;
+pub mod process;
 pub mod rate_limited_log;
 pub mod rng;
 pub mod signals;

@@ -144,6 +144,7 @@ impl BatchBuilder {
     }
 
     /// Gives all records the timestamp `now_ms`, with the type `LogAppendTime`.
+    #[must_use]
     pub fn log_append_time(mut self, now_ms: i64) -> Self {
         self.timestamp_type = TimestampType::LogAppendTime;
         self.max_timestamp = now_ms;

@@ -172,7 +172,8 @@ fn value_text(value: &serde_yaml::Value) -> Option<String> {
     }
 }
 
-/// Variables, without `CHRONIK_`, that set flags of the command line and are not settings of a node.
+/// Variables, without `CHRONIK_`, that are not settings of a node. They set flags of the command line,
+/// or are for developers.
 const FLAG_VARIABLES: &[&str] = &[
     "CONFIG",
     "LOG",
@@ -180,6 +181,7 @@ const FLAG_VARIABLES: &[&str] = &[
     "BOOTSTRAP",
     "ADMIN",
     "COMMAND_CONFIG",
+    "PORTABLE_IO",
 ];
 
 /// Variables, without `CHRONIK_`, that the first release ignored. Somebody may still set them.

@@ -241,7 +241,7 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use chronik_base::io::disk::real::RealDisk;
+    use chronik_base::io::disk::real::{PortableDisk, RealDisk};
     use chronik_base::io::disk::sim::SimDisk;
     use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
     use tokio::io::{AsyncRead, AsyncReadExt};
@@ -303,7 +303,8 @@ mod tests {
     async fn regions_arrive_in_order_with_and_without_sendfile() {
         let folder = tempfile::tempdir().unwrap();
         let simulated = file(&SimDisk::new(), Path::new("/data"));
-        for file in [file(&RealDisk, folder.path()), simulated] {
+        let portable = file(&PortableDisk, &folder.path().join("portable"));
+        for file in [file(&RealDisk, folder.path()), portable, simulated] {
             let (buffer, expected) = responses(&file);
             let (sent, received) = transfer(buffer, sockets().await).await;
             assert!(sent.is_ok() && received == expected);

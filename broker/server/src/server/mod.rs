@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use chronik_base::io::blocking;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk;
-use chronik_base::io::disk::real::RealDisk;
+use chronik_base::io::disk::real;
 use chronik_base::io::rate_limited_log;
 use chronik_base::io::rng::Rng;
 use chronik_base::io::signals::StopSignals;
@@ -142,7 +142,7 @@ struct Server {
 
 impl Server {
     async fn start(config: NodeConfig, log_level: LogLevelHandle) -> Result<Self, NodeError> {
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let disk = real::from_environment().map_err(refused)?;
         let dir = open_data_dir(&disk, &config).await?;
         let kafka_listeners = listeners::bind_kafka(&config).await?;
         let http_listener = listeners::bind_http(&config).await?;

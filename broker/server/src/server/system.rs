@@ -1,7 +1,6 @@
 //! The settings of the process in the operating system: file descriptors and memory pages.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use rustix::thread::disable_transparent_huge_pages;
+use chronik_base::io::process;
 
 /// File descriptors that are reserved for HTTP connections, the journal, the metadata and the
 /// maintenance of logs.
@@ -14,16 +13,8 @@ const MAX_LOG_FILES: u64 = 16_384;
 /// Raises the limit of open files to the allowed maximum, because partitions and connections need
 /// many file descriptors.
 pub(super) fn raise_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current == limit.maximum {
-        return;
-    }
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, limit = limit.current, "cannot raise the limit of open files");
+    if let Err(error) = process::raise_file_limit() {
+        tracing::warn!(%error, limit = process::file_limit(), "cannot raise the limit of open files");
     }
 }
 
@@ -31,7 +22,7 @@ pub(super) fn raise_file_limit() {
 /// where the process uses only 4 KiB, so a node with thousands of connections would need several
 /// times the memory that it has allocated.
 pub(super) fn disable_huge_pages() {
-    if let Err(error) = disable_transparent_huge_pages(true) {
+    if let Err(error) = process::disable_huge_pages() {
         tracing::debug!(%error, "cannot disable transparent huge pages");
     }
 }
@@ -48,7 +39,7 @@ pub(super) struct FileBudget {
 impl FileBudget {
     /// Divides the limit of this process. Logs a warning if it is low.
     pub(super) fn for_process() -> Self {
-        let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let limit = process::file_limit().unwrap_or(u64::MAX);
         let budget = Self::for_limit(limit);
         if limit < RECOMMENDED_FILE_LIMIT {
             tracing::warn!(

@@ -4,6 +4,8 @@ mod blocked;
 mod crash;
 mod deferred;
 mod descriptors;
+// Only Linux has direct I/O, and counts what a thread writes.
+#[cfg(target_os = "linux")]
 mod direct;
 mod faults;
 mod inline_commit;

@@ -5,7 +5,6 @@ pub mod aligned;
 pub mod real;
 mod region;
 pub mod sim;
-mod syncfs;
 pub mod watched;
 
 use std::io::{self, IoSlice};
@@ -40,7 +39,7 @@ pub enum OpenMode {
     /// goes to the disk as it is, not together with the rest of a page cache unit of up to 1 MiB.
     /// Positions, lengths and memory addresses must be multiples of [`BLOCK_BYTES`]. Writes are
     /// durable only after a sync, as in the other modes. Opening drops the file from the page
-    /// cache. File systems without direct I/O use the page cache.
+    /// cache. Without direct I/O in the file system or the platform, the page cache is used.
     Direct,
 }
 
@@ -79,7 +78,8 @@ pub trait Disk: Send + Sync + 'static {
     /// Makes all data and names below the directory `path` durable, with `syncfs` if that reports
     /// errors.
     fn sync_filesystem(&self, path: &Path) -> io::Result<()>;
-    /// Whether [`DiskFile::sync_filesystem`] fails if data was lost. If not, it must not be used.
+    /// Whether [`DiskFile::sync_filesystem`] exists, and fails if data was lost. If not, it must not
+    /// be used.
     fn syncfs_reports_errors(&self) -> bool {
         true
     }
@@ -128,9 +128,10 @@ pub trait DiskFile: ReadAt {
     /// Sends at most `len` bytes to a socket with `sendfile`. Returns 0 at the end of the file, and
     /// `Unsupported` if the file system can't do that.
     fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize>;
-    /// Reads `len` bytes, or as many as there are, into the page cache without copying them.
+    /// Reads `len` bytes, or as many as there are, into the page cache without copying them. Does
+    /// nothing on a platform without `sendfile`.
     fn load(&self, position: u64, len: usize) -> io::Result<()>;
-    /// Removes the clean pages before `end` from the page cache.
+    /// Removes the clean pages before `end` from the page cache, if the platform can.
     fn evict_before(&self, end: u64) -> io::Result<()>;
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;

@@ -121,9 +121,14 @@ mod tests {
         client.expect("the address is served");
         let (accepted, _) = accepted.expect("a client has connected");
         assert!(sockopt::socket_keepalive(&accepted).expect("the socket is open"));
-        // Linux doubles the sizes, for its own bookkeeping.
         let received = sockopt::socket_recv_buffer_size(&accepted).expect("the socket is open");
         let sent = sockopt::socket_send_buffer_size(&accepted).expect("the socket is open");
-        assert_eq!((received, sent), (60_000, 40_000));
+        if cfg!(target_os = "linux") {
+            // Linux doubles the sizes, for its own bookkeeping.
+            assert_eq!((received, sent), (60_000, 40_000));
+        } else {
+            // macOS rounds them up to whole segments.
+            assert!(received >= 30_000 && sent >= 20_000, "{received} {sent}");
+        }
     }
 }

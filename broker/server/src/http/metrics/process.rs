@@ -135,6 +135,7 @@ mod tests {
         };
         assert_eq!(parse_stat(text), Some(stat));
         assert_eq!(parse_stat("7 (a) S 1"), None);
+        #[cfg(target_os = "linux")]
         assert!(parse_stat(&std::fs::read_to_string("/proc/self/stat").unwrap()).is_some());
     }
 }
