@@ -48,24 +48,32 @@ impl RetryMonitor {
 
 /// Retries retriable errors until the timeout. The client's `on_delay` is called if that takes
 /// long.
-pub(super) async fn retry<T, F, A>(client: &NetworkClient, attempt: A) -> Result<T, ClientError>
+pub(super) fn retry<T, F, A>(
+    client: &NetworkClient,
+    attempt: A,
+) -> impl Future<Output = Result<T, ClientError>>
 where
     A: Fn() -> F,
     F: Future<Output = Result<T, ClientError>>,
 {
-    let should_retry = |why: &ClientError| {
-        let retriable = why.is_retriable();
-        if retriable {
-            client.record_retry(why);
-        }
-        retriable
-    };
-    retry_while(RETRY_TIMEOUT, should_retry, attempt).await
+    retry_while(
+        RETRY_TIMEOUT,
+        move |why| record_if_retriable(client, why),
+        attempt,
+    )
+}
+
+fn record_if_retriable(client: &NetworkClient, why: &ClientError) -> bool {
+    let retriable = why.is_retriable();
+    if retriable {
+        client.record_retry(why);
+    }
+    retriable
 }
 
 /// Retries until the timeout only if a group's coordinator was loading or had moved. The request
 /// then had no effect, so that even requests that must not run twice can be retried.
-pub(super) async fn retry_coordinator<T, F, A>(attempt: A) -> Result<T, ClientError>
+pub(super) fn retry_coordinator<T, F, A>(attempt: A) -> impl Future<Output = Result<T, ClientError>>
 where
     A: Fn() -> F,
     F: Future<Output = Result<T, ClientError>>,
@@ -75,10 +83,9 @@ where
         ClientError::is_coordinator_unavailable,
         attempt,
     )
-    .await
 }
 
-/// Repeats an attempt until the timeout, as long as its error should be retried.
+/// Retries an attempt until the timeout, as long as its error should be retried.
 pub(super) async fn retry_while<T, F, A>(
     timeout: Duration,
     should_retry: impl Fn(&ClientError) -> bool,

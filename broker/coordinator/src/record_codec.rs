@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use chronik_base::ids::TopicId;
-use chronik_protocol::fields::put_uvarint;
+use chronik_protocol::flexible::{put_tagged_fields, put_uvarint, read_tagged_field, read_uvarint};
 
 /// The reason for which a record cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -123,8 +123,8 @@ impl RecordReader {
             return Ok(());
         }
         for _ in 0..self.varint()? {
-            let (tag, length) = (self.varint()?, self.varint()?);
-            let bytes = self.take(length.into())?;
+            let (tag, bytes) =
+                read_tagged_field(&mut self.bytes).ok_or_else(|| self.malformed())?;
             field(tag, &mut Self { bytes, ..*self })?;
         }
         Ok(())
@@ -135,15 +135,7 @@ impl RecordReader {
     }
 
     fn varint(&mut self) -> ReadResult<u32> {
-        let mut value = 0;
-        for shift in (0..35).step_by(7) {
-            let byte = self.i8()? as u8;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(self.malformed())
+        read_uvarint(&mut self.bytes).ok_or_else(|| self.malformed())
     }
 
     /// Reads the length of an array or of bytes. −1 stands for null.
@@ -263,12 +255,8 @@ impl RecordWriter {
         if !self.flexible {
             return;
         }
-        put_uvarint(&mut self.out, self.tagged_fields.len() as u32);
-        for (tag, value) in self.tagged_fields.drain(..) {
-            put_uvarint(&mut self.out, tag);
-            put_uvarint(&mut self.out, value.len() as u32);
-            self.out.put_slice(&value);
-        }
+        put_tagged_fields(&mut self.out, &self.tagged_fields);
+        self.tagged_fields.clear();
     }
 
     /// Ends the outermost structure.

@@ -31,7 +31,7 @@ use chronik_core::raft::storage::record;
 use chronik_core::raft::storage::{RaftLimits, RaftWalStorage};
 use chronik_core::stream::links::codec;
 use chronik_core::wal::journal::{self, Entry};
-use chronik_kafka::api;
+use chronik_kafka::{api, api_spec};
 use chronik_protocol::RequestHeader;
 
 /// A request of any API and version: its header and body, without the size before them.
@@ -40,11 +40,12 @@ pub fn request(data: &[u8]) {
     let Ok(mut header) = RequestHeader::peek(&frame) else {
         return;
     };
-    let Some(api) = api::find(header.api_key).filter(|api| api.supports(header.version)) else {
+    let Some(api) = api_spec::find(header.api_key).filter(|api| api.supports(header.version))
+    else {
         return;
     };
     if let Ok(body) = header.finish(frame, api.is_flexible(header.version)) {
-        let _ = api.decode(header.version, body);
+        let _ = api::decode(api, header.version, body);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Seed inputs: one of every kind, so that mutations of them pass the first checks.
 
 use chronik_base::record::{BatchBuilder, Compression};
-use chronik_kafka::api::APIS;
+use chronik_kafka::api_spec::APIS;
 
 /// An input that fuzzing begins with.
 pub struct Seed {

@@ -12,8 +12,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::api::{APIS, Api};
-use super::authentication::AuthenticationMetrics;
+use crate::api_spec::{APIS, ApiSpec};
+use crate::authentication::AuthenticationMetrics;
 
 /// The upper bounds of the latency histogram in seconds, from a cached read to a long poll.
 const LATENCY_BUCKETS: [f64; 14] = [
@@ -181,7 +181,7 @@ impl ListenerMetrics {
     }
 
     /// Counts a request that was answered, or that needs no response.
-    pub fn request_finished(&self, api: &'static Api, latency: Duration) {
+    pub fn request_finished(&self, api: &'static ApiSpec, latency: Duration) {
         let histogram = self.latency_by_key[api.key as usize].get_or_init(|| {
             self.latency
                 .get_or_create(&ApiLabels { api: api.name() })
@@ -193,7 +193,7 @@ impl ListenerMetrics {
 
     /// The number of finished requests of each API, by the API's name.
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let count = |api: &Api| self.requests_by_key[api.key as usize].load(Ordering::Relaxed);
+        let count = |api: &ApiSpec| self.requests_by_key[api.key as usize].load(Ordering::Relaxed);
         APIS.iter().map(move |api| (api.name(), count(api)))
     }
 

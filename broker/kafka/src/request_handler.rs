@@ -10,14 +10,14 @@ use chronik_protocol::{DecodeError, ResponseBody, StrBytes};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
-use super::api::Api;
-use super::session::Session;
+use crate::api_spec::ApiSpec;
+use crate::session::Session;
 
 /// A request whose header has been decoded.
 #[derive(Debug)]
 pub struct ApiRequest {
     /// The requested API.
-    pub api: &'static Api,
+    pub api: &'static ApiSpec,
     /// A version that `api` supports.
     pub version: i16,
     /// `client.id`, or empty. Does not reference the connection's receive buffer.
@@ -73,7 +73,7 @@ pub trait ApiRequestHandler: Send + Sync + 'static {
     type PipelinedResponse: Future<Output = ApiResponse> + Send + Unpin + 'static;
 
     /// Returns the API with this key, if it is supported.
-    fn api(&self, key: i16) -> Option<&'static Api>;
+    fn api(&self, key: i16) -> Option<&'static ApiSpec>;
 
     /// Resolves when other APIs are supported than at the time of this call.
     fn apis_changed(&self) -> BoxFuture<'static, ()>;

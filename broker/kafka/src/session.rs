@@ -7,9 +7,9 @@ use std::sync::atomic::AtomicBool;
 use chronik_base::security::Principal;
 use chronik_core::metadata::ListenerId;
 
-use super::authentication::Reauthentication;
-use super::authorization::DecisionCache;
-use super::throttling::ConnectionThrottle;
+use crate::authentication::Reauthentication;
+use crate::authorization::DecisionCache;
+use crate::throttling::ConnectionThrottle;
 
 /// The client of a connection. It exists from the end of the authentication on, and all requests
 /// of the connection share it.
@@ -20,7 +20,7 @@ pub struct Session {
     /// The address of the client.
     pub peer: SocketAddr,
     pub principal: Principal,
-    /// Set by ApiVersions. See [`super::fenced_brokers`].
+    /// Set by ApiVersions. See [`crate::common::fenced_brokers`].
     pub(super) is_librdkafka: AtomicBool,
     /// `None` unless the session expires.
     pub(super) reauthentication: Option<Reauthentication>,

@@ -10,8 +10,8 @@ use chronik_core::metadata::{
     AlterPartition, Command, Image, MetadataPlane, Move, PartitionRegistration,
 };
 
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::topics::RequestedTopic;
+use crate::common::controller_client::{ControllerClient, RequestDeadline};
+use crate::common::topics::RequestedTopic;
 
 /// A cluster with one node, node 0.
 pub(crate) struct TestController {

@@ -17,14 +17,14 @@ use chronik_protocol::{StrBytes, Uuid};
 use kafka_wire::KafkaRequest;
 use kafka_wire_core::{ApiVersion, KafkaEncode};
 
-use super::authorization::AuditLog;
-use super::fenced_brokers::FencedBrokers;
-use super::fetch_session::FetchSessionCache;
-use super::offload::OffloadPools;
-use super::session::Session;
-use super::throttling::{RequestThrottle, Throttler};
-use super::{Broker, RequestContext, api};
+use crate::authorization::AuditLog;
+use crate::common::fenced_brokers::FencedBrokers;
+use crate::common::fetch_session::FetchSessionCache;
+use crate::common::offload::OffloadPools;
+use crate::session::Session;
 use crate::share_partition::SharePartitions;
+use crate::throttling::{RequestThrottle, Throttler};
+use crate::{Broker, RequestContext, api_spec};
 
 /// A broker whose WAL is flushed by the test. Must be created within a runtime.
 pub struct TestBroker {
@@ -124,7 +124,7 @@ impl TestBroker {
     pub fn context<R: KafkaRequest>(&self, version: i16) -> RequestContext {
         RequestContext {
             broker: Arc::clone(&self.broker),
-            api: api::find(R::API_KEY.value()).expect("the API is served"),
+            api: api_spec::find(R::API_KEY.value()).expect("the API is served"),
             version,
             throttle: RequestThrottle::default(),
             client_id: StrBytes::default(),

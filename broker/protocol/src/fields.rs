@@ -4,6 +4,8 @@
 use bytes::{BufMut, BytesMut};
 use kafka_wire_core::{DecodeError, Decoder, StrBytes, TagOutcome, Uuid};
 
+use super::flexible::{put_tagged_fields, put_uvarint};
+
 /// A topic in a request. Newer versions identify topics by id instead of by name (KIP-516).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TopicRef {
@@ -81,10 +83,7 @@ pub(super) fn put_endpoints(to: &mut BytesMut, endpoints: &[NodeEndpoint]) {
     }
     let mut value = BytesMut::new();
     put_endpoint_array(&mut value, endpoints);
-    put_uvarint(to, 1);
-    put_uvarint(to, 0);
-    put_uvarint(to, value.len() as u32);
-    to.put_slice(&value);
+    put_tagged_fields(to, &[(0, value.freeze())]);
 }
 
 pub(super) fn put_endpoint_array(to: &mut BytesMut, endpoints: &[NodeEndpoint]) {
@@ -134,14 +133,6 @@ pub(super) fn put_no_tags(to: &mut BytesMut, flexible: bool) {
     if flexible {
         put_uvarint(to, 0);
     }
-}
-
-pub fn put_uvarint(to: &mut BytesMut, mut value: u32) {
-    while value >= 0x80 {
-        to.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    to.put_u8(value as u8);
 }
 
 pub(super) fn put_array_len(to: &mut BytesMut, len: usize, flexible: bool) {

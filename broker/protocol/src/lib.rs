@@ -4,6 +4,7 @@
 mod error_code;
 pub mod fetch;
 pub mod fields;
+pub mod flexible;
 mod header;
 pub mod produce;
 mod response_body;

@@ -6,6 +6,7 @@ pub mod clock;
 pub mod disk;
 mod exit;
 pub mod grpc;
+pub mod http;
 pub mod memory;
 pub mod net;
 pub mod path;

@@ -61,7 +61,7 @@ fn binding(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<AclB
     })
 }
 
-/// Creates ACLs. The broker judges each by itself, so after an error some of them may exist.
+/// Creates ACLs. The broker validates each separately, so after an error some of them may exist.
 pub async fn create_acls(client: &NetworkClient, acls: &[AclBinding]) -> Result<(), ClientError> {
     let creation = |AclBinding { pattern, entry }: &AclBinding| {
         message!(AclCreation {

@@ -57,7 +57,7 @@ pub(super) async fn describe_share_group(
     })
 }
 
-/// The offsets of a group, or `None` if it is no share group.
+/// The offsets of a group, or `None` if it is not a share group.
 pub async fn share_offsets(
     client: &Arc<NetworkClient>,
     group: &str,

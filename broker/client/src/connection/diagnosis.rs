@@ -11,6 +11,7 @@ use kafka_wire::SaslHandshakeRequest;
 
 use super::authentication::{handshake, mechanisms};
 use super::pipeline::RequestPipeline;
+use super::request::RequestType;
 use crate::security::protocol_name;
 use crate::security::tls::TlsConfig;
 use crate::{ClientError, ClientSecurity};
@@ -50,7 +51,8 @@ pub(super) async fn explain_first_request(
     security: &ClientSecurity,
     error: ClientError,
 ) -> ClientError {
-    let knows_sasl = failed.version_for::<SaslHandshakeRequest>(i16::MAX).is_ok();
+    let handshake_type = RequestType::of::<SaslHandshakeRequest>();
+    let knows_sasl = failed.version_for(handshake_type, i16::MAX).is_ok();
     if !matches!(error, ClientError::Connection { .. }) || !knows_sasl {
         return error;
     }

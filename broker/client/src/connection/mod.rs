@@ -1,13 +1,14 @@
 //! One connection to a broker.
 //!
-//! `connect` opens it, with or without TLS. `pipeline` carries its requests, and `authentication`
-//! logs in. If the broker closes a new connection, `diagnosis` finds out whether its listener has
-//! another security protocol.
+//! `connect` opens it, with or without TLS. `request` encodes its requests, `pipeline` carries them,
+//! and `authentication` logs in. If the broker closes a new connection, `diagnosis` finds out whether
+//! its listener has another security protocol.
 
 mod authentication;
 mod connect;
 mod diagnosis;
 mod pipeline;
+mod request;
 #[cfg(test)]
 mod tests;
 
@@ -16,9 +17,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use authentication::authenticate;
+use futures::future::BoxFuture;
 use kafka_wire::{KafkaRequest, RequestResponsePair};
-use kafka_wire_core::KafkaEncode;
-use pipeline::RequestPipeline;
+use pipeline::{EncodedResponse, RequestPipeline};
+use request::AnyRequest;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
@@ -74,7 +76,7 @@ impl BrokerConnection {
     }
 
     /// Sends a request at the newest version that both sides support, and waits for the response.
-    pub async fn send<R: RequestResponsePair + KafkaEncode>(
+    pub async fn send<R: RequestResponsePair + Sync>(
         &self,
         request: &R,
     ) -> Result<R::Response, ClientError> {
@@ -83,33 +85,54 @@ impl BrokerConnection {
 
     /// Like `send`, but at no newer version than `newest`, because the request uses fields that
     /// newer versions lack.
-    pub async fn send_up_to<R: RequestResponsePair + KafkaEncode>(
+    pub async fn send_up_to<R: RequestResponsePair + Sync>(
         &self,
         newest: i16,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        let version = self.pipeline.version_for::<R>(newest)?;
-        let session = self.valid_session().await?;
-        let response = self.pipeline.enqueue(request, version).await?;
-        drop(session);
-        match self.pipeline.receive::<R>(response, version).await {
+        let response = self.exchange(newest, request).await?;
+        match self.pipeline.decode::<R>(response) {
             Ok(response) => {
                 self.is_accepted.store(true, Ordering::Relaxed);
                 Ok(response)
             }
-            Err(error) if self.is_accepted.load(Ordering::Relaxed) => Err(error),
-            Err(error) => {
-                let explained =
-                    diagnosis::explain_first_request(&self.pipeline, &self.security, error);
-                // Boxed, so that the future of every request does not have its size.
-                Err(Box::pin(explained).await)
-            }
+            Err(error) => Err(self.explain(error).await),
         }
+    }
+
+    /// The part of `send_up_to` that does not depend on the request's type. Boxed, so that it is
+    /// compiled once, and the future of a command does not contain it for each request.
+    fn exchange<'a>(
+        &'a self,
+        newest: i16,
+        request: &'a dyn AnyRequest,
+    ) -> BoxFuture<'a, Result<EncodedResponse, ClientError>> {
+        Box::pin(async move {
+            let request_type = request.request_type();
+            let version = self.pipeline.version_for(request_type, newest)?;
+            let session = self.valid_session().await?;
+            let response = self.pipeline.enqueue(request, version).await?;
+            drop(session);
+            match self.pipeline.receive(request_type, response, version).await {
+                Ok(response) => Ok(response),
+                Err(error) => Err(self.explain(error).await),
+            }
+        })
+    }
+
+    /// Looks for the cause of a failed request, unless the broker has accepted an earlier one.
+    fn explain(&self, error: ClientError) -> BoxFuture<'_, ClientError> {
+        Box::pin(async move {
+            if self.is_accepted.load(Ordering::Relaxed) {
+                return error;
+            }
+            diagnosis::explain_first_request(&self.pipeline, &self.security, error).await
+        })
     }
 
     /// Sends a request that has no response, which is Produce with acks=0. Waits until it is
     /// written, because a command that ends earlier would lose it.
-    pub async fn send_without_response<R: KafkaRequest + KafkaEncode>(
+    pub async fn send_without_response<R: KafkaRequest + Sync>(
         &self,
         newest: i16,
         request: &R,

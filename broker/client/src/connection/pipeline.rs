@@ -6,13 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use chronik_protocol::flexible::skip_tagged_fields;
 use chronik_protocol::message;
-use kafka_wire::{
-    ApiVersionsRequest, FindCoordinatorRequest, JoinGroupRequest, KafkaRequest, MetadataRequest,
-    OutboundFrameLimits, RequestResponsePair, SyncGroupRequest, encode_request,
-    response_header_version_for,
-};
-use kafka_wire_core::{ApiVersion, DecodeLimits, KafkaDecode, KafkaEncode, StrBytes};
+use kafka_wire::{ApiVersionsRequest, RequestResponsePair};
+use kafka_wire_core::{ApiVersion, DecodeError, DecodeLimits, KafkaDecode, StrBytes};
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
@@ -20,8 +17,9 @@ use tokio::task::JoinSet;
 
 use super::PROMPT_TIMEOUT;
 use super::connect::{self, Reader, Writer};
+use super::request::{AnyRequest, RequestType, encode_frame};
 use crate::ClientError;
-use crate::frame::{MAX_FRAME_BYTES, read_frame, skip_tagged_fields};
+use crate::frame::read_frame;
 use crate::retry::{DelayCallback, REPORT_THRESHOLD};
 use crate::security::tls::{self, TlsConfig};
 
@@ -31,8 +29,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 /// A rebalance that takes longer is reported. That of a new group takes at least 3 s, because the
 /// coordinator waits for more members.
 const REBALANCE_REPORT_THRESHOLD: Duration = Duration::from_secs(10);
-/// The name of this client in the broker's logs.
-const CLIENT_ID: &str = "chronik-cli";
 /// The capacity of the write queue, in requests.
 const WRITE_QUEUE: usize = 16;
 
@@ -43,6 +39,12 @@ struct QueuedRequest {
     frame: BytesMut,
     /// Notified when the frame is written. Requests with a response do not need this.
     written: Option<oneshot::Sender<()>>,
+}
+
+/// A response without its header.
+pub(super) struct EncodedResponse {
+    body: Bytes,
+    version: ApiVersion,
 }
 
 /// Requests without a response yet.
@@ -111,22 +113,31 @@ impl RequestPipeline {
     }
 
     /// Sends a request at the newest version that both sides support, and waits for the response.
-    pub(super) async fn send<R: RequestResponsePair + KafkaEncode>(
+    pub(super) async fn send<R: RequestResponsePair + Sync>(
         &self,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        let version = self.version_for::<R>(i16::MAX)?;
+        let version = self.version_for(request.request_type(), i16::MAX)?;
+        self.decode::<R>(self.exchange(request, version).await?)
+    }
+
+    async fn exchange(
+        &self,
+        request: &dyn AnyRequest,
+        version: ApiVersion,
+    ) -> Result<EncodedResponse, ClientError> {
         let response = self.enqueue(request, version).await?;
-        self.receive::<R>(response, version).await
+        self.receive(request.request_type(), response, version)
+            .await
     }
 
     /// Sends a request that has no response, and waits until it is written.
-    pub(super) async fn send_without_response<R: KafkaRequest + KafkaEncode>(
+    pub(super) async fn send_without_response(
         &self,
         newest: i16,
-        request: &R,
+        request: &dyn AnyRequest,
     ) -> Result<(), ClientError> {
-        let version = self.version_for::<R>(newest)?;
+        let version = self.version_for(request.request_type(), newest)?;
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
         let frame = self.encode(request, version, correlation_id)?;
         // The system accepts bytes for a connection that the broker has closed, and drops them.
@@ -142,7 +153,7 @@ impl RequestPipeline {
             .send(queued)
             .await
             .map_err(|_| self.closed_error())?;
-        self.wait_in_time::<R, ()>(written).await
+        self.wait_in_time(request.request_type(), written).await
     }
 
     async fn fetch_api_versions(&self) -> Result<HashMap<i16, (i16, i16)>, ClientError> {
@@ -150,11 +161,8 @@ impl RequestPipeline {
             client_software_name: StrBytes::from("chronik"),
             client_software_version: StrBytes::from(env!("CARGO_PKG_VERSION")),
         });
-        let version = ApiVersion::new(3);
-        let response = self.enqueue(&request, version).await?;
-        let response = self
-            .receive::<ApiVersionsRequest>(response, version)
-            .await?;
+        let response = self.exchange(&request, ApiVersion::new(3)).await?;
+        let response = self.decode::<ApiVersionsRequest>(response)?;
         Ok(response
             .api_keys
             .iter()
@@ -163,18 +171,19 @@ impl RequestPipeline {
     }
 
     /// The newest version that both sides support and that is not newer than `newest`.
-    pub(super) fn version_for<R: KafkaRequest>(
+    pub(super) fn version_for(
         &self,
+        request_type: RequestType,
         newest: i16,
     ) -> Result<ApiVersion, ClientError> {
-        let supported = R::SUPPORTED_VERSIONS;
+        let supported = request_type.versions;
         let unsupported = || ClientError::Unsupported {
-            api: R::NAME,
+            api: request_type.name,
             address: self.address.clone(),
         };
         let (broker_min, broker_max) = self
             .api_versions
-            .get(&R::API_KEY.value())
+            .get(&request_type.key.value())
             .copied()
             .ok_or_else(unsupported)?;
         let version = broker_max.min(supported.max().value()).min(newest);
@@ -184,30 +193,21 @@ impl RequestPipeline {
         Ok(ApiVersion::new(version))
     }
 
-    fn encode<R: KafkaRequest + KafkaEncode>(
+    fn encode(
         &self,
-        request: &R,
+        request: &dyn AnyRequest,
         version: ApiVersion,
         correlation_id: i32,
     ) -> Result<BytesMut, ClientError> {
-        let mut frame = BytesMut::new();
-        let limits = OutboundFrameLimits::new(MAX_FRAME_BYTES);
-        encode_request(
-            &mut frame,
-            correlation_id,
-            Some(StrBytes::from(CLIENT_ID)),
-            request,
-            version,
-            limits,
-        )
-        .map_err(|why| self.connection_error(&format!("can't encode {}: {why}", R::NAME)))?;
-        Ok(frame)
+        let name = request.request_type().name;
+        encode_frame(request, version, correlation_id)
+            .map_err(|why| self.connection_error(&format!("can't encode {name}: {why}")))
     }
 
     /// Queues a request to be written. Returns the receiver of its response.
-    pub(super) async fn enqueue<R: KafkaRequest + KafkaEncode>(
+    pub(super) async fn enqueue(
         &self,
-        request: &R,
+        request: &dyn AnyRequest,
         version: ApiVersion,
     ) -> Result<oneshot::Receiver<Bytes>, ClientError> {
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
@@ -233,36 +233,48 @@ impl RequestPipeline {
         Ok(receiver)
     }
 
-    pub(super) async fn receive<R: RequestResponsePair>(
+    /// Waits for a response, and skips its header.
+    pub(super) async fn receive(
         &self,
+        request_type: RequestType,
         response: oneshot::Receiver<Bytes>,
         version: ApiVersion,
-    ) -> Result<R::Response, ClientError> {
-        let mut frame = self.wait_in_time::<R, Bytes>(response).await?;
-        let header = response_header_version_for::<R>(version)
-            .map_err(|why| self.connection_error(&why.to_string()))?;
-        if header >= 1 {
-            skip_tagged_fields(&mut frame)
+    ) -> Result<EncodedResponse, ClientError> {
+        let mut body = self.wait_in_time(request_type, response).await?;
+        if request_type.has_flexible_response_header(version) {
+            skip_tagged_fields(&mut body)
                 .ok_or_else(|| self.connection_error("it sent a malformed response header"))?;
         }
-        R::Response::decode_from_bytes(frame, version, DecodeLimits::default()).map_err(|why| {
-            self.connection_error(&format!("can't decode the response to {}: {why}", R::NAME))
-        })
+        Ok(EncodedResponse { body, version })
+    }
+
+    /// Decodes the response to a request of type `R`.
+    pub(super) fn decode<R: RequestResponsePair>(
+        &self,
+        EncodedResponse { body, version }: EncodedResponse,
+    ) -> Result<R::Response, ClientError> {
+        R::Response::decode_from_bytes(body, version, DecodeLimits::default())
+            .map_err(|why| self.decode_error(R::NAME, &why))
+    }
+
+    fn decode_error(&self, request: &str, why: &DecodeError) -> ClientError {
+        self.connection_error(&format!("can't decode the response to {request}: {why}"))
     }
 
     /// Waits for the response to a request, or until it is written, but not longer than the
     /// request's timeout. A timeout closes the connection, so that no further request is sent to a
     /// broker that hangs.
-    async fn wait_in_time<R: KafkaRequest, T>(
+    async fn wait_in_time<T>(
         &self,
+        request_type: RequestType,
         mut event: oneshot::Receiver<T>,
     ) -> Result<T, ClientError> {
-        let timeout = if is_answered_from_memory::<R>() {
+        let timeout = if request_type.is_answered_from_memory() {
             PROMPT_TIMEOUT
         } else {
             REQUEST_TIMEOUT
         };
-        let threshold = if waits_for_members::<R>() {
+        let threshold = if request_type.waits_for_members() {
             REBALANCE_REPORT_THRESHOLD
         } else {
             REPORT_THRESHOLD
@@ -273,7 +285,7 @@ impl RequestPipeline {
         }
         if !self.delay_reported.swap(true, Ordering::Relaxed) {
             (self.on_delay)(&ClientError::Unanswered {
-                request: R::NAME,
+                request: request_type.name,
                 address: self.address.clone(),
             });
         }
@@ -282,7 +294,7 @@ impl RequestPipeline {
             return received.map_err(|_| self.closed_error());
         }
         let error = ClientError::TimedOut {
-            request: R::NAME,
+            request: request_type.name,
             address: self.address.clone(),
         };
         self.close(&error.to_string());
@@ -313,21 +325,6 @@ impl RequestPipeline {
     }
 }
 
-/// Whether a broker answers this request from memory, without a disk or another node.
-fn is_answered_from_memory<R: KafkaRequest>() -> bool {
-    [
-        ApiVersionsRequest::API_KEY,
-        MetadataRequest::API_KEY,
-        FindCoordinatorRequest::API_KEY,
-    ]
-    .contains(&R::API_KEY)
-}
-
-/// Whether a broker answers this request only when the other members of the group have sent theirs.
-fn waits_for_members<R: KafkaRequest>() -> bool {
-    [JoinGroupRequest::API_KEY, SyncGroupRequest::API_KEY].contains(&R::API_KEY)
-}
-
 /// Marks the connection as closed. Dropping the senders fails all requests in flight.
 fn close(in_flight: &SharedInFlightRequests, why: &str) {
     let mut in_flight = in_flight.lock();
@@ -353,7 +350,7 @@ async fn write_requests(
             return;
         }
         if let Some(written) = written {
-            // This fails if the caller has dropped its request, which is no error.
+            // This fails if the caller has dropped its request, which is not an error.
             let _ = written.send(());
         }
     }

@@ -1,22 +1,18 @@
 //! Gets the tokens for OAUTHBEARER: from a file, or from an OAuth server with the client's
 //! credentials (RFC 6749, section 4.4).
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use chronik_base::io::http::{HttpClient, HttpError};
 use chronik_base::io::path;
 use chronik_base::io::text::decode_text;
-use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Request, StatusCode, Uri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -48,7 +44,7 @@ pub(crate) enum TokenSource {
 
 pub(crate) struct OAuthServer {
     url: Uri,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: HttpClient,
     authorization: String,
     form: String,
     /// The last token, and until when it is used.
@@ -105,16 +101,9 @@ impl TokenSource {
             .get("sasl.oauthbearer.scope")
             .or(options.get("scope"));
         let scope = scope.map(|scope| format!("&scope={}", url_encode(scope)));
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config((*tls.0).clone())
-            .https_or_http()
-            .enable_http1()
-            .build();
         Ok(Self::Server(Box::new(OAuthServer {
             url,
-            client: Client::builder(TokioExecutor::new())
-                .pool_max_idle_per_host(0)
-                .build(connector),
+            client: HttpClient::new((*tls.0).clone()),
             authorization: format!("Basic {}", STANDARD.encode(pair)),
             form: format!("grant_type=client_credentials{}", scope.unwrap_or_default()),
             cached: Mutex::default(),
@@ -173,7 +162,7 @@ impl OAuthServer {
         let failure = |why: &str| format!("no token from {scheme}://{server}{path}: {why}");
         let (status, body) = match timeout(REQUEST_TIMEOUT, self.request()).await {
             Ok(Ok(response)) => response,
-            Ok(Err(why)) => return Err(TokenError::Unavailable(failure(&innermost(&*why)))),
+            Ok(Err(why)) => return Err(TokenError::Unavailable(failure(&why.root_cause()))),
             Err(_) => return Err(TokenError::Unavailable(failure("no answer in time"))),
         };
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -204,33 +193,17 @@ impl OAuthServer {
         Ok(token)
     }
 
-    async fn request(
-        &self,
-    ) -> Result<(StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
+    async fn request(&self) -> Result<(StatusCode, Bytes), HttpError> {
         let request = Request::post(&self.url)
             .header(AUTHORIZATION, &self.authorization)
             .header(ACCEPT, "application/json")
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(Full::from(self.form.clone()))?;
-        let (head, body) = self.client.request(request).await?.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
-        Ok((head.status, body.to_bytes()))
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let response = self.client.send(request, self.form.clone().into()).await?;
+        Ok((response.status(), response.body(MAX_RESPONSE_BYTES).await?))
     }
-}
-
-/// The outer errors of the HTTP client only say at which step it failed.
-fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
-    error.source().map_or_else(|| error.to_string(), innermost)
 }
 
 fn url_encode(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            write!(encoded, "%{byte:02X}").expect("a string takes any text");
-        }
-    }
-    encoded
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }

@@ -8,7 +8,7 @@ use chronik_protocol::message;
 use kafka_wire::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use crate::RequestContext;
-use crate::transaction_requests::client_error;
+use crate::common::transaction_requests::client_error;
 
 /// First version whose clients know `ProducerFenced`.
 const PRODUCER_FENCED_VERSION: i16 = 2;

@@ -14,9 +14,9 @@ use kafka_wire::add_partitions_to_txn_response::{
 use kafka_wire::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use crate::RequestContext;
-use crate::group_requests::has_partition;
-use crate::topics::is_internal;
-use crate::transaction_requests::{client_error, transaction_version};
+use crate::common::group_requests::has_partition;
+use crate::common::topics::is_internal;
+use crate::common::transaction_requests::{client_error, transaction_version};
 
 /// First version whose clients know `ProducerFenced`.
 const PRODUCER_FENCED_VERSION: i16 = 2;

@@ -12,8 +12,8 @@ use kafka_wire::alter_client_quotas_response as response;
 use kafka_wire::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 use crate::RequestContext;
-use crate::controller_client::ControllerClient;
-use crate::errors::{ApiError, error_fields};
+use crate::common::controller_client::ControllerClient;
+use crate::common::errors::{ApiError, error_fields};
 
 pub async fn handle(
     context: &RequestContext,
@@ -81,7 +81,7 @@ fn alterations(entity: &QuotaEntity, entry: &EntryData) -> Result<Vec<QuotaAlter
         }
         match QuotaAlteration::validate(entity.clone(), key, (!op.remove).then_some(op.value)) {
             Ok(alteration) => alterations.push(alteration),
-            // As in Kafka, it is no error to remove a quota that cannot exist.
+            // As in Kafka, it is not an error to remove a quota that cannot exist.
             Err(InvalidQuota::InvalidKey(_)) if op.remove => {}
             Err(error) => return Err(invalid(error.to_string())),
         }

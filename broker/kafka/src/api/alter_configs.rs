@@ -8,9 +8,9 @@ use kafka_wire::{AlterConfigsRequest, AlterConfigsResponse};
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::configs::{ConfigAlteration, ResourceAlteration, alter_each};
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::error_fields;
+use crate::common::configs::{ConfigAlteration, ResourceAlteration, alter_each};
+use crate::common::controller_client::{ControllerClient, RequestDeadline, respond_once_applied};
+use crate::common::errors::error_fields;
 
 /// Alters each resource independently. Responds once the replicas on this node use their new
 /// settings.
@@ -19,15 +19,13 @@ pub async fn handle(
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let deadline = RequestDeadline::default();
-    let response = respond(
+    let changes = respond(
         ControllerClient::new(&context.broker),
         context.access(),
         &request,
         deadline,
-    )
-    .await;
-    deadline.wait_until_applied(&context.broker).await;
-    response
+    );
+    respond_once_applied(&context.broker, Some(deadline), changes).await
 }
 
 async fn respond(
@@ -84,7 +82,7 @@ mod tests {
     use chronik_protocol::{EncodeResponse, ErrorCode};
 
     use super::*;
-    use crate::configs::initial_settings;
+    use crate::common::configs::initial_settings;
     use crate::test_controller::TestController;
 
     fn of(kind: i8, name: &str, configs: &[(&str, Option<&str>)]) -> AlterConfigsResource {

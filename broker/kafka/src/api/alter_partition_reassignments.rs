@@ -12,9 +12,9 @@ use kafka_wire::alter_partition_reassignments_response::{
 use kafka_wire::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 use crate::RequestContext;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::{ApiError, error_fields};
-use crate::topics::check_replicas;
+use crate::common::controller_client::{ControllerClient, RequestDeadline};
+use crate::common::errors::{ApiError, error_fields};
+use crate::common::topics::check_replicas;
 
 /// Starts and cancels reassignments. The controller completes them later.
 pub async fn handle(

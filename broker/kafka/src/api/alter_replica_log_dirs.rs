@@ -1,5 +1,5 @@
-//! AlterReplicaLogDirs (KIP-113): moves replicas to another log folder of their node. A node of Chronik has
-//! one folder, so a replica is either there already, or the folder does not exist.
+//! AlterReplicaLogDirs (KIP-113): moves replicas to another log directory of their node. A node of Chronik has
+//! one directory, so a replica is either there already, or the directory does not exist.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,8 +13,8 @@ use kafka_wire::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
 use super::describe_log_dirs::log_dir;
 use crate::RequestContext;
-use crate::errors::ApiError;
-use crate::replica_lookup::find_replica_by_name;
+use crate::common::errors::ApiError;
+use crate::common::replica_lookup::find_replica_by_name;
 
 pub async fn handle(
     context: &RequestContext,
@@ -33,12 +33,12 @@ pub(super) fn error_response(
     respond(request, |_, _, _| error.code)
 }
 
-/// `outcome` gets the topic, the partition and the folder.
+/// `outcome` gets the topic, the partition and the directory.
 fn respond(
     request: &AlterReplicaLogDirsRequest,
     outcome: impl Fn(&str, i32, &str) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {
-    // As in Kafka, the last folder counts if a partition is listed more than once.
+    // As in Kafka, the last directory counts if a partition is listed more than once.
     let mut requested: BTreeMap<&str, BTreeMap<i32, &str>> = BTreeMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {

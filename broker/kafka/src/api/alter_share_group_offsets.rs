@@ -16,8 +16,8 @@ use kafka_wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
 use crate::RequestContext;
 use crate::authorization::denial;
-use crate::group_requests::{joinable_group, wire, wire_error};
-use crate::share_requests::{check_enabled, existing_partition, topic_id_or_zero};
+use crate::common::group_requests::{joinable_group, wire, wire_error};
+use crate::common::share_requests::{check_enabled, existing_partition, topic_id_or_zero};
 
 /// Creates the group if it does not exist and one of the partitions does. Its in-flight records and
 /// their delivery counts are forgotten.

@@ -16,11 +16,11 @@ use kafka_wire::alter_user_scram_credentials_response::AlterUserScramCredentials
 use kafka_wire::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
 use crate::RequestContext;
-use crate::controller_client::ControllerClient;
-use crate::errors::{ApiError, error_fields};
+use crate::common::controller_client::ControllerClient;
+use crate::common::errors::{ApiError, error_fields};
 use crate::session::Session;
 
-/// The longest salt. Every login of the user, even by a stranger, is answered with it.
+/// The longest salt. Every login of the user, even by an impostor, is answered with it.
 const MAX_SALT_BYTES: usize = 1024;
 
 pub async fn handle(

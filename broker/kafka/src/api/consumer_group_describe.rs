@@ -16,7 +16,7 @@ use kafka_wire::consumer_group_describe_response::{
 use kafka_wire::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{
+use crate::common::group_requests::{
     authorize_described_topics, check_enabled, joinable_group, wire, wire_error, wire_option,
 };
 

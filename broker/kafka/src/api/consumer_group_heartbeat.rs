@@ -14,7 +14,7 @@ use kafka_wire::consumer_group_heartbeat_response::{Assignment, TopicPartitions}
 use kafka_wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{
+use crate::common::group_requests::{
     check_enabled, client_host, client_id, owned, owned_option, wire, wire_error,
 };
 

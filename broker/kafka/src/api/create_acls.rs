@@ -12,11 +12,11 @@ use kafka_wire::create_acls_response::AclCreationResult;
 use kafka_wire::{CreateAclsRequest, CreateAclsResponse};
 
 use crate::RequestContext;
-use crate::acls::{MAX_ALTERED_ACLS, alter, check_enabled, invalid, known};
-use crate::errors::{ApiError, error_fields};
-use crate::group_requests::owned;
+use crate::common::acls::{MAX_ALTERED_ACLS, alter, check_enabled, invalid, known};
+use crate::common::errors::{ApiError, error_fields};
+use crate::common::group_requests::owned;
 
-/// Judges each ACL by itself, and creates the valid ones together. One that exists is a success.
+/// Validates each ACL separately, and creates the valid ones together. One that exists is a success.
 /// Responds once this node applies them.
 pub async fn handle(context: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     if let Err(error) = check_enabled(context).and_then(|()| check_size(&request)) {

@@ -14,9 +14,9 @@ use kafka_wire::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::{ApiError, error_fields};
-use crate::topics::{MAX_NEW_PARTITIONS, check_assignment, check_partitions_may_change};
+use crate::common::controller_client::{ControllerClient, RequestDeadline, respond_once_applied};
+use crate::common::errors::{ApiError, error_fields};
+use crate::common::topics::{MAX_NEW_PARTITIONS, check_assignment, check_partitions_may_change};
 
 /// Responds once the replicas on this node have been created.
 pub async fn handle(
@@ -24,17 +24,14 @@ pub async fn handle(
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
-    let response = respond(
+    let changes = respond(
         ControllerClient::with_quota(context),
         context.access(),
         &request,
         deadline.clone(),
-    )
-    .await;
-    if let (Ok(deadline), false) = (deadline, request.validate_only) {
-        deadline.wait_until_applied(&context.broker).await;
-    }
-    response
+    );
+    let deadline = deadline.ok().filter(|_| !request.validate_only);
+    respond_once_applied(&context.broker, deadline, changes).await
 }
 
 async fn respond(

@@ -14,9 +14,9 @@ use kafka_wire::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::ApiError;
-use crate::topics::{MAX_NEW_PARTITIONS, RequestedTopic};
+use crate::common::controller_client::{ControllerClient, RequestDeadline, respond_once_applied};
+use crate::common::errors::ApiError;
+use crate::common::topics::{MAX_NEW_PARTITIONS, RequestedTopic};
 
 /// Responds once the replicas on this node have been created.
 pub async fn handle(
@@ -24,18 +24,15 @@ pub async fn handle(
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
-    let response = respond(
+    let changes = respond(
         ControllerClient::with_quota(context),
         context.access(),
         &request,
         context.version,
         deadline.clone(),
-    )
-    .await;
-    if let (Ok(deadline), false) = (deadline, request.validate_only) {
-        deadline.wait_until_applied(&context.broker).await;
-    }
-    response
+    );
+    let deadline = deadline.ok().filter(|_| !request.validate_only);
+    respond_once_applied(&context.broker, deadline, changes).await
 }
 
 async fn respond(

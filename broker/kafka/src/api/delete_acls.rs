@@ -9,9 +9,9 @@ use kafka_wire::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchin
 use kafka_wire::{DeleteAclsRequest, DeleteAclsResponse};
 
 use crate::RequestContext;
-use crate::acls::{MAX_ALTERED_ACLS, WireFilter, alter, check_enabled, invalid};
-use crate::errors::ApiError;
-use crate::group_requests::wire;
+use crate::common::acls::{MAX_ALTERED_ACLS, WireFilter, alter, check_enabled, invalid};
+use crate::common::errors::ApiError;
+use crate::common::group_requests::wire;
 
 /// The most comparisons of a filter with an ACL that a request can cause. Each node makes them
 /// while it applies the command, and applies no other command meanwhile.

@@ -10,7 +10,7 @@ use chronik_protocol::message;
 use kafka_wire::delete_groups_response::DeletableGroupResult;
 use kafka_wire::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-use crate::group_requests::owned;
+use crate::common::group_requests::owned;
 use crate::{Broker, RequestContext};
 
 /// Responds once the deletions are durable. Duplicate groups are deleted, and answered, once.

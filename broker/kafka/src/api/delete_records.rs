@@ -15,9 +15,9 @@ use kafka_wire::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::time::{Instant, timeout_at};
 
 use crate::RequestContext;
-use crate::errors::ToErrorCode;
-use crate::replica_lookup::find_replica_by_name;
-use crate::topics::is_internal;
+use crate::common::errors::ToErrorCode;
+use crate::common::replica_lookup::find_replica_by_name;
+use crate::common::topics::is_internal;
 
 /// Requests the deletion of all records below the high watermark.
 const HIGH_WATERMARK: i64 = -1;

@@ -12,8 +12,8 @@ use kafka_wire::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse
 
 use crate::RequestContext;
 use crate::authorization::denial;
-use crate::group_requests::{joinable_group, wire, wire_error};
-use crate::share_requests::check_enabled;
+use crate::common::group_requests::{joinable_group, wire, wire_error};
+use crate::common::share_requests::check_enabled;
 
 pub async fn handle(
     context: &RequestContext,

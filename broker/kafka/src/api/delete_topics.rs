@@ -14,9 +14,9 @@ use kafka_wire::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::RequestContext;
 use crate::authorization::{Access, denial};
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::ApiError;
-use crate::topics::check_partitions_may_change;
+use crate::common::controller_client::{ControllerClient, RequestDeadline, respond_once_applied};
+use crate::common::errors::ApiError;
+use crate::common::topics::check_partitions_may_change;
 
 /// First version whose clients know `TopicDeletionDisabled`.
 const DELETION_DISABLED_VERSION: i16 = 3;
@@ -27,18 +27,14 @@ pub async fn handle(
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
-    let response = respond(
+    let changes = respond(
         ControllerClient::with_quota(context),
         context.access(),
         &request,
         context.version,
         deadline.clone(),
-    )
-    .await;
-    if let Ok(deadline) = deadline {
-        deadline.wait_until_applied(&context.broker).await;
-    }
-    response
+    );
+    respond_once_applied(&context.broker, deadline.ok(), changes).await
 }
 
 /// The name, the id, or both, that a request has for a topic.

@@ -8,9 +8,9 @@ use kafka_wire::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_wire::{DescribeAclsRequest, DescribeAclsResponse};
 
 use crate::RequestContext;
-use crate::acls::{WireFilter, check_enabled};
-use crate::errors::ApiError;
-use crate::group_requests::wire;
+use crate::common::acls::{WireFilter, check_enabled};
+use crate::common::errors::ApiError;
+use crate::common::group_requests::wire;
 
 pub async fn handle(
     context: &RequestContext,

@@ -12,7 +12,7 @@ use kafka_wire::describe_client_quotas_response::{EntityData, EntryData, ValueDa
 use kafka_wire::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
 use crate::RequestContext;
-use crate::errors::ApiError;
+use crate::common::errors::ApiError;
 
 /// The match types of a component.
 const MATCH_EXACT: i8 = 0;

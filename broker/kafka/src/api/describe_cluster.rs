@@ -8,8 +8,8 @@ use kafka_wire::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::errors::ApiError;
-use crate::listener_view::ListenerView;
+use crate::common::errors::ApiError;
+use crate::common::listener_view::ListenerView;
 
 /// The endpoint type of this listener.
 const BROKER_ENDPOINT: i8 = 1;

@@ -19,10 +19,10 @@ use kafka_wire::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::configs::{authorize, resource_type};
-use crate::controller_client::ControllerClient;
-use crate::errors::ApiError;
-use crate::topics::check_name;
+use crate::common::configs::{authorize, resource_type};
+use crate::common::controller_client::ControllerClient;
+use crate::common::errors::ApiError;
+use crate::common::topics::check_name;
 
 /// The most groups and client metrics subscriptions in a request. Every name is valid for them, and
 /// each has settings, so a short request could cause a huge response.

@@ -11,7 +11,7 @@ use kafka_wire::describe_groups_response::{DescribedGroup, DescribedGroupMember}
 use kafka_wire::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{owned, wire, wire_error, wire_option};
+use crate::common::group_requests::{owned, wire, wire_error, wire_option};
 
 /// The value of `authorized_operations` if they were not requested.
 const OPERATIONS_NOT_REQUESTED: i32 = i32::MIN;

@@ -1,4 +1,4 @@
-//! DescribeLogDirs (KIP-113, KIP-827): the data folder, its disk space, and the size of its logs.
+//! DescribeLogDirs (KIP-113, KIP-827): the data directory, its disk space, and the size of its logs.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use kafka_wire::describe_log_dirs_response::{
 };
 use kafka_wire::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use crate::errors::ApiError;
+use crate::common::errors::ApiError;
 use crate::{Broker, RequestContext};
 
 /// Stands for an unknown disk space, as in Kafka.
@@ -43,7 +43,7 @@ pub(super) fn error_response(
     error: &ApiError,
     version: i16,
 ) -> DescribeLogDirsResponse {
-    // Before version 3, clients take a response without folders for a denial.
+    // Before version 3, clients take a response without directories for a denial.
     let mut response = DescribeLogDirsResponse::default();
     if version >= 3 {
         response.error_code = error.code.code();
@@ -51,7 +51,7 @@ pub(super) fn error_response(
     response
 }
 
-/// The absolute path of the data folder. Clients know it as the node's only log folder.
+/// The absolute path of the data directory. Clients know it as the node's only log directory.
 pub(super) fn log_dir(broker: &Broker) -> PathBuf {
     let folder = &broker.settings.config().data_dir;
     std::path::absolute(folder).unwrap_or_else(|_| folder.clone())

@@ -11,9 +11,9 @@ use kafka_wire::{DescribeProducersRequest, DescribeProducersResponse};
 
 use crate::RequestContext;
 use crate::authorization::denial;
-use crate::errors::{ApiError, error_fields};
-use crate::replica_lookup::find_replica_by_name;
-use crate::topics::check_name;
+use crate::common::errors::{ApiError, error_fields};
+use crate::common::replica_lookup::find_replica_by_name;
+use crate::common::topics::check_name;
 
 pub async fn handle(
     context: &RequestContext,

@@ -16,7 +16,7 @@ use kafka_wire::{DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_wire_core::Uuid;
 
 use crate::RequestContext;
-use crate::errors::ApiError;
+use crate::common::errors::ApiError;
 
 /// The topic name of Kafka's metadata log.
 const TOPIC: &str = "__cluster_metadata";

@@ -18,8 +18,8 @@ use kafka_wire::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResp
 
 use crate::RequestContext;
 use crate::authorization::denial;
-use crate::group_requests::{owned, wire};
-use crate::share_requests::{check_enabled, existing_partition, topic_id_or_zero};
+use crate::common::group_requests::{owned, wire};
+use crate::common::share_requests::{check_enabled, existing_partition, topic_id_or_zero};
 
 /// A group that is named twice is described once, which bounds the response.
 pub async fn handle(
@@ -41,7 +41,7 @@ pub async fn handle(
     message!(DescribeShareGroupOffsetsResponse { groups })
 }
 
-/// As in OffsetFetch, an unknown group or partition is no error. Its offset is −1.
+/// As in OffsetFetch, an unknown group or partition is not an error. Its offset is −1.
 async fn describe(
     context: &RequestContext,
     group: &Arc<str>,

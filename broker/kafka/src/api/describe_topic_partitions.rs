@@ -15,8 +15,8 @@ use kafka_wire::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::listener_view::ListenerView;
-use crate::topics::{check_name, is_internal};
+use crate::common::listener_view::ListenerView;
+use crate::common::topics::{check_name, is_internal};
 
 pub async fn handle(
     context: &RequestContext,

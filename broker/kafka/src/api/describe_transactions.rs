@@ -14,7 +14,7 @@ use kafka_wire::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::group_requests::wire;
+use crate::common::group_requests::wire;
 
 pub async fn handle(
     context: &RequestContext,

@@ -12,7 +12,7 @@ use kafka_wire::describe_user_scram_credentials_response::{
 use kafka_wire::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 
 use crate::RequestContext;
-use crate::errors::ApiError;
+use crate::common::errors::ApiError;
 
 pub async fn handle(
     context: &RequestContext,

@@ -8,8 +8,8 @@ use kafka_wire::elect_leaders_response::{PartitionResult, ReplicaElectionResult}
 use kafka_wire::{ElectLeadersRequest, ElectLeadersResponse};
 
 use crate::RequestContext;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::{ApiError, error_fields};
+use crate::common::controller_client::{ControllerClient, RequestDeadline};
+use crate::common::errors::{ApiError, error_fields};
 
 /// Responds once this node has applied the result.
 pub async fn handle(

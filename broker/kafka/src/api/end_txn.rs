@@ -7,7 +7,7 @@ use chronik_protocol::message;
 use kafka_wire::{EndTxnRequest, EndTxnResponse};
 
 use crate::RequestContext;
-use crate::transaction_requests::{client_error, transaction_version};
+use crate::common::transaction_requests::{client_error, transaction_version};
 
 /// First version whose clients know `ProducerFenced`.
 const PRODUCER_FENCED_VERSION: i16 = 2;

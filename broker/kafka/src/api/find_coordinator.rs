@@ -15,8 +15,8 @@ use kafka_wire::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use crate::RequestContext;
 use crate::authorization::denial;
-use crate::listener_view::ListenerView;
-use crate::share_requests::check_enabled;
+use crate::common::listener_view::ListenerView;
+use crate::common::share_requests::check_enabled;
 
 /// The coordinator type for consumer groups.
 const GROUP: i8 = 0;

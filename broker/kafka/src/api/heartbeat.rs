@@ -7,7 +7,7 @@ use chronik_protocol::message;
 use kafka_wire::{HeartbeatRequest, HeartbeatResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{joinable_group, owned, owned_option};
+use crate::common::group_requests::{joinable_group, owned, owned_option};
 
 pub async fn handle(context: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let error = match heartbeat(context, &request).await {

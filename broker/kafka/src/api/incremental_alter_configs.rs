@@ -8,11 +8,11 @@ use kafka_wire::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::configs::{
+use crate::common::configs::{
     ConfigAlteration, ConfigOperation, ResourceAlteration, alter_each, null_value_error,
 };
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::{ApiError, error_fields};
+use crate::common::controller_client::{ControllerClient, RequestDeadline, respond_once_applied};
+use crate::common::errors::{ApiError, error_fields};
 
 /// Alters each resource independently. Responds once the replicas on this node use their new
 /// settings.
@@ -21,15 +21,13 @@ pub async fn handle(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let deadline = RequestDeadline::default();
-    let response = respond(
+    let changes = respond(
         ControllerClient::new(&context.broker),
         context.access(),
         &request,
         deadline,
-    )
-    .await;
-    deadline.wait_until_applied(&context.broker).await;
-    response
+    );
+    respond_once_applied(&context.broker, Some(deadline), changes).await
 }
 
 async fn respond(

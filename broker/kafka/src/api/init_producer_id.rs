@@ -9,7 +9,7 @@ use chronik_protocol::message;
 use kafka_wire::{InitProducerIdRequest, InitProducerIdResponse};
 
 use crate::RequestContext;
-use crate::transaction_requests::client_error;
+use crate::common::transaction_requests::client_error;
 
 /// Stands for a missing producer id and epoch.
 const NO_PRODUCER: ClaimedProducer = ClaimedProducer { id: -1, epoch: -1 };

@@ -12,7 +12,7 @@ use kafka_wire::join_group_response::JoinGroupResponseMember;
 use kafka_wire::{JoinGroupRequest, JoinGroupResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{
+use crate::common::group_requests::{
     client_host, client_id, joinable_group, owned, owned_option, storable, wire, wire_option,
 };
 

@@ -9,7 +9,7 @@ use kafka_wire::leave_group_response::MemberResponse;
 use kafka_wire::{LeaveGroupRequest, LeaveGroupResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{joinable_group, owned, owned_option, wire, wire_option};
+use crate::common::group_requests::{joinable_group, owned, owned_option, wire, wire_option};
 
 /// Responds once the change is durable.
 pub async fn handle(context: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {

@@ -8,8 +8,8 @@ use kafka_wire::list_config_resources_response::ConfigResource as Listed;
 use kafka_wire::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use crate::RequestContext;
-use crate::configs::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::errors::ApiError;
+use crate::common::configs::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use crate::common::errors::ApiError;
 
 pub async fn handle(
     context: &RequestContext,

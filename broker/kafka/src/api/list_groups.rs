@@ -9,7 +9,7 @@ use kafka_wire::list_groups_response::ListedGroup;
 use kafka_wire::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::RequestContext;
-use crate::group_requests::wire;
+use crate::common::group_requests::wire;
 
 pub async fn handle(context: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     match context.broker.groups.list().await {

@@ -15,8 +15,8 @@ use kafka_wire::list_offsets_response::{ListOffsetsPartitionResponse, ListOffset
 use kafka_wire::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::RequestContext;
-use crate::errors::{ToErrorCode, log_storage_error};
-use crate::replica_lookup::find_replica_by_name;
+use crate::common::errors::{ToErrorCode, log_storage_error};
+use crate::common::replica_lookup::find_replica_by_name;
 
 /// First version with leader epochs (KIP-320).
 const LEADER_EPOCH_VERSION: i16 = 4;

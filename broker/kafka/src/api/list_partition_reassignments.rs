@@ -9,7 +9,7 @@ use kafka_wire::list_partition_reassignments_response::{
 use kafka_wire::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use crate::RequestContext;
-use crate::errors::ApiError;
+use crate::common::errors::ApiError;
 
 pub async fn handle(
     context: &RequestContext,

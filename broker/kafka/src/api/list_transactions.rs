@@ -13,7 +13,7 @@ use kafka_wire::list_transactions_response::TransactionState as ListedTransactio
 use kafka_wire::{ListTransactionsRequest, ListTransactionsResponse};
 
 use crate::RequestContext;
-use crate::group_requests::wire;
+use crate::common::group_requests::wire;
 
 /// States that clients may ask for, and that no transaction here ever has.
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];

@@ -20,15 +20,15 @@ use kafka_wire::{MetadataRequest, MetadataResponse};
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::group_requests::topic;
-use crate::listener_view::ListenerView;
-use crate::topics::{check_name, create_if_missing, is_internal};
+use crate::common::controller_client::{ControllerClient, RequestDeadline};
+use crate::common::group_requests::topic;
+use crate::common::listener_view::ListenerView;
+use crate::common::topics::{check_name, create_if_missing, is_internal};
 
 static CREATE_FAILURES: RateLimitedLog = RateLimitedLog::new("topics that could not be created");
 
 /// The timeout for creating missing topics. The response waits for them. Topics that are still
-/// missing then are created when the client asks again.
+/// missing then are created when the client retries.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// First version whose clients know `ListenerNotFound`.

@@ -1,16 +1,16 @@
-//! The supported APIs and the dispatch to their handlers. Each API has a file in this folder.
+//! The supported APIs and the dispatch to their handlers. Each API has a file in this directory.
 //!
 //! # How to add an API
 //!
 //! 1. Create a file with the name of the API, and declare its module below.
 //! 2. Write the handler in it: `pub async fn handle(context: &RequestContext, request: XRequest) ->
-//!    XResponse`. The messages are generated (crate `kafka-wire`). List the response in
-//!    `kafka/throttling/responses.rs`.
-//! 3. Add the API to [`APIS`]. From then on `ApiVersions` advertises it, so every version of the
-//!    range must be complete. If older nodes can't take part in it, state its cluster version with
-//!    `Api::since`. The entry also states the operations that a client needs. Add them to
-//!    `docs/secure/authorization.md`, and the response to a denial to `kafka/tests/authorization`.
-//! 4. Test the handler in its file. `kafka::testing` provides a broker, `kafka::test_controller`
+//!    XResponse`. The messages are generated (crate `kafka-wire`). Add the handler to `HANDLERS`
+//!    below, and list the response in `throttling/responses.rs`.
+//! 3. Add the API to [`APIS`] in `api_spec.rs`. From then on `ApiVersions` advertises it, so every
+//!    version of the range must be complete. If older nodes can't take part in it, state its cluster
+//!    version with [`ApiSpec::since`]. The entry also states the operations that a client needs. Add
+//!    them to `docs/secure/authorization.md`, and the response to a denial to `tests/authorization`.
+//! 4. Test the handler in its file. `crate::testing` provides a broker, `crate::test_controller`
 //!    only the metadata plane.
 //! 5. Remove the API from the missing ones in `docs/reference/compatibility.md`.
 
@@ -86,57 +86,40 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
-use chronik_base::security::acl::{AclOperation, ResourceType};
-use chronik_core::metadata::{ClusterVersion, Image};
+use chronik_base::security::acl::AclOperation;
 use chronik_protocol::produce::ProduceRequest;
-use chronik_protocol::{DecodeError, DecodeRequest, EncodeResponse};
+use chronik_protocol::{DecodeError, DecodeRequest, EncodeError, EncodeResponse, ResponseBody};
 use futures::future::BoxFuture;
-use kafka_wire::{KafkaMessage, KafkaRequest};
-use kafka_wire_core::{ApiKey, ApiVersion};
+use kafka_wire::KafkaRequest;
 
 use self::produce::DelayedProduce;
-use super::authorization::denial;
-use super::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
-use super::throttling::ThrottledResponse;
-use super::{Broker, RequestContext};
+use crate::api_spec::{APIS, ApiSpec, find};
+use crate::authorization::denial;
+use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
+use crate::throttling::ThrottledResponse;
+use crate::{Broker, RequestContext};
 
-/// Creates an entry of [`APIS`].
-macro_rules! api {
-    ($request:ident, $min:literal..=$max:literal, Pipelined($handler:path); checks $checks:tt) => {
-        Api::new::<kafka_wire::$request>(
-            $min,
-            $max,
-            operations!(checks $checks),
-            $handler,
-            |body, version| ProduceRequest::decode(body, version).map(drop),
-        )
+/// Creates an entry of [`HANDLERS`]. This code is compiled for each API, so it only decodes, calls
+/// the handler and encodes.
+macro_rules! handler {
+    ($request:ident, Pipelined($handler:path)) => {
+        Handler {
+            key: kafka_wire::$request::API_KEY.value(),
+            start: $handler,
+            decode: |body, version| ProduceRequest::decode(body, version).map(drop),
+        }
     };
-    ($request:ident, $min:literal..=$max:literal, $kind:ident($handler:path); $($access:tt)+) => {
-        Api::new::<kafka_wire::$request>(
-            $min,
-            $max,
-            operations!($($access)+),
-            |context, body| {
+    ($request:ident, $kind:ident($handler:path) $(; $($access:tt)+)?) => {
+        Handler {
+            key: kafka_wire::$request::API_KEY.value(),
+            start: |context, body| {
                 let request = DecodeRequest::decode(body, context.version)?;
                 Ok(StartedRequest::$kind(Box::pin(async move {
-                    encode(&context, respond!(context, request, $handler, $($access)+))
+                    encode(&context, respond!(context, request, $handler $(, $($access)+)?))
                 })))
             },
-            |body, version| decode_for($handler, body, version),
-        )
-    };
-}
-
-/// The operations that an entry of [`APIS`] asks for.
-macro_rules! operations {
-    (open) => {
-        &[]
-    };
-    (cluster($operation:ident, $error_response:path)) => {
-        operations!(checks(Cluster: $operation))
-    };
-    (checks($($resource:ident: $operation:ident),+)) => {
-        &[$((ResourceType::$resource, AclOperation::$operation)),+]
+            decode: |body, version| decode_for($handler, body, version),
+        }
     };
 }
 
@@ -151,176 +134,161 @@ macro_rules! respond {
             Err(code) => $denied(&$request, &denial(code), $context.version),
         }
     };
-    ($context:ident, $request:ident, $handler:path, $($access:tt)+) => {
+    ($context:ident, $request:ident, $handler:path) => {
         $handler(&$context, $request).await
     };
 }
 
-/// The supported APIs, ordered by key, with the supported versions and the handler.
+/// The handler of each API, in the order of [`APIS`].
 ///
 /// Most handlers are `Serial`. The variants of [`StartedRequest`] explain the other kinds. The
 /// `Pipelined` handler of Produce decodes its request itself.
 ///
-/// After the semicolon, each entry states what a client needs for the API:
-/// - `open`: nothing.
-/// - `cluster(OPERATION, FUNCTION)`: this operation on the cluster. If it is denied, the handler
-///   does not run, and `FUNCTION(&request, &error, version)` builds the response.
-/// - `checks(RESOURCE: OPERATION, …)`: the handler checks these with `RequestContext::access`.
-pub static APIS: &[Api] = &[
-    api!(ProduceRequest, 3..=13, Pipelined(produce::handle);
-        checks(Topic: Write, TransactionalId: Write)),
-    api!(FetchRequest, 4..=18, Cancellable(fetch::handle);
-        checks(Topic: Read, Cluster: ClusterAction)),
-    api!(ListOffsetsRequest, 1..=11, Serial(list_offsets::handle); checks(Topic: Describe)),
-    api!(MetadataRequest, 0..=13, Serial(metadata::handle);
-        checks(Topic: Describe, Topic: Create, Cluster: Create, Cluster: Describe)),
-    api!(OffsetCommitRequest, 2..=10, Serial(offset_commit::handle);
-        checks(Group: Read, Topic: Read)),
-    api!(OffsetFetchRequest, 1..=10, Serial(offset_fetch::handle);
-        checks(Group: Describe, Topic: Describe)),
-    api!(FindCoordinatorRequest, 0..=6, Serial(find_coordinator::handle);
-        checks(Group: Describe, TransactionalId: Describe, Cluster: ClusterAction)),
-    api!(JoinGroupRequest, 0..=9, Serial(join_group::handle); checks(Group: Read)),
-    api!(HeartbeatRequest, 0..=4, Serial(heartbeat::handle); checks(Group: Read)),
-    api!(LeaveGroupRequest, 0..=5, Serial(leave_group::handle); checks(Group: Read)),
-    api!(SyncGroupRequest, 0..=5, Serial(sync_group::handle); checks(Group: Read)),
-    api!(DescribeGroupsRequest, 0..=6, Serial(describe_groups::handle); checks(Group: Describe)),
-    api!(ListGroupsRequest, 0..=5, Serial(list_groups::handle);
-        checks(Cluster: Describe, Group: Describe)),
-    api!(SaslHandshakeRequest, 0..=1, Serial(sasl_handshake::handle); open),
-    api!(ApiVersionsRequest, 0..=5, Serial(api_versions::handle); open),
-    api!(CreateTopicsRequest, 2..=7, Serial(create_topics::handle);
-        checks(Cluster: Create, Topic: Create, Topic: DescribeConfigs)),
-    api!(DeleteTopicsRequest, 1..=6, Serial(delete_topics::handle);
-        checks(Cluster: Delete, Topic: Delete, Topic: Describe)),
-    api!(DeleteRecordsRequest, 0..=2, Cancellable(delete_records::handle); checks(Topic: Delete)),
-    api!(InitProducerIdRequest, 0..=5, Serial(init_producer_id::handle);
-        checks(TransactionalId: Write, Topic: Write, Cluster: IdempotentWrite)),
-    api!(OffsetForLeaderEpochRequest, 2..=4, Serial(offset_for_leader_epoch::handle);
-        checks(Cluster: ClusterAction, Topic: Describe)),
-    api!(AddPartitionsToTxnRequest, 0..=5, Serial(add_partitions_to_txn::handle);
-        checks(TransactionalId: Write, Topic: Write, Cluster: ClusterAction))
-    .since(ClusterVersion::COORDINATORS),
-    api!(AddOffsetsToTxnRequest, 0..=4, Serial(add_offsets_to_txn::handle);
-        checks(TransactionalId: Write, Group: Read))
-    .since(ClusterVersion::COORDINATORS),
-    api!(EndTxnRequest, 0..=5, Serial(end_txn::handle); checks(TransactionalId: Write))
-        .since(ClusterVersion::COORDINATORS),
-    api!(WriteTxnMarkersRequest, 1..=2, Serial(write_txn_markers::handle);
-        checks(Cluster: Alter, Cluster: ClusterAction))
-    .since(ClusterVersion::COORDINATORS),
-    api!(TxnOffsetCommitRequest, 0..=6, Serial(txn_offset_commit::handle);
-        checks(TransactionalId: Write, Group: Read, Topic: Read))
-    .since(ClusterVersion::COORDINATORS),
-    api!(DescribeAclsRequest, 1..=3, Serial(describe_acls::handle);
+/// A handler checks the client's permissions with `RequestContext::access`, unless its entry has
+/// `cluster(OPERATION, FUNCTION)`. Then the client needs this operation on the cluster. If it is
+/// denied, the handler does not run, and `FUNCTION(&request, &error, version)` builds the response.
+static HANDLERS: &[Handler] = &[
+    handler!(ProduceRequest, Pipelined(produce::handle)),
+    handler!(FetchRequest, Cancellable(fetch::handle)),
+    handler!(ListOffsetsRequest, Serial(list_offsets::handle)),
+    handler!(MetadataRequest, Serial(metadata::handle)),
+    handler!(OffsetCommitRequest, Serial(offset_commit::handle)),
+    handler!(OffsetFetchRequest, Serial(offset_fetch::handle)),
+    handler!(FindCoordinatorRequest, Serial(find_coordinator::handle)),
+    handler!(JoinGroupRequest, Serial(join_group::handle)),
+    handler!(HeartbeatRequest, Serial(heartbeat::handle)),
+    handler!(LeaveGroupRequest, Serial(leave_group::handle)),
+    handler!(SyncGroupRequest, Serial(sync_group::handle)),
+    handler!(DescribeGroupsRequest, Serial(describe_groups::handle)),
+    handler!(ListGroupsRequest, Serial(list_groups::handle)),
+    handler!(SaslHandshakeRequest, Serial(sasl_handshake::handle)),
+    handler!(ApiVersionsRequest, Serial(api_versions::handle)),
+    handler!(CreateTopicsRequest, Serial(create_topics::handle)),
+    handler!(DeleteTopicsRequest, Serial(delete_topics::handle)),
+    handler!(DeleteRecordsRequest, Cancellable(delete_records::handle)),
+    handler!(InitProducerIdRequest, Serial(init_producer_id::handle)),
+    handler!(
+        OffsetForLeaderEpochRequest,
+        Serial(offset_for_leader_epoch::handle)
+    ),
+    handler!(
+        AddPartitionsToTxnRequest,
+        Serial(add_partitions_to_txn::handle)
+    ),
+    handler!(AddOffsetsToTxnRequest, Serial(add_offsets_to_txn::handle)),
+    handler!(EndTxnRequest, Serial(end_txn::handle)),
+    handler!(WriteTxnMarkersRequest, Serial(write_txn_markers::handle)),
+    handler!(TxnOffsetCommitRequest, Serial(txn_offset_commit::handle)),
+    handler!(DescribeAclsRequest, Serial(describe_acls::handle);
         cluster(Describe, describe_acls::error_response)),
-    api!(CreateAclsRequest, 1..=3, Serial(create_acls::handle);
+    handler!(CreateAclsRequest, Serial(create_acls::handle);
         cluster(Alter, create_acls::error_response)),
-    api!(DeleteAclsRequest, 1..=3, Serial(delete_acls::handle);
+    handler!(DeleteAclsRequest, Serial(delete_acls::handle);
         cluster(Alter, delete_acls::error_response)),
-    api!(DescribeConfigsRequest, 1..=4, Serial(describe_configs::handle);
-        checks(Topic: DescribeConfigs, Group: DescribeConfigs, Cluster: DescribeConfigs)),
-    api!(AlterConfigsRequest, 0..=2, Serial(alter_configs::handle);
-        checks(Topic: AlterConfigs, Group: AlterConfigs, Cluster: AlterConfigs)),
-    api!(AlterReplicaLogDirsRequest, 1..=2, Serial(alter_replica_log_dirs::handle);
+    handler!(DescribeConfigsRequest, Serial(describe_configs::handle)),
+    handler!(AlterConfigsRequest, Serial(alter_configs::handle)),
+    handler!(AlterReplicaLogDirsRequest, Serial(alter_replica_log_dirs::handle);
         cluster(Alter, alter_replica_log_dirs::error_response)),
-    api!(DescribeLogDirsRequest, 1..=5, Serial(describe_log_dirs::handle);
+    handler!(DescribeLogDirsRequest, Serial(describe_log_dirs::handle);
         cluster(Describe, describe_log_dirs::error_response)),
-    api!(SaslAuthenticateRequest, 0..=2, Serial(sasl_authenticate::handle); open),
-    api!(CreatePartitionsRequest, 0..=3, Serial(create_partitions::handle); checks(Topic: Alter)),
-    api!(DeleteGroupsRequest, 0..=3, Serial(delete_groups::handle); checks(Group: Delete)),
-    api!(ElectLeadersRequest, 0..=2, Serial(elect_leaders::handle);
+    handler!(SaslAuthenticateRequest, Serial(sasl_authenticate::handle)),
+    handler!(CreatePartitionsRequest, Serial(create_partitions::handle)),
+    handler!(DeleteGroupsRequest, Serial(delete_groups::handle)),
+    handler!(ElectLeadersRequest, Serial(elect_leaders::handle);
         cluster(Alter, elect_leaders::error_response)),
-    api!(IncrementalAlterConfigsRequest, 0..=1, Serial(incremental_alter_configs::handle);
-        checks(Topic: AlterConfigs, Group: AlterConfigs, Cluster: AlterConfigs)),
-    api!(AlterPartitionReassignmentsRequest, 0..=1, Serial(alter_partition_reassignments::handle);
+    handler!(
+        IncrementalAlterConfigsRequest,
+        Serial(incremental_alter_configs::handle)
+    ),
+    handler!(AlterPartitionReassignmentsRequest, Serial(alter_partition_reassignments::handle);
         cluster(Alter, alter_partition_reassignments::error_response)),
-    api!(ListPartitionReassignmentsRequest, 0..=0, Serial(list_partition_reassignments::handle);
+    handler!(ListPartitionReassignmentsRequest, Serial(list_partition_reassignments::handle);
         cluster(Describe, list_partition_reassignments::error_response)),
-    api!(OffsetDeleteRequest, 0..=0, Serial(offset_delete::handle);
-        checks(Group: Delete, Topic: Read)),
-    api!(DescribeClientQuotasRequest, 0..=1, Serial(describe_client_quotas::handle);
+    handler!(OffsetDeleteRequest, Serial(offset_delete::handle)),
+    handler!(DescribeClientQuotasRequest, Serial(describe_client_quotas::handle);
         cluster(DescribeConfigs, describe_client_quotas::error_response)),
-    api!(AlterClientQuotasRequest, 0..=1, Serial(alter_client_quotas::handle);
+    handler!(AlterClientQuotasRequest, Serial(alter_client_quotas::handle);
         cluster(AlterConfigs, alter_client_quotas::error_response)),
-    api!(DescribeUserScramCredentialsRequest, 0..=0,
-        Serial(describe_user_scram_credentials::handle);
+    handler!(DescribeUserScramCredentialsRequest, Serial(describe_user_scram_credentials::handle);
         cluster(Describe, describe_user_scram_credentials::error_response)),
-    api!(AlterUserScramCredentialsRequest, 0..=0, Serial(alter_user_scram_credentials::handle);
+    handler!(AlterUserScramCredentialsRequest, Serial(alter_user_scram_credentials::handle);
         cluster(Alter, alter_user_scram_credentials::error_response)),
-    api!(DescribeQuorumRequest, 0..=2, Serial(describe_quorum::handle);
+    handler!(DescribeQuorumRequest, Serial(describe_quorum::handle);
         cluster(Describe, describe_quorum::error_response)),
-    api!(UpdateFeaturesRequest, 0..=2, Serial(update_features::handle);
+    handler!(UpdateFeaturesRequest, Serial(update_features::handle);
         cluster(Alter, update_features::error_response)),
-    api!(DescribeClusterRequest, 0..=2, Serial(describe_cluster::handle);
-        checks(Cluster: Describe)),
-    api!(DescribeProducersRequest, 0..=0, Serial(describe_producers::handle); checks(Topic: Read))
-        .since(ClusterVersion::COORDINATORS),
-    api!(UnregisterBrokerRequest, 0..=0, Serial(unregister_broker::handle);
+    handler!(DescribeClusterRequest, Serial(describe_cluster::handle)),
+    handler!(DescribeProducersRequest, Serial(describe_producers::handle)),
+    handler!(UnregisterBrokerRequest, Serial(unregister_broker::handle);
         cluster(Alter, unregister_broker::error_response)),
-    api!(DescribeTransactionsRequest, 0..=0, Serial(describe_transactions::handle);
-        checks(TransactionalId: Describe, Topic: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(ListTransactionsRequest, 0..=2, Serial(list_transactions::handle);
-        checks(TransactionalId: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(ConsumerGroupHeartbeatRequest, 0..=1, Serial(consumer_group_heartbeat::handle);
-        checks(Group: Read, Topic: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(ConsumerGroupDescribeRequest, 0..=1, Serial(consumer_group_describe::handle);
-        checks(Group: Describe, Topic: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(ListConfigResourcesRequest, 0..=1, Serial(list_config_resources::handle);
+    handler!(
+        DescribeTransactionsRequest,
+        Serial(describe_transactions::handle)
+    ),
+    handler!(ListTransactionsRequest, Serial(list_transactions::handle)),
+    handler!(
+        ConsumerGroupHeartbeatRequest,
+        Serial(consumer_group_heartbeat::handle)
+    ),
+    handler!(
+        ConsumerGroupDescribeRequest,
+        Serial(consumer_group_describe::handle)
+    ),
+    handler!(ListConfigResourcesRequest, Serial(list_config_resources::handle);
         cluster(DescribeConfigs, list_config_resources::error_response)),
-    api!(DescribeTopicPartitionsRequest, 0..=0, Serial(describe_topic_partitions::handle);
-        checks(Topic: Describe)),
-    api!(ShareGroupHeartbeatRequest, 1..=1, Serial(share_group_heartbeat::handle);
-        checks(Group: Read, Topic: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(ShareGroupDescribeRequest, 1..=1, Serial(share_group_describe::handle);
-        checks(Group: Describe, Topic: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(ShareFetchRequest, 1..=2, Cancellable(share_fetch::handle);
-        checks(Group: Read, Topic: Read))
-    .since(ClusterVersion::COORDINATORS),
-    api!(ShareAcknowledgeRequest, 1..=2, Serial(share_acknowledge::handle);
-        checks(Group: Read, Topic: Read))
-    .since(ClusterVersion::COORDINATORS),
-    api!(StreamsGroupHeartbeatRequest, 0..=1, Serial(streams_group_heartbeat::handle);
-        checks(Group: Read, Topic: Describe, Cluster: Create, Topic: Create))
-    .since(ClusterVersion::COORDINATORS),
-    api!(StreamsGroupDescribeRequest, 0..=1, Serial(streams_group_describe::handle);
-        checks(Group: Describe, Topic: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(DescribeShareGroupOffsetsRequest, 0..=1, Serial(describe_share_group_offsets::handle);
-        checks(Group: Describe, Topic: Describe))
-    .since(ClusterVersion::COORDINATORS),
-    api!(AlterShareGroupOffsetsRequest, 0..=0, Serial(alter_share_group_offsets::handle);
-        checks(Group: Read, Topic: Read))
-    .since(ClusterVersion::COORDINATORS),
-    api!(DeleteShareGroupOffsetsRequest, 0..=0, Serial(delete_share_group_offsets::handle);
-        checks(Group: Delete, Topic: Read))
-    .since(ClusterVersion::COORDINATORS),
-    api!(StreamsGroupTopologyDescriptionUpdateRequest, 0..=0,
-        Serial(streams_group_topology_description_update::handle);
-        checks(Group: Read))
-    .since(ClusterVersion::COORDINATORS),
+    handler!(
+        DescribeTopicPartitionsRequest,
+        Serial(describe_topic_partitions::handle)
+    ),
+    handler!(
+        ShareGroupHeartbeatRequest,
+        Serial(share_group_heartbeat::handle)
+    ),
+    handler!(
+        ShareGroupDescribeRequest,
+        Serial(share_group_describe::handle)
+    ),
+    handler!(ShareFetchRequest, Cancellable(share_fetch::handle)),
+    handler!(ShareAcknowledgeRequest, Serial(share_acknowledge::handle)),
+    handler!(
+        StreamsGroupHeartbeatRequest,
+        Serial(streams_group_heartbeat::handle)
+    ),
+    handler!(
+        StreamsGroupDescribeRequest,
+        Serial(streams_group_describe::handle)
+    ),
+    handler!(
+        DescribeShareGroupOffsetsRequest,
+        Serial(describe_share_group_offsets::handle)
+    ),
+    handler!(
+        AlterShareGroupOffsetsRequest,
+        Serial(alter_share_group_offsets::handle)
+    ),
+    handler!(
+        DeleteShareGroupOffsetsRequest,
+        Serial(delete_share_group_offsets::handle)
+    ),
+    handler!(
+        StreamsGroupTopologyDescriptionUpdateRequest,
+        Serial(streams_group_topology_description_update::handle)
+    ),
 ];
 
-/// A supported API.
-pub struct Api {
-    /// The API key on the wire.
-    pub key: i16,
-    /// The lowest supported version.
-    pub min: i16,
-    /// The highest supported version.
-    pub max: i16,
-    /// The operations that the authorizer may be asked about. Empty if the API is open to all.
-    pub operations: &'static [(ResourceType, AclOperation)],
-    /// The first cluster version in which the API is advertised and served.
-    since: ClusterVersion,
-    request_name: &'static str,
-    flexible_from: Option<i16>,
+// No API is advertised without a handler.
+const _: () = {
+    assert!(HANDLERS.len() == APIS.len());
+    let mut index = 0;
+    while index < APIS.len() {
+        assert!(HANDLERS[index].key == APIS[index].key);
+        index += 1;
+    }
+};
+
+/// The code that serves an API.
+struct Handler {
+    key: i16,
     start: StartFn,
     decode: DecodeFn,
 }
@@ -328,107 +296,15 @@ pub struct Api {
 type StartFn = fn(RequestContext, Bytes) -> Result<StartedRequest<DelayedProduce>, DecodeError>;
 type DecodeFn = fn(Bytes, i16) -> Result<(), DecodeError>;
 
-impl Api {
-    const fn new<R: KafkaRequest + KafkaMessage>(
-        min: i16,
-        max: i16,
-        operations: &'static [(ResourceType, AclOperation)],
-        start: StartFn,
-        decode: DecodeFn,
-    ) -> Self {
-        Self {
-            key: R::API_KEY.value(),
-            min,
-            max,
-            operations,
-            since: ClusterVersion::FIRST,
-            request_name: R::NAME,
-            flexible_from: match R::FLEXIBLE_VERSIONS {
-                Some(versions) => Some(versions.min().value()),
-                None => None,
-            },
-            start,
-            decode,
-        }
-    }
-
-    /// Hides the API while the cluster's version is below `version`.
-    #[must_use]
-    pub const fn since(mut self, version: ClusterVersion) -> Self {
-        self.since = version;
-        self
-    }
-
-    fn is_enabled(&self, image: &Image) -> bool {
-        self.since <= image.cluster_version()
-    }
-
-    /// The name of the API in the protocol, such as `Produce`.
-    pub fn name(&self) -> &'static str {
-        self.request_name.trim_end_matches("Request")
-    }
-
-    /// The lowest version that `ApiVersions` advertises. For Produce this is 0, as in Kafka,
-    /// because librdkafka disables compression otherwise (KAFKA-18659).
-    pub fn advertised_min(&self) -> i16 {
-        if self.key == <kafka_wire::ProduceRequest as KafkaRequest>::API_KEY.value() {
-            0
-        } else {
-            self.min
-        }
-    }
-
-    pub fn supports(&self, version: i16) -> bool {
-        (self.min..=self.max).contains(&version)
-    }
-
-    /// Whether requests of `version` have tagged fields (KIP-482).
-    pub fn is_flexible(&self, version: i16) -> bool {
-        self.flexible_from.is_some_and(|from| version >= from)
-    }
-
-    /// The header version of responses: 0, or 1 with tagged fields.
-    pub fn response_header_version(&self, version: i16) -> i16 {
-        kafka_wire::response_header_version(
-            ApiKey::new(self.key),
-            ApiVersion::new(version),
-            self.is_flexible(version),
-        )
-    }
-
-    /// Decodes the body of a request and drops it, for tests and fuzzing.
-    pub fn decode(&self, version: i16, body: Bytes) -> Result<(), DecodeError> {
-        (self.decode)(body, version)
-    }
+/// The search is short for Produce and Fetch, which come first.
+fn handler_of(api: &ApiSpec) -> &'static Handler {
+    let found = HANDLERS.iter().find(|handler| handler.key == api.key);
+    found.expect("each API has a handler")
 }
 
-#[cfg(test)]
-impl Api {
-    /// An API for a test's own request handler, without tagged fields.
-    pub(crate) const fn for_test(key: i16, request_name: &'static str) -> Self {
-        Self {
-            key,
-            min: 0,
-            max: 3,
-            operations: &[],
-            since: ClusterVersion::FIRST,
-            request_name,
-            flexible_from: None,
-            start: |_, _| unreachable!(),
-            decode: |_, _| unreachable!(),
-        }
-    }
-}
-
-impl std::fmt::Debug for Api {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-/// Returns the API with this key. The search is short for Produce and Fetch, which come first.
-pub fn find(key: i16) -> Option<&'static Api> {
-    APIS.iter().find(|api| api.key == key)
+/// Decodes the body of a request and drops it, for tests and fuzzing.
+pub fn decode(api: &ApiSpec, version: i16, body: Bytes) -> Result<(), DecodeError> {
+    (handler_of(api).decode)(body, version)
 }
 
 /// Decodes the request that a handler takes.
@@ -445,15 +321,30 @@ static TOO_LONG_RESPONSES: RateLimitedLog = RateLimitedLog::new("responses that 
 /// The longest body that fits into a frame with its header.
 const MAX_RESPONSE_BYTES: usize = i32::MAX as usize - 16;
 
-/// Encodes the response of a handler, with its throttle time. If it cannot be encoded, the connection is closed, because an
-/// incomplete response could mislead the client.
+/// Encodes the response of a handler, with its throttle time.
 fn encode(
     context: &RequestContext,
     mut response: impl EncodeResponse + ThrottledResponse,
 ) -> ApiResponse {
+    response.set_throttle_time_ms(finish_throttle(context));
+    send_or_close(context, response.encode(context.version))
+}
+
+/// Ends the measurement of a request, and returns its throttle time in milliseconds.
+#[inline(never)]
+fn finish_throttle(context: &RequestContext) -> i32 {
     context.throttle.finish();
-    response.set_throttle_time_ms(context.throttle.time_ms());
-    match response.encode(context.version) {
+    context.throttle.time_ms()
+}
+
+/// If a response could not be encoded, the connection is closed, because an incomplete response
+/// could mislead the client. Not inlined, so that it is compiled once and not for each API.
+#[inline(never)]
+fn send_or_close(
+    context: &RequestContext,
+    encoded: Result<ResponseBody, EncodeError>,
+) -> ApiResponse {
+    match encoded {
         Ok(body) if body.len() <= MAX_RESPONSE_BYTES => ApiResponse::Send(body),
         Ok(body) => {
             if let Some(line) = TOO_LONG_RESPONSES.line() {
@@ -474,11 +365,9 @@ fn encode(
 impl ApiRequestHandler for Arc<Broker> {
     type PipelinedResponse = DelayedProduce;
 
-    fn api(&self, key: i16) -> Option<&'static Api> {
+    fn api(&self, key: i16) -> Option<&'static ApiSpec> {
         // Most requests don't need to read the image.
-        find(key).filter(|api| {
-            api.since == ClusterVersion::FIRST || api.is_enabled(&self.metadata.image())
-        })
+        find(key).filter(|api| api.is_always_enabled() || api.is_enabled(&self.metadata.image()))
     }
 
     fn apis_changed(&self) -> BoxFuture<'static, ()> {
@@ -514,7 +403,7 @@ impl ApiRequestHandler for Arc<Broker> {
             session,
             throttle: throttle.clone(),
         };
-        throttle.measure(|| (api.start)(context, body))
+        throttle.measure(|| (handler_of(api).start)(context, body))
     }
 
     fn admit_connection(&self, ip: IpAddr) -> Result<(), Duration> {
@@ -529,8 +418,8 @@ impl ApiRequestHandler for Arc<Broker> {
 #[cfg(test)]
 mod tests {
     use chronik_coordinator::OFFSETS_TOPIC;
-    use chronik_core::metadata::Command;
     use chronik_core::metadata::testing::node;
+    use chronik_core::metadata::{ClusterVersion, Command};
     use chronik_core::stream::Acks;
     use chronik_core::stream::testing::{batch, lead, registration};
     use chronik_protocol::message;
@@ -590,7 +479,7 @@ mod tests {
         let body = Bytes::from_owner(Frame(encoded(request, version), Arc::clone(&frames)));
         let context = test.context::<R>(version);
         let api = context.api;
-        let started = (api.start)(context, body).expect("the test's request is valid");
+        let started = (handler_of(api).start)(context, body).expect("the test's request is valid");
         let (StartedRequest::Serial(mut response) | StartedRequest::Cancellable(mut response)) =
             started
         else {
@@ -690,7 +579,7 @@ mod tests {
             let body = Bytes::from(body);
             for api in APIS {
                 for version in api.min..=api.max {
-                    let _ = api.decode(version, body.clone());
+                    let _ = decode(api, version, body.clone());
                 }
             }
         }
@@ -720,7 +609,7 @@ mod tests {
                         .copied()
                         .chain(std::iter::repeat_n(filler, 30 - at)),
                 );
-                let _ = api.decode(version, Bytes::from(body));
+                let _ = decode(api, version, Bytes::from(body));
             }
         }
     }

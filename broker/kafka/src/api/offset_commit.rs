@@ -12,7 +12,7 @@ use kafka_wire::offset_commit_response::{
 use kafka_wire::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{has_partition, owned, owned_option, storable, topic};
+use crate::common::group_requests::{has_partition, owned, owned_option, storable, topic};
 
 /// First version with topic ids instead of names.
 const TOPIC_IDS_VERSION: i16 = 10;

@@ -11,7 +11,7 @@ use kafka_wire::offset_delete_response::{
 use kafka_wire::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{has_partition, joinable_group, owned};
+use crate::common::group_requests::{has_partition, joinable_group, owned};
 
 /// Responds once the deletion is durable.
 pub async fn handle(

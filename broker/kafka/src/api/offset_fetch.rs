@@ -4,7 +4,7 @@
 //! response.
 //!
 //! With `require_stable`, an offset that an open transaction may change is an error, after which
-//! clients ask again.
+//! clients retry.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use kafka_wire::offset_fetch_response::{
 use kafka_wire::{OffsetFetchRequest, OffsetFetchResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{owned, topic, wire};
+use crate::common::group_requests::{owned, topic, wire};
 
 /// First version with several groups.
 const GROUPS_VERSION: i16 = 8;

@@ -11,8 +11,8 @@ use kafka_wire::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLead
 use kafka_wire::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use crate::RequestContext;
-use crate::errors::ToErrorCode;
-use crate::replica_lookup::find_replica_by_name;
+use crate::common::errors::ToErrorCode;
+use crate::common::replica_lookup::find_replica_by_name;
 
 pub async fn handle(
     context: &RequestContext,

@@ -9,9 +9,9 @@ use kafka_wire::share_acknowledge_response::{
 use kafka_wire::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
 use crate::RequestContext;
-use crate::errors::{ApiError, error_fields};
+use crate::common::errors::{ApiError, error_fields};
+use crate::common::share_requests::{Acknowledgements, ShareMember, read_acknowledgements};
 use crate::share_partition::FINAL_EPOCH;
-use crate::share_requests::{Acknowledgements, ShareMember, read_acknowledgements};
 
 pub async fn handle(
     context: &RequestContext,

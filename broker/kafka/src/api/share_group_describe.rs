@@ -14,10 +14,10 @@ use kafka_wire::share_group_describe_response::{
 use kafka_wire::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{
+use crate::common::group_requests::{
     authorize_described_topics, joinable_group, wire, wire_error, wire_option,
 };
-use crate::share_requests::check_enabled;
+use crate::common::share_requests::check_enabled;
 
 /// A group that is named twice is described once, which bounds the response.
 pub async fn handle(

@@ -9,8 +9,10 @@ use kafka_wire::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_wire::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{client_host, client_id, owned, owned_option, wire, wire_error};
-use crate::share_requests::{MAX_MEMBER_ID_CHARS, check_enabled};
+use crate::common::group_requests::{
+    client_host, client_id, owned, owned_option, wire, wire_error,
+};
+use crate::common::share_requests::{MAX_MEMBER_ID_CHARS, check_enabled};
 
 pub async fn handle(
     context: &RequestContext,

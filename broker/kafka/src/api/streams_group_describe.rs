@@ -18,7 +18,7 @@ use kafka_wire::{StreamsGroupDescribeRequest, streams_group_describe_response as
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::group_requests::{
+use crate::common::group_requests::{
     authorize_described_topics, check_enabled, joinable_group, wire, wire_error, wire_option,
 };
 

@@ -11,7 +11,7 @@ use chronik_protocol::message;
 use kafka_wire::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::RequestContext;
-use crate::group_requests::{joinable_group, owned, owned_option, wire_option};
+use crate::common::group_requests::{joinable_group, owned, owned_option, wire_option};
 
 /// Responds once the assignment is durable.
 pub async fn handle(context: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {

@@ -15,8 +15,8 @@ use kafka_wire::{OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitRes
 
 use super::offset_commit::{CommitPlan, commit_request};
 use crate::RequestContext;
-use crate::group_requests::{joinable_group, owned};
-use crate::transaction_requests::{PartitionVerifier, transaction_version};
+use crate::common::group_requests::{joinable_group, owned};
+use crate::common::transaction_requests::{PartitionVerifier, transaction_version};
 
 /// First version whose clients know `CoordinatorLoadInProgress` (KAFKA-7296).
 const LOAD_IN_PROGRESS_VERSION: i16 = 2;

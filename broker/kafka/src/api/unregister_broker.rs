@@ -7,8 +7,8 @@ use chronik_protocol::message;
 use kafka_wire::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use crate::RequestContext;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::{ApiError, error_fields};
+use crate::common::controller_client::{ControllerClient, RequestDeadline};
+use crate::common::errors::{ApiError, error_fields};
 
 /// As in Kafka, partitions keep the replicas that are assigned to the broker.
 pub async fn handle(

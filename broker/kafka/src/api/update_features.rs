@@ -10,9 +10,9 @@ use kafka_wire::update_features_response::UpdatableFeatureResult;
 use kafka_wire::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::RequestContext;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::{ApiError, error_fields};
-use crate::features::{FEATURES, METADATA_VERSION};
+use crate::common::controller_client::{ControllerClient, RequestDeadline};
+use crate::common::errors::{ApiError, error_fields};
+use crate::common::features::{FEATURES, METADATA_VERSION};
 
 /// The upgrade types of a request (`UpgradeType` in Kafka).
 const UPGRADE: i8 = 1;

@@ -14,7 +14,7 @@ use kafka_wire::write_txn_markers_response::{
 };
 use kafka_wire::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use crate::replica_lookup::find_replica_by_name;
+use crate::common::replica_lookup::find_replica_by_name;
 use crate::{Broker, RequestContext};
 
 /// Responds once the markers are committed.

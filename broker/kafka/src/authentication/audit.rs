@@ -7,7 +7,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::security::sasl::{LoginFailure, SaslMechanism};
 
 use super::SaslAcceptor;
-use crate::errors::shortened;
+use crate::common::errors::shortened;
 
 const ADDRESS_GROUPS: usize = 16;
 const USER_GROUPS: usize = 16;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::SaslAcceptor;
 use super::audit::LoginAttempt;
-use crate::errors::shortened;
+use crate::common::errors::shortened;
 
 /// The longest lifetime of a session. Java clients convert it to nanoseconds in 64 bits.
 const MAX_SESSION_LIFETIME: Duration = Duration::from_hours(24 * 365 * 100);
@@ -236,4 +236,15 @@ impl SaslAcceptor {
         };
         exchange.step(token, &context)
     }
+}
+
+/// Removes the session's lifetime from a response of version 0. The session still expires.
+pub(super) fn for_version(
+    mut response: SaslAuthenticateResponse,
+    version: i16,
+) -> SaslAuthenticateResponse {
+    if version == 0 {
+        response.session_lifetime_ms = 0;
+    }
+    response
 }

@@ -16,11 +16,12 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
-use super::authenticator::{Authenticator, Reply};
+use super::authenticator::{Authenticator, Reply, for_version};
 use super::{AuthenticationError, Reauthentication, SaslAcceptor};
-use crate::api::{self, Api, api_versions, sasl_authenticate, sasl_handshake};
-use crate::connection::{CloseReason, frame_len};
-use crate::fenced_brokers::is_librdkafka;
+use crate::api_spec::{self, API_VERSIONS_KEY, ApiSpec, SASL_AUTHENTICATE_KEY, SASL_HANDSHAKE_KEY};
+use crate::common::fenced_brokers::is_librdkafka;
+use crate::common::version_negotiation;
+use crate::network::connection::{CloseReason, frame_len};
 use crate::session::Session;
 
 /// The time for a login, without the failure delay.
@@ -35,11 +36,16 @@ pub(super) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// The most large frames that a listener holds at once. Further ones wait.
 pub(super) const MAX_LARGE_FRAMES: usize = 64;
 
+/// The stream of a new connection. The login uses it as a trait object, to be compiled only once.
+pub(crate) trait LoginStream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> LoginStream for T {}
+
 impl SaslAcceptor {
     /// Authenticates the client of a new connection. Reads nothing beyond the last SASL request.
-    pub(crate) async fn login<T: AsyncRead + AsyncWrite + Unpin>(
+    pub(crate) async fn login(
         self: &Arc<Self>,
-        stream: &mut T,
+        stream: &mut dyn LoginStream,
         listener: ListenerId,
         peer: SocketAddr,
     ) -> Result<Session, CloseReason> {
@@ -62,9 +68,9 @@ impl SaslAcceptor {
     }
 }
 
-struct LoginDriver<'a, T> {
+struct LoginDriver<'a> {
     acceptor: &'a SaslAcceptor,
-    stream: &'a mut T,
+    stream: &'a mut dyn LoginStream,
     authenticator: Authenticator,
     /// Whether an ApiVersions request has succeeded. Only a handshake may follow then.
     has_versions: bool,
@@ -76,7 +82,7 @@ struct LoginDriver<'a, T> {
 /// What is needed to answer a request.
 #[derive(Clone, Copy)]
 struct Request {
-    api: &'static Api,
+    api: &'static ApiSpec,
     version: i16,
     correlation_id: i32,
     received_at: Instant,
@@ -99,7 +105,7 @@ impl Request {
     }
 }
 
-impl<'a, T: AsyncRead + AsyncWrite + Unpin> LoginDriver<'a, T> {
+impl<'a> LoginDriver<'a> {
     async fn run(&mut self) -> Result<Principal, CloseReason> {
         for _ in 0..MAX_FRAMES {
             let (frame, _permit) = self.read_frame().await?;
@@ -117,7 +123,8 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin> LoginDriver<'a, T> {
 
     async fn answer_request(&mut self, frame: Bytes) -> Result<(), CloseReason> {
         let header = RequestHeader::peek(&frame).map_err(CloseReason::InvalidHeader)?;
-        let api = api::find(header.api_key).ok_or(CloseReason::UnsupportedApi(header.api_key))?;
+        let api =
+            api_spec::find(header.api_key).ok_or(CloseReason::UnsupportedApi(header.api_key))?;
         let request = Request {
             api,
             version: header.version,
@@ -125,22 +132,22 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin> LoginDriver<'a, T> {
             received_at: Instant::now(),
         };
         match (api.key, self.authenticator.expects_token()) {
-            (api_versions::KEY, false) if !self.has_versions => {
+            (API_VERSIONS_KEY, false) if !self.has_versions => {
                 self.answer_api_versions(request, frame).await
             }
-            (sasl_handshake::KEY, false) => {
+            (SASL_HANDSHAKE_KEY, false) => {
                 let handshake: SaslHandshakeRequest = request.decode(frame)?;
                 self.has_bare_tokens = request.version == 0;
                 let reply = self.authenticator.handshake(&handshake.mechanism).await;
                 self.reply(request, reply).await
             }
-            (sasl_authenticate::KEY, true) => {
+            (SASL_AUTHENTICATE_KEY, true) => {
                 let token = request.decode::<SaslAuthenticateRequest>(frame)?.auth_bytes;
                 let reply = self.authenticator.authenticate(token).await;
-                let reply = reply.map(|it| sasl_authenticate::for_version(it, request.version));
+                let reply = reply.map(|it| for_version(it, request.version));
                 self.reply(request, reply).await
             }
-            (api_versions::KEY | sasl_authenticate::KEY, _) | (_, true) => {
+            (API_VERSIONS_KEY | SASL_AUTHENTICATE_KEY, _) | (_, true) => {
                 Err(AuthenticationError::UnexpectedRequest(api).into())
             }
             _ => Err(AuthenticationError::NotAuthenticated(api).into()),
@@ -158,11 +165,11 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin> LoginDriver<'a, T> {
                 ..request
             };
             return Ok(self
-                .respond(request, api_versions::unsupported_version())
+                .respond(request, version_negotiation::unsupported_version())
                 .await?);
         }
         let body: ApiVersionsRequest = request.decode(frame)?;
-        let response = api_versions::respond(&self.acceptor.broker, &body, request.version);
+        let response = version_negotiation::respond(&self.acceptor.broker, &body, request.version);
         self.has_versions = response.error_code == 0;
         self.is_librdkafka = is_librdkafka(&body);
         Ok(self.respond(request, response).await?)

@@ -25,9 +25,9 @@ use self::jwks::SigningKeys;
 use self::login::{LOGIN_TIMEOUT, MAX_LARGE_FRAMES};
 pub(super) use self::metrics::AuthenticationMetrics;
 pub(super) use self::reauthentication::Reauthentication;
-use super::Broker;
-use super::api::Api;
-use super::metrics::{ListenerMetrics, ReasonLabel};
+use crate::Broker;
+use crate::api_spec::ApiSpec;
+use crate::metrics::{ListenerMetrics, ReasonLabel};
 
 /// Authenticates the clients of one listener.
 pub(super) struct SaslAcceptor {
@@ -90,9 +90,9 @@ pub(super) enum AuthenticationError {
     #[error(
         "{0:?} request before a login: this listener requires SASL, and the client seems not to use it"
     )]
-    NotAuthenticated(&'static Api),
+    NotAuthenticated(&'static ApiSpec),
     #[error("unexpected {0:?} request during a SASL exchange")]
-    UnexpectedRequest(&'static Api),
+    UnexpectedRequest(&'static ApiSpec),
     #[error("a SASL request is longer than sasl.server.max.receive.size")]
     RequestTooLong,
     #[error("the session has expired, and the client did not authenticate again")]

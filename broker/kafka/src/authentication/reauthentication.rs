@@ -12,9 +12,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::AuthenticationError;
-use super::authenticator::{Authenticator, Reply};
-use crate::api::{Api, sasl_authenticate, sasl_handshake};
-use crate::connection::CloseReason;
+use super::authenticator::{Authenticator, Reply, for_version};
+use crate::api_spec::{ApiSpec, SASL_AUTHENTICATE_KEY, SASL_HANDSHAKE_KEY};
+use crate::network::connection::CloseReason;
 use crate::request_handler::{ApiResponse, ResponseFuture};
 
 /// The shortest time between two re-authentications. Otherwise a client could keep the broker busy
@@ -47,7 +47,7 @@ impl Reauthentication {
     /// re-authentication, and `None` if it is for the request handler.
     pub(crate) fn intercept(
         &self,
-        api: &'static Api,
+        api: &'static ApiSpec,
         version: i16,
         body: &Bytes,
         now: Instant,
@@ -56,18 +56,18 @@ impl Reauthentication {
             .try_lock_owned()
             .expect("no request starts while a serial request runs");
         if state.authenticator.expects_token() {
-            if api.key != sasl_authenticate::KEY {
+            if api.key != SASL_AUTHENTICATE_KEY {
                 return Err(AuthenticationError::UnexpectedRequest(api).into());
             }
             let request: SaslAuthenticateRequest = state.decode(api, version, body)?;
             return Ok(Some(Box::pin(async move {
                 let reply = state.authenticator.authenticate(request.auth_bytes).await;
-                let reply = reply.map(|response| sasl_authenticate::for_version(response, version));
+                let reply = reply.map(|response| for_version(response, version));
                 api_response(reply, version)
             })));
         }
         // Version 0 is followed by bare tokens. Its clients are older than re-authentication.
-        if api.key == sasl_handshake::KEY
+        if api.key == SASL_HANDSHAKE_KEY
             && version > 0
             && state
                 .last_handshake
@@ -98,7 +98,7 @@ impl Reauthentication {
 impl State {
     fn decode<R: DecodeRequest>(
         &self,
-        api: &'static Api,
+        api: &'static ApiSpec,
         version: i16,
         body: &Bytes,
     ) -> Result<R, CloseReason> {

@@ -14,7 +14,7 @@ use tracing::Level;
 
 use super::shortened;
 use crate::RequestContext;
-use crate::api::APIS;
+use crate::api_spec::APIS;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct DenialLabels {

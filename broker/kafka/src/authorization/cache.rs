@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 128 << 10;
 const ENTRY_BYTES: usize = 64;
 
 /// The operations that were allowed on a connection. Denials are not stored, so a client without
-/// rights takes no memory.
+/// permissions takes no memory.
 #[derive(Debug, Default)]
 pub(crate) struct DecisionCache(Mutex<Decisions>);
 

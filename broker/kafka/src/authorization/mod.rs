@@ -17,9 +17,9 @@ use chronik_protocol::fields::TopicRef;
 
 pub use self::audit::AuditLog;
 pub(super) use self::cache::DecisionCache;
-use super::RequestContext;
-use super::errors::ApiError;
-use super::group_requests::topic;
+use crate::RequestContext;
+use crate::common::errors::ApiError;
+use crate::common::group_requests::topic;
 
 /// No topic has a name this long. The rest of a name would only cost time in Produce and Fetch, which
 /// ask for each partition, and room in the audit log.

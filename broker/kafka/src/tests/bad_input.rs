@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
 use super::manual_handler::{ECHO, PANIC, Server, frame};
-use crate::limits::ConnectionLimits;
+use crate::network::limits::ConnectionLimits;
 
 const API_VERSIONS: i16 = 18;
 

@@ -8,8 +8,8 @@ use super::manual_handler::{
     ECHO, FETCH, JOIN, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, ManualHandler, PRODUCE, Server, frame,
     with_timeout,
 };
-use crate::connection::Connection;
-use crate::limits::ConnectionLimits;
+use crate::network::connection::Connection;
+use crate::network::limits::ConnectionLimits;
 
 /// Timeouts that are short enough for a test.
 fn short_timeouts() -> ConnectionLimits {

@@ -2,7 +2,7 @@
 
 use chronik_config::{ConfigLayers, UpdateMode, broker_definitions};
 
-use crate::limits::ConnectionLimits;
+use crate::network::limits::ConnectionLimits;
 
 /// Shows everything that is derived from the settings again after each change.
 fn applied(layers: &ConfigLayers) -> String {

@@ -19,12 +19,12 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::Api;
-use crate::connection_quotas::ConnectionQuotas;
-use crate::handshake::Handshake;
-use crate::limits::ConnectionLimits;
-use crate::listener::{self, Listener};
+use crate::api_spec::ApiSpec;
 use crate::metrics::ListenerMetrics;
+use crate::network::connection_quotas::ConnectionQuotas;
+use crate::network::handshake::Handshake;
+use crate::network::limits::ConnectionLimits;
+use crate::network::listener::{self, Listener};
 use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 
 /// A pipelined API. Its requests are answered with their body when the test completes them, in any
@@ -56,13 +56,13 @@ pub(super) const BLOCKING: &[u8] = b"blocking";
 /// The request cannot be decoded.
 pub(super) const MALFORMED: &[u8] = b"malformed";
 
-static APIS: [Api; 6] = [
-    Api::for_test(PRODUCE, "ProduceRequest"),
-    Api::for_test(FETCH, "FetchRequest"),
-    Api::for_test(LARGE_RESPONSE, "ListOffsetsRequest"),
-    Api::for_test(ECHO, "MetadataRequest"),
-    Api::for_test(JOIN, "JoinGroupRequest"),
-    Api::for_test(crate::api::api_versions::KEY, "ApiVersionsRequest"),
+static APIS: [ApiSpec; 6] = [
+    ApiSpec::for_test(PRODUCE, "ProduceRequest"),
+    ApiSpec::for_test(FETCH, "FetchRequest"),
+    ApiSpec::for_test(LARGE_RESPONSE, "ListOffsetsRequest"),
+    ApiSpec::for_test(ECHO, "MetadataRequest"),
+    ApiSpec::for_test(JOIN, "JoinGroupRequest"),
+    ApiSpec::for_test(crate::api_spec::API_VERSIONS_KEY, "ApiVersionsRequest"),
 ];
 
 /// A request handler whose requests are completed by the test.
@@ -184,7 +184,7 @@ impl Drop for ManualResponse {
 impl ApiRequestHandler for ManualHandler {
     type PipelinedResponse = ManualResponse;
 
-    fn api(&self, key: i16) -> Option<&'static Api> {
+    fn api(&self, key: i16) -> Option<&'static ApiSpec> {
         APIS.iter().find(|api| api.key == key)
     }
 

@@ -3,7 +3,7 @@
 use tokio::io::AsyncWriteExt;
 
 use super::manual_handler::{CLOSE, ECHO, FETCH, JOIN, MALFORMED, PRODUCE, SILENT, Server, frame};
-use crate::limits::ConnectionLimits;
+use crate::network::limits::ConnectionLimits;
 
 #[tokio::test]
 async fn produce_requests_overlap_and_are_answered_in_order() {

@@ -12,11 +12,11 @@ use tokio::time::{Instant, advance};
 use super::manual_handler::{
     ECHO, JOIN, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, ManualHandler, PRODUCE, frame, with_timeout,
 };
-use crate::connection::{CloseReason, Connection};
-use crate::limits::ConnectionLimits;
-use crate::listener_context::ListenerContext;
 use crate::metrics::ListenerMetrics;
-use crate::request_memory::RequestMemory;
+use crate::network::connection::{CloseReason, Connection};
+use crate::network::limits::ConnectionLimits;
+use crate::network::listener_context::ListenerContext;
+use crate::network::request_memory::RequestMemory;
 use crate::session::Session;
 
 /// The most bytes between a client and the server.

@@ -21,10 +21,10 @@ use tokio_rustls::client::TlsStream;
 use super::manual_handler::{
     ECHO, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, Server, frame, with_timeout,
 };
-use crate::handshake::Handshake;
-use crate::limits::ConnectionLimits;
+use crate::network::handshake::Handshake;
+use crate::network::limits::ConnectionLimits;
 
-/// An authority, and a folder with the files of a listener whose certificate it has signed.
+/// A CA, and a directory with the files of a listener whose certificate it has signed.
 struct Fixture {
     authority: Authority,
     dir: TempDir,

@@ -1,7 +1,7 @@
 //! A node whose disk has stalled, and that others have replaced, sends its clients away.
 
 use super::manual_handler::{BLOCKING, ECHO, JOIN, PRODUCE, Server, frame};
-use crate::limits::ConnectionLimits;
+use crate::network::limits::ConnectionLimits;
 
 #[tokio::test]
 async fn waiting_requests_and_new_connections_end_at_once_until_the_node_is_back() {

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 pub use self::metrics::ThrottleMetrics;
 pub use self::request::RequestThrottle;
 pub(super) use self::responses::ThrottledResponse;
-use super::request_handler::ApiRequest;
+use crate::request_handler::ApiRequest;
 
 /// Applies the quotas of the cluster to the clients of this node.
 pub struct Throttler {

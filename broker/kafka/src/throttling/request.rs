@@ -15,7 +15,7 @@ use kafka_wire::{
 use parking_lot::Mutex;
 
 use super::{ClientMeters, MeteredQuota, Throttler};
-use crate::errors::ApiError;
+use crate::common::errors::ApiError;
 use crate::request_handler::{ApiRequest, StartedRequest};
 use crate::session::Session;
 

@@ -1,4 +1,4 @@
-//! Tests with a clock that shows exactly what handlers take. `kafka::tests::quotas` has those with
+//! Tests with a clock that shows exactly what handlers take. `crate::tests::quotas` has those with
 //! connections.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,7 +10,7 @@ use kafka_wire::{KafkaRequest, MetadataRequest, WriteTxnMarkersRequest};
 use prometheus_client::registry::Registry;
 
 use super::*;
-use crate::api;
+use crate::api_spec;
 use crate::request_handler::{ApiResponse, StartedRequest};
 use crate::session::Session;
 use crate::testing::TestBroker;
@@ -47,7 +47,7 @@ fn start(settings: &[(&str, &str)]) -> (TestBroker, Arc<Throttler>, Arc<ManualCl
 }
 
 fn request<R: KafkaRequest>() -> ApiRequest {
-    let api = api::find(R::API_KEY.value()).expect("the API is served");
+    let api = api_spec::find(R::API_KEY.value()).expect("the API is served");
     ApiRequest {
         api,
         version: api.max,

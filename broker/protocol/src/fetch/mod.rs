@@ -7,8 +7,8 @@ use kafka_wire_core::{DecodeError, Decoder, EncodeError, StrBytes, TagOutcome};
 
 use super::fields::{
     self, CurrentLeader, NodeEndpoint, TopicRef, put_array_len, put_no_tags, put_null_array,
-    put_uvarint,
 };
+use super::flexible::put_uvarint;
 use super::{Chunk, DecodeRequest, EncodeResponse, ErrorCode, ResponseBody};
 use crate::response_memory::ResponseReservation;
 

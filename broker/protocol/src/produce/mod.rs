@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 
 use super::fields::{
     self, CurrentLeader, NodeEndpoint, TopicRef, put_array_len, put_no_tags, put_nullable_string,
-    put_uvarint,
 };
+use super::flexible::put_uvarint;
 use super::{ErrorCode, ResponseBody};
 
 /// First version with tagged fields.

@@ -8,8 +8,9 @@ use chronik_client::NetworkClient;
 use clap::Args;
 
 use super::Failure;
+use super::address_flags::DEFAULT_ADMIN_ADDRESS;
 use super::args::{GlobalArgs, parse_addresses};
-use super::cluster::{AdminArgs, DEFAULT_ADMIN_ADDRESS};
+use super::cluster::AdminArgs;
 use crate::admin::AdminServiceClient;
 
 #[derive(Debug, Args)]

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use chronik_client::DEFAULT_BOOTSTRAP;
 
-use super::cluster::DEFAULT_ADMIN_ADDRESS;
+/// The admin address of a node on this machine with default settings.
+pub(super) const DEFAULT_ADMIN_ADDRESS: &str = "localhost:9391";
 
 /// The address flags of the command that was run. A flag is empty if commands use that address
 /// without it.

@@ -1,4 +1,4 @@
-//! `chronik certificate`: copies one node's certificate out of a folder with the certificates of
+//! `chronik certificate`: copies one node's certificate out of a directory with the certificates of
 //! all nodes, and keeps the copy up to date.
 //!
 //! On Kubernetes the pods of a StatefulSet mount the same Secret, which holds the keys of all its
@@ -17,9 +17,9 @@ use clap::Args;
 use super::Failure;
 use super::exit::note;
 
-/// How often to check for new certificates. The broker checks its own folder just as often.
+/// How often to check for new certificates. The broker checks its own directory just as often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The certificate authorities that the node trusts.
+/// The CAs that the node trusts.
 const CA_FILE: &str = "ca.crt";
 /// The files that the broker reads.
 const BROKER_FILES: [&str; 3] = [CA_FILE, "tls.crt", "tls.key"];
@@ -106,7 +106,7 @@ fn copy_if_changed(from: &Path, name: &str, into: &Path) -> Result<bool, Failure
         |path: &Path, why: io::Error| Failure::Failed(format!("{}: {why}", path.display()));
     let mut written = false;
     // All files are read before the first is written, because one may be missing while the source
-    // folder is being changed.
+    // directory is being changed.
     let contents = sources
         .iter()
         .map(|source| fs::read(source).map_err(|why| failed(source, why)));

@@ -23,7 +23,7 @@ pub enum Failure {
     /// The command was tried and failed: exit code 1.
     #[error("{0}")]
     Failed(String),
-    /// Wrong flags, settings or data folder: exit code 2.
+    /// Wrong flags, settings or data directory: exit code 2.
     #[error("{0}")]
     Usage(String),
     /// A request to a broker failed: exit code 1.
@@ -33,7 +33,7 @@ pub enum Failure {
     /// 1.
     #[error("{}", status_text(.0))]
     Admin(#[from] Status),
-    /// The reader of the output closed it, as `head` does. This is no error: exit code 0.
+    /// The reader of the output closed it, as `head` does. This is not an error: exit code 0.
     #[error("the output was closed")]
     BrokenPipe,
 }
@@ -128,7 +128,7 @@ pub(super) fn print_usage(usage: &clap::Error) -> ExitCode {
         );
         return ExitCode::from(USAGE);
     }
-    // A closed pipe (`chronik --help | head -1`) is no failure.
+    // A closed pipe (`chronik --help | head -1`) is not a failure.
     let _ = usage.print();
     if usage.use_stderr() {
         ExitCode::from(USAGE)

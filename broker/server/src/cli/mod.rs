@@ -37,6 +37,7 @@ use args::GlobalArgs;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use exit::Failure;
+use futures::future::LocalBoxFuture;
 
 /// A Kafka-compatible broker and its command-line tools.
 #[derive(Debug, Parser)]
@@ -133,26 +134,27 @@ fn command() -> clap::Command {
 fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
     match command {
         Command::Start(args) => start::run(args),
-        Command::Dev(args) => block_on(dev::run(args)),
-        Command::Topic(command) => block_on(topic::run(command, &global)),
-        Command::Produce(args) => block_on(produce::run(args, &global)),
-        Command::Consume(args) => block_on(consume::run(args, &global)),
-        Command::Group(command) => block_on(group::run(command, &global)),
-        Command::Transaction(command) => block_on(transaction::run(command, &global)),
-        Command::User(args) => block_on(user::run(args, &global)),
-        Command::Acl(args) => block_on(acl::run(args, &global)),
-        Command::Cluster(args) => block_on(cluster::run(args, &global)),
+        Command::Dev(args) => block_on(Box::pin(dev::run(args))),
+        Command::Topic(command) => block_on(Box::pin(topic::run(command, &global))),
+        Command::Produce(args) => block_on(Box::pin(produce::run(args, &global))),
+        Command::Consume(args) => block_on(Box::pin(consume::run(args, &global))),
+        Command::Group(command) => block_on(Box::pin(group::run(command, &global))),
+        Command::Transaction(command) => block_on(Box::pin(transaction::run(command, &global))),
+        Command::User(args) => block_on(Box::pin(user::run(args, &global))),
+        Command::Acl(args) => block_on(Box::pin(acl::run(args, &global))),
+        Command::Cluster(args) => block_on(Box::pin(cluster::run(args, &global))),
         Command::Dump(args) => dump::run(&args, &global),
-        Command::Certificate(args) => block_on(certificate::run(args)),
-        Command::Bench(command) => block_on(bench::run(command, &global)),
+        Command::Certificate(args) => block_on(Box::pin(certificate::run(args))),
+        Command::Bench(command) => block_on(Box::pin(bench::run(command, &global))),
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args),
         Command::Version => version::run(&global),
     }
 }
 
-/// Runs an asynchronous command. One thread is enough for it.
-fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+/// Runs an asynchronous command. One thread is enough for it. The command is boxed, so that the
+/// runtime's scheduler is compiled once and not for each command.
+fn block_on(command: LocalBoxFuture<'_, Result<(), Failure>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

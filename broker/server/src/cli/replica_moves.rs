@@ -59,7 +59,7 @@ impl Drop for MoveProgress {
     }
 }
 
-/// Waits for moves that the cluster makes by itself. A stop signal ends only the waiting: the
+/// Waits for moves that the cluster makes on its own. A stop signal ends only the waiting: the
 /// command then fails with `still_running`, which says what continues and how to cancel it.
 pub(super) async fn wait_unless_interrupted<T>(
     still_running: &str,

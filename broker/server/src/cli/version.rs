@@ -1,4 +1,4 @@
-//! `chronik version`: the version and the platform that the program was built for.
+//! `chronik version`: the version and the platform that the binary was built for.
 
 use serde::Serialize;
 

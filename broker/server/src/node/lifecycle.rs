@@ -15,7 +15,7 @@ use chronik_core::metadata::{
 use chronik_core::raft::{ProbeDialler, RaftNode};
 use chronik_core::stream::ReplicaManager;
 use chronik_core::wal::{Durability, GroupCommitWal};
-use chronik_kafka::configs::initial_settings;
+use chronik_kafka::common::configs::initial_settings;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AdvertisedAddresses;

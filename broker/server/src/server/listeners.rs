@@ -8,8 +8,8 @@ use chronik_base::io::net::listen::{ListenOptions, listen};
 use chronik_base::io::net::tls::acceptor::{AcceptorConfig, PemSource, ReloadingAcceptor};
 use chronik_config::{ConfigLayers, HostPort, ListenerConfig, NodeConfig};
 use chronik_core::metadata::ListenerEndpoints;
-use chronik_kafka::handshake::Handshake;
-use chronik_kafka::listener::{Listener, listen_options};
+use chronik_kafka::network::handshake::Handshake;
+use chronik_kafka::network::listener::{Listener, listen_options};
 use tokio::net::{TcpListener, lookup_host};
 
 use crate::node::tasks::TaskGroup;

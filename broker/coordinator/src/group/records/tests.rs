@@ -2,7 +2,7 @@
 //! the same bytes.
 
 use bytes::{BufMut, BytesMut};
-use chronik_protocol::fields::put_uvarint;
+use chronik_protocol::flexible::put_uvarint;
 use proptest::prelude::*;
 
 use super::*;

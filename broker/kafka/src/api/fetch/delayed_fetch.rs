@@ -12,9 +12,9 @@ use chronik_protocol::{Chunk, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::preferred_replica::RackAwareReplicaSelector;
-use crate::errors::{ToErrorCode, log_storage_error};
-use crate::offload::OffloadPool;
-use crate::partition_reads::{ChangeNotifier, read_partition};
+use crate::common::errors::{ToErrorCode, log_storage_error};
+use crate::common::offload::OffloadPool;
+use crate::common::partition_reads::{ChangeNotifier, read_partition};
 
 /// Records of at least this size are sent from their file. Fewer are cheaper to copy, because a
 /// write to the socket can then carry several partitions.
@@ -257,7 +257,7 @@ impl DelayedFetch<'_> {
                 break;
             }
         }
-        // There is more, but it does not fit. So it is no use to wait for `min_bytes`.
+        // There is more, but it does not fit. So there is no point in waiting for `min_bytes`.
         result.respond_now |= result.bytes > 0 && from < end.get();
         if let Some(aborted) = data.aborted.as_mut().filter(|_| data.records.len() > 1) {
             aborted.sort_unstable_by_key(|(producer, first)| (first.get(), producer.get()));

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use self::delayed_fetch::{DelayedFetch, FetchParams, FetchTarget};
 use self::preferred_replica::RackAwareReplicaSelector;
 use crate::RequestContext;
-use crate::replica_lookup::{current_leader, find_replica};
+use crate::common::replica_lookup::{current_leader, find_replica};
 
 /// First version whose errors name the current leader (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 16;
@@ -155,7 +155,7 @@ async fn read(
 }
 
 /// Counts the request in the metrics of the partition's topic. As in Kafka, errors that consumers
-/// handle by themselves are no failures.
+/// handle on their own are not failures.
 fn count_request(partition: &Partition, data: &PartitionData) {
     let metrics = partition.log().topic_metrics();
     metrics.add(TopicCounter::FetchRequests, 1);

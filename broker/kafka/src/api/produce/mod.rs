@@ -28,10 +28,10 @@ pub use self::delayed_produce::DelayedProduce;
 use self::delayed_produce::{AckCountdown, AppendedRequest};
 use self::response::{PartitionOutcome, failed_check_response, rejected_response};
 use crate::RequestContext;
-use crate::errors::ToErrorCode;
-use crate::replica_lookup::find_replica;
+use crate::common::errors::ToErrorCode;
+use crate::common::replica_lookup::find_replica;
+use crate::common::topics::is_internal;
 use crate::request_handler::StartedRequest;
-use crate::topics::is_internal;
 
 /// How long a request waits at least for the flush on this node. In Kafka the timeout of a request
 /// does not apply to the append itself, so a leader that is the only in-sync replica never times
@@ -268,7 +268,7 @@ impl RequestAppender {
         acks: Acks,
         accepted: Result<AppendReceipt, PartitionError>,
     ) {
-        // A client that asked the wrong node looks for the leader. That is no failure.
+        // A client that asked the wrong node looks for the leader. That is not a failure.
         let has_failed = accepted
             .as_ref()
             .is_err_and(|error| error.error_code() != ErrorCode::NotLeaderOrFollower);

@@ -9,8 +9,8 @@ use chronik_protocol::produce::{PartitionResponse, encode_response};
 use smallvec::SmallVec;
 
 use super::delayed_produce::{AckStatus, AppendedRequest};
-use crate::errors::ToErrorCode;
-use crate::replica_lookup::current_leader;
+use crate::common::errors::ToErrorCode;
+use crate::common::replica_lookup::current_leader;
 use crate::request_handler::ApiResponse;
 
 /// The outcome of appending the records of one partition.

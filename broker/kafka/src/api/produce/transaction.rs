@@ -8,7 +8,7 @@ use chronik_protocol::produce::PartitionResponse;
 
 use super::response::rejected_response;
 use super::{DelayedProduce, PartitionBatch, RequestAppender, count_request};
-use crate::transaction_requests::{PartitionVerifier, transaction_version};
+use crate::common::transaction_requests::{PartitionVerifier, transaction_version};
 
 /// First version whose clients know `TransactionAbortable`.
 const TRANSACTION_ABORTABLE_VERSION: i16 = 11;

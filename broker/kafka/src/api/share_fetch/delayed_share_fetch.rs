@@ -14,8 +14,8 @@ use chronik_protocol::share_fetch::TopicIdPartition;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::Broker;
-use crate::errors::{ApiError, ToErrorCode, log_storage_error};
-use crate::partition_reads::{ChangeNotifier, read_partition};
+use crate::common::errors::{ApiError, ToErrorCode, log_storage_error};
+use crate::common::partition_reads::{ChangeNotifier, read_partition};
 use crate::share_partition::{AcquireRequest, Acquisition, SharePartition, split_batches};
 
 /// What a read takes beyond the estimated size of the wanted records.

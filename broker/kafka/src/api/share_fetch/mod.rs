@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep_until};
 
 use self::delayed_share_fetch::{DelayedShareFetch, ShareFetchParams, ShareFetchTarget};
 use crate::RequestContext;
-use crate::errors::ApiError;
+use crate::common::errors::ApiError;
+use crate::common::share_requests::{Acknowledgements, ShareMember, read_acknowledgements};
 use crate::share_partition::{
     AcquireMode, AcquireRequest, FINAL_EPOCH, INITIAL_EPOCH, SessionPartition,
 };
-use crate::share_requests::{Acknowledgements, ShareMember, read_acknowledgements};
 
 pub async fn handle(context: &RequestContext, request: ShareFetchRequest) -> ShareFetchResponse {
     let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
@@ -24,7 +24,7 @@ pub async fn handle(context: &RequestContext, request: ShareFetchRequest) -> Sha
         Ok(response) => response,
         Err(error) => {
             if error == ErrorCode::ShareSessionLimitReached {
-                // The client asks again at once.
+                // The client retries at once.
                 sleep_until(deadline).await;
             }
             ShareFetchResponse {

@@ -23,10 +23,10 @@ use kafka_wire::{
 
 use crate::RequestContext;
 use crate::authorization::Access;
-use crate::controller_client::{ControllerClient, RequestDeadline};
-use crate::errors::{ApiError, shortened};
-use crate::group_requests::{check_enabled, wire, wire_error};
-use crate::topics::{MAX_NEW_PARTITIONS, RequestedTopic};
+use crate::common::controller_client::{ControllerClient, RequestDeadline};
+use crate::common::errors::{ApiError, shortened};
+use crate::common::group_requests::{check_enabled, wire, wire_error};
+use crate::common::topics::{MAX_NEW_PARTITIONS, RequestedTopic};
 
 /// How often members report the offsets of their tasks, and the lag up to which they count as
 /// caught up. Kafka 4.4 has no public settings for these.

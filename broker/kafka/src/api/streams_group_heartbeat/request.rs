@@ -12,8 +12,8 @@ use chronik_protocol::ErrorCode;
 use kafka_wire::{StreamsGroupHeartbeatRequest, streams_group_heartbeat_request as sent};
 
 use crate::RequestContext;
-use crate::group_requests::{client_host, client_id, owned, owned_option};
-use crate::topics::{check_name, is_internal};
+use crate::common::group_requests::{client_host, client_id, owned, owned_option};
+use crate::common::topics::{check_name, is_internal};
 
 /// The most tasks that a heartbeat may list. A task takes ten times its bytes on the wire.
 const MAX_LISTED_TASKS: usize = 250_000;

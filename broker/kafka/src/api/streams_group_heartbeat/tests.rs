@@ -47,7 +47,7 @@ fn join(change: impl FnOnce(&mut Vec<sent::Subtopology>)) -> StreamsGroupHeartbe
     })
 }
 
-/// Repeats a request while the coordinator loads, as a client does.
+/// Retries a request while the coordinator loads, as a client does.
 async fn send(
     test: &TestBroker,
     version: i16,

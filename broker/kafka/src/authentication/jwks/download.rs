@@ -8,15 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::io::blocking;
+use chronik_base::io::http::{HttpClient, HttpError};
 use chronik_base::io::net::tls::trust::{ServerVerifier, TrustStore};
 use chronik_base::security::jwt::{InvalidKeySet, KeySet};
 use chronik_config::{JwksEndpoint, JwksTrust};
-use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
 use hyper::header::{ACCEPT, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
-use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use rustls::ClientConfig;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -104,39 +101,25 @@ fn system_trust() -> Result<TrustStore, DownloadError> {
 
 /// Redirects are not followed: only the configured server decides which keys are trusted.
 async fn get(url: Uri, tls: ClientConfig) -> Result<Bytes, DownloadError> {
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(tls)
-        .https_or_http()
-        .enable_http1()
-        .build();
-    let client = Client::builder(TokioExecutor::new())
-        .pool_max_idle_per_host(0)
-        .build(connector);
     let request = Request::get(url)
         .header(ACCEPT, "application/jwk-set+json, application/json")
-        .header(USER_AGENT, concat!("chronik/", env!("CARGO_PKG_VERSION")))
-        .body(Empty::<Bytes>::new())
-        .expect("the URL and the headers are valid");
-    let response = client.request(request).await;
-    let response = response.map_err(|error| request_error(&error))?;
+        .header(USER_AGENT, concat!("chronik/", env!("CARGO_PKG_VERSION")));
+    let client = HttpClient::new(tls);
+    let response = client.send(request, Bytes::new()).await?;
     if response.status() != StatusCode::OK {
         return Err(DownloadError::Status(response.status()));
     }
-    match Limited::new(response.into_body(), MAX_BYTES)
-        .collect()
-        .await
-    {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => Err(DownloadError::TooLong),
-        Err(error) => Err(request_error(&*error)),
-    }
+    Ok(response.body(MAX_BYTES).await?)
 }
 
-/// The client's errors have their cause only in their sources.
-fn request_error(error: &(dyn Error + 'static)) -> DownloadError {
-    let chain = std::iter::successors(Some(error), |&error| error.source());
-    let texts: Vec<String> = chain.map(ToString::to_string).collect();
-    DownloadError::Request(texts.join(": "))
+impl From<HttpError> for DownloadError {
+    fn from(error: HttpError) -> Self {
+        if error.is_too_long() {
+            Self::TooLong
+        } else {
+            Self::Request(error.to_string())
+        }
+    }
 }
 
 #[cfg(test)]
@@ -226,7 +209,7 @@ mod tests {
             (authority.sign(&params("127.0.0.1")), &authority, true),
             (own(&other_key), &right, false),
             (own(&other_host), &other_host, false),
-            // It is no CA, so it can't issue itself this name.
+            // It is not a CA, so it can't issue itself this name.
             (other_host.sign(&params("127.0.0.1")), &other_host, false),
         ] {
             let key = pem::private_key(key.as_bytes()).unwrap();

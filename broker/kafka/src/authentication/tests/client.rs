@@ -12,7 +12,7 @@ use kafka_wire_core::{ApiVersion, DecodeLimits, KafkaEncode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::task::JoinHandle;
 
-use crate::api;
+use crate::api_spec;
 use crate::testing::encoded;
 
 /// Every wait ends, because the broker closes idle connections.
@@ -38,7 +38,7 @@ impl TestClient {
     }
 
     pub(super) async fn send<Q: KafkaRequest + KafkaEncode>(&mut self, request: &Q, version: i16) {
-        let api = api::find(Q::API_KEY.value()).unwrap();
+        let api = api_spec::find(Q::API_KEY.value()).unwrap();
         let mut frame = [api.key.to_be_bytes(), version.to_be_bytes()].concat();
         // The correlation id 7, and no client id.
         frame.extend([0, 0, 0, 7, 0xff, 0xff]);
@@ -49,7 +49,7 @@ impl TestClient {
 
     /// Reads the response to a request of type `Q`.
     pub(super) async fn receive<Q: KafkaRequest, R: KafkaResponse>(&mut self, version: i16) -> R {
-        let api = api::find(Q::API_KEY.value()).unwrap();
+        let api = api_spec::find(Q::API_KEY.value()).unwrap();
         let frame = self.read_frame().await;
         assert_eq!(frame[..4], [0, 0, 0, 7]);
         let body = frame.slice(4 + api.response_header_version(version) as usize..);

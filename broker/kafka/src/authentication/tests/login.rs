@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::client::{error, handshake_request, token_request};
 use super::*;
-use crate::api::{APIS, api_versions, sasl_handshake};
+use crate::api_spec::{API_VERSIONS_KEY, APIS, SASL_HANDSHAKE_KEY};
 use crate::authentication::login::{
     LOGIN_TIMEOUT, MAX_LARGE_FRAMES, SMALL_FRAME_BYTES, TIME_TO_READ_ERROR,
 };
@@ -134,7 +134,7 @@ async fn no_other_api_is_answered_before_the_login() {
     let listener = TestListener::start(config(None)).await;
     for api in APIS {
         let header = [api.key.to_be_bytes(), api.min.to_be_bytes(), [0; 2], [0; 2]].concat();
-        if ![api_versions::KEY, sasl_handshake::KEY].contains(&api.key) {
+        if ![API_VERSIONS_KEY, SASL_HANDSHAKE_KEY].contains(&api.key) {
             let mut client = listener.connect();
             client.write_frame(&header).await;
             let reason = client.closed().await;

@@ -21,10 +21,10 @@ use tokio::io::BufWriter;
 use self::client::TestClient;
 use super::SaslAcceptor;
 use crate::Broker;
-use crate::connection::Connection;
-use crate::limits::ConnectionLimits;
-use crate::listener_context::ListenerContext;
-use crate::request_memory::RequestMemory;
+use crate::network::connection::Connection;
+use crate::network::limits::ConnectionLimits;
+use crate::network::listener_context::ListenerContext;
+use crate::network::request_memory::RequestMemory;
 use crate::testing::TestBroker;
 
 const FAILURE_DELAY: Duration = Duration::from_millis(100);

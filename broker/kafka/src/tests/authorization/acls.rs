@@ -7,7 +7,7 @@ use kafka_wire::delete_acls_request::DeleteAclsFilter;
 use kafka_wire::*;
 
 use super::*;
-use crate::acls::MAX_ALTERED_ACLS;
+use crate::common::acls::MAX_ALTERED_ACLS;
 
 const INVALID: i16 = ErrorCode::InvalidRequest.code();
 

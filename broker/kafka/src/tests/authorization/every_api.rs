@@ -6,7 +6,7 @@ use chronik_core::log::LogOffsets;
 
 use super::requests::Sample;
 use super::*;
-use crate::api::APIS;
+use crate::api_spec::APIS;
 
 const ILLEGAL_SASL_STATE: i16 = 34;
 const DENIALS: [i16; 4] = [
@@ -17,9 +17,9 @@ const DENIALS: [i16; 4] = [
 ];
 
 /// The errors that Kafka returns to a user without any ACL.
-fn errors_without_acls(api: &Api, version: i16) -> &'static [i16] {
+fn errors_without_acls(api: &ApiSpec, version: i16) -> &'static [i16] {
     match (api.name(), version) {
-        // Lists are empty. So is the list of folders in old versions.
+        // Lists are empty. So is the list of directories in old versions.
         ("ApiVersions" | "DescribeCluster" | "ListGroups" | "ListTransactions", _)
         | ("DescribeLogDirs", ..3) => &[],
         // The client has logged in already.
@@ -101,7 +101,7 @@ fn errors_without_acls(api: &Api, version: i16) -> &'static [i16] {
 }
 
 impl Fixture {
-    async fn errors(&self, client: &Client<'_>, api: &'static Api, version: i16) -> Vec<i16> {
+    async fn errors(&self, client: &Client<'_>, api: &'static ApiSpec, version: i16) -> Vec<i16> {
         let sample = Sample::of(api, version, self.topic_id);
         sample.errors(client, api, version).await
     }
@@ -124,7 +124,7 @@ impl Fixture {
 #[tokio::test]
 async fn a_user_without_acls_is_denied_and_changes_nothing() {
     let f = Fixture::start().await;
-    // The rights of another user must not count.
+    // The permissions of another user must not count.
     f.allow(&[
         "all topic *",
         "all group *",

@@ -25,7 +25,7 @@ use chronik_core::stream::testing::{append, batch};
 use chronik_protocol::{StrBytes, Uuid};
 use kafka_wire::RequestResponsePair;
 
-use crate::api::{self, Api};
+use crate::api_spec::{self, ApiSpec};
 use crate::request_handler::{ApiRequest, ApiRequestHandler as _, ApiResponse, StartedRequest};
 use crate::session::Session;
 use crate::testing::{TestBroker, decoded, encoded, wire_id};
@@ -133,7 +133,7 @@ impl<'a> Client<'a> {
         Self { test, session }
     }
 
-    async fn send(&self, api: &'static Api, version: i16, body: Bytes) -> ApiResponse {
+    async fn send(&self, api: &'static ApiSpec, version: i16, body: Bytes) -> ApiResponse {
         let started = self.test.broker.start(ApiRequest {
             api,
             version,
@@ -154,7 +154,7 @@ impl<'a> Client<'a> {
     }
 
     async fn call<Q: RequestResponsePair>(&self, version: i16, request: Q) -> Q::Response {
-        let api = api::find(Q::API_KEY.value()).expect("the API is served");
+        let api = api_spec::find(Q::API_KEY.value()).expect("the API is served");
         match self.send(api, version, encoded(&request, version)).await {
             ApiResponse::Send(body) => decoded(&body, version),
             other => panic!("{api:?} ended with {other:?}"),

@@ -58,7 +58,7 @@ async fn a_producer_needs_write_on_its_topic_for_each_request() {
     let mut without_acks = produce(13);
     without_acks.acks = 0;
     let response = alice
-        .send(&api::APIS[0], 13, encoded(&without_acks, 13))
+        .send(&api_spec::APIS[0], 13, encoded(&without_acks, 13))
         .await;
     assert!(
         matches!(response, ApiResponse::CloseConnection),

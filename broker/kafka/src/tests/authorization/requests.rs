@@ -11,7 +11,7 @@ use kafka_wire::*;
 use kafka_wire_core::{ApiVersion, DecodeLimits, KafkaDecode as _};
 
 use super::{Client, errors};
-use crate::api::Api;
+use crate::api_spec::ApiSpec;
 use crate::request_handler::ApiResponse;
 use crate::testing::encoded;
 
@@ -22,7 +22,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    pub(super) fn of(api: &Api, version: i16, topic_id: Uuid) -> Self {
+    pub(super) fn of(api: &ApiSpec, version: i16, topic_id: Uuid) -> Self {
         let requests = Requests { version, topic_id };
         let families = [
             Requests::of_records,
@@ -43,7 +43,7 @@ impl Sample {
     pub(super) async fn errors(
         self,
         client: &Client<'_>,
-        api: &'static Api,
+        api: &'static ApiSpec,
         version: i16,
     ) -> Vec<i16> {
         let mut body = match client.send(api, version, self.body).await {

@@ -5,8 +5,8 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::handshake::Handshake;
-use crate::listener::Listener;
+use crate::network::handshake::Handshake;
+use crate::network::listener::Listener;
 use crate::tests::manual_handler::{self, frame, with_timeout};
 
 #[tokio::test]
@@ -28,7 +28,9 @@ async fn a_connection_beyond_the_quota_of_its_address_is_held_and_closed() {
         let ask_for_versions = async || {
             let stream = TcpStream::connect(addr).await.unwrap();
             let mut client = manual_handler::Client { stream };
-            client.send(&frame(api::api_versions::KEY, 0, 7, b"")).await;
+            client
+                .send(&frame(api_spec::API_VERSIONS_KEY, 0, 7, b""))
+                .await;
             client
         };
         let since = Instant::now();

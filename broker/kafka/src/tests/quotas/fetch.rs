@@ -1,4 +1,4 @@
-//! `consumer_byte_rate`. `kafka::tests::share_groups` has the test of ShareFetch.
+//! `consumer_byte_rate`. `crate::tests::share_groups` has the test of ShareFetch.
 
 use super::*;
 

@@ -31,14 +31,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::connection::{CloseReason, Connection};
-use crate::limits::ConnectionLimits;
-use crate::listener_context::{ListenerContext, ListenerEvent};
 use crate::metrics::ListenerMetrics;
-use crate::request_memory::RequestMemory;
+use crate::network::connection::{CloseReason, Connection};
+use crate::network::limits::ConnectionLimits;
+use crate::network::listener_context::{ListenerContext, ListenerEvent};
+use crate::network::request_memory::RequestMemory;
 use crate::session::Session;
 use crate::testing::{TestBroker, encoded};
-use crate::{Broker, api};
+use crate::{Broker, api_spec};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALICE: (&str, Option<&str>) = ("user", Some("alice"));
@@ -116,7 +116,7 @@ struct Client<'a> {
 
 impl Client<'_> {
     async fn send<R: KafkaRequest + KafkaEncode>(&mut self, version: i16, request: &R) {
-        let api = api::find(R::API_KEY.value()).expect("the API is served");
+        let api = api_spec::find(R::API_KEY.value()).expect("the API is served");
         let mut frame = Vec::new();
         frame.put_i16(api.key);
         frame.put_i16(version);
@@ -151,7 +151,7 @@ impl Client<'_> {
             frame = timeout(600 * SECOND, receive) => frame.expect("the response arrives"),
             () = flush => unreachable!("it has no end"),
         };
-        let api = api::find(R::API_KEY.value()).expect("the API is served");
+        let api = api_spec::find(R::API_KEY.value()).expect("the API is served");
         let body = frame.slice(4 + api.response_header_version(version) as usize..);
         R::Response::decode_from_bytes(body, ApiVersion::new(version), DecodeLimits::default())
             .expect("it can be decoded")

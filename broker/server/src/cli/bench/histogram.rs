@@ -1,70 +1,41 @@
-//! A histogram of latencies with logarithmic buckets. A quantile is at most 1.6 % too high.
+//! A histogram of latencies. A quantile is at most 1 % too high.
 
 use std::time::Duration;
 
-/// Each power of two is split into 2^6 buckets.
-const SPLIT_BITS: u32 = 6;
-const BUCKETS: usize = (64 - SPLIT_BITS as usize + 1) << SPLIT_BITS;
+const SIGNIFICANT_DIGITS: u8 = 2;
 
 /// Counts durations, with a resolution of microseconds.
 #[derive(Debug, Clone)]
 pub(super) struct Histogram {
-    counts: Vec<u64>,
-    total: u64,
+    micros: hdrhistogram::Histogram<u64>,
+    /// The exact maximum. The library rounds it up.
     largest: u64,
 }
 
 impl Histogram {
     pub(super) fn new() -> Self {
+        let micros = hdrhistogram::Histogram::new_with_max(u64::MAX, SIGNIFICANT_DIGITS);
         Self {
-            counts: vec![0; BUCKETS],
-            total: 0,
+            micros: micros.expect("the library supports up to five digits"),
             largest: 0,
         }
     }
 
     pub(super) fn record(&mut self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        self.counts[bucket(micros)] += 1;
-        self.total += 1;
+        self.micros.saturating_record(micros);
         self.largest = self.largest.max(micros);
     }
 
     /// The quantile `q` (0 to 1) in milliseconds; 0 if nothing was recorded.
     pub(super) fn quantile_ms(&self, q: f64) -> f64 {
-        let wanted = ((self.total as f64 * q).ceil() as u64).max(1);
-        let mut seen = 0;
-        for (index, count) in self.counts.iter().enumerate() {
-            seen += count;
-            if seen >= wanted {
-                return upper(index).min(self.largest) as f64 / 1000.0;
-            }
-        }
-        0.0
+        self.micros.value_at_quantile(q).min(self.largest) as f64 / 1000.0
     }
 
     /// The longest duration in milliseconds.
     pub(super) fn max_ms(&self) -> f64 {
         self.largest as f64 / 1000.0
     }
-}
-
-/// The index of a value's bucket. Values below 128 have a bucket each. Of larger ones, only the 7
-/// highest bits count.
-fn bucket(value: u64) -> usize {
-    let shift = (u64::BITS - value.leading_zeros()).saturating_sub(SPLIT_BITS + 1);
-    ((shift as usize) << SPLIT_BITS) + (value >> shift) as usize
-}
-
-/// The largest value of a bucket.
-fn upper(index: usize) -> u64 {
-    let exact = 2 << SPLIT_BITS;
-    if index < exact {
-        return index as u64;
-    }
-    let shift = (index >> SPLIT_BITS) - 1;
-    let base = (index - (shift << SPLIT_BITS)) as u64;
-    (base << shift) + ((1_u64 << shift) - 1)
 }
 
 #[cfg(test)]
@@ -75,10 +46,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_bucket_is_slightly_above_its_values(value in 0..=u64::MAX) {
-            let top = upper(bucket(value));
-            prop_assert!(top >= value);
-            prop_assert!((top - value) as f64 <= value as f64 / 63.0, "{} {}", value, top);
+        fn a_quantile_is_slightly_above_its_value(micros in 0..u64::MAX, shift in 0..64) {
+            let micros = micros >> shift;
+            let mut histogram = Histogram::new();
+            histogram.record(Duration::from_micros(micros));
+            histogram.record(Duration::MAX);
+            let (median, exact) = (histogram.quantile_ms(0.5), micros as f64 / 1000.0);
+            prop_assert!((exact..=exact * 1.01).contains(&median), "{} {}", exact, median);
         }
     }
 

@@ -17,11 +17,9 @@ use tonic::{Code, Response, Status};
 use crate::admin::proto::DescribeNodeRequest;
 use crate::admin::{AdminServiceClient, ClaimedIdentity, client};
 use crate::cli::Failure;
-use crate::cli::address_flags::admin_flag;
+use crate::cli::address_flags::{DEFAULT_ADMIN_ADDRESS, admin_flag};
 use crate::cli::exit::{note, status_text};
 
-/// The address of a node on this machine with default settings.
-pub(in crate::cli) const DEFAULT_ADMIN_ADDRESS: &str = "localhost:9391";
 /// The time limit of a request. The removal of a node waits up to 30 s for each of two commits, and as long
 /// for the Raft group.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(100);

@@ -11,7 +11,7 @@ mod voters;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Subcommand};
-pub(super) use connect::{AdminArgs, DEFAULT_ADMIN_ADDRESS, send_command};
+pub(super) use connect::{AdminArgs, send_command};
 pub(super) use upgrade::upgrade_cluster;
 
 use super::Failure;

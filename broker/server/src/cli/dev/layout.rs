@@ -1,4 +1,4 @@
-//! The layout of a development cluster: addresses, folders and settings of its nodes.
+//! The layout of a development cluster: addresses, directories and settings of its nodes.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ const VOTER_COUNTS: [u16; 3] = [5, 3, 1];
 /// All development clusters can have the same id: `chronik dev` checks that their ports are free, so
 /// their nodes never connect to each other.
 const CLUSTER_ID: &str = "dev";
-/// The data folder inside a node's folder.
+/// The data directory inside a node's directory.
 const DATA_DIR: &str = "data";
 
 /// A cluster of the nodes 0 to `nodes` - 1.
@@ -24,7 +24,7 @@ const DATA_DIR: &str = "data";
 pub(super) struct ClusterLayout {
     nodes: u16,
     base_port: u16,
-    /// The folder of the whole cluster. The `data_dir` of each node is inside it.
+    /// The directory of the whole cluster. The `data_dir` of each node is inside it.
     data_dir: PathBuf,
     settings: Vec<(String, String)>,
 }
@@ -52,7 +52,7 @@ impl ClusterLayout {
         &self.data_dir
     }
 
-    /// The folder with a node's data folder and log file.
+    /// The directory with a node's data directory and log file.
     pub(super) fn node_dir(&self, node: u16) -> PathBuf {
         self.data_dir.join(node.to_string())
     }
@@ -80,7 +80,7 @@ impl ClusterLayout {
         self.nodes().map(item).collect::<Vec<_>>().join(",")
     }
 
-    /// Rejects a setting that `chronik dev` sets itself, and a data folder with the data of more nodes
+    /// Rejects a setting that `chronik dev` sets itself, and a data directory with the data of more nodes
     /// than `nodes`.
     pub(super) fn check(&self) -> Result<(), String> {
         let own = self.own_settings(0);

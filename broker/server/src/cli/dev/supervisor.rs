@@ -27,7 +27,7 @@ const MIN_RESTART_DELAY: Duration = Duration::from_millis(100);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(10);
 /// A node needs at most 25 s to stop. One that takes longer hangs, and is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The exit code of a node that can't start with its settings or data folder.
+/// The exit code of a node that can't start with its settings or data directory.
 const USAGE_EXIT_CODE: i32 = 2;
 /// How many bytes at the end of a log are searched for its last line.
 const LOG_TAIL_BYTES: u64 = 2000;
@@ -172,7 +172,7 @@ impl NodeSupervisor {
         }
     }
 
-    /// The last line of the node's log. If the process ended by itself, this is the reason.
+    /// The last line of the node's log. If the process exited on its own, this is the reason.
     fn last_log_line(&self) -> String {
         let log = read_log_tail(&self.log);
         log.lines()

@@ -63,7 +63,7 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether the file is directly in a folder of that name, which may be the current one.
+/// Whether the file is directly in a directory of that name, which may be the current one.
 fn is_in(path: &Path, folder: &str) -> bool {
     std::path::absolute(path)
         .is_ok_and(|path| path.parent().and_then(Path::file_name) == Some(OsStr::new(folder)))

@@ -1,0 +1,68 @@
+//! The parts of a node that serve Kafka clients.
+
+use std::sync::Arc;
+
+use chronik_base::ids::NodeId;
+use chronik_base::io::clock::Clock;
+use chronik_config::Settings;
+use chronik_coordinator::producer_ids::ProducerIds;
+use chronik_coordinator::{GroupCoordinator, ShareGroups, TransactionCoordinator};
+use chronik_core::log::LogManager;
+use chronik_core::metadata::MetadataPlane;
+use chronik_core::metadata::quorum::QuorumView;
+use chronik_core::stream::ReplicaManager;
+use chronik_core::wal::GroupCommitWal;
+use chronik_protocol::response_memory::ResponseMemory;
+use tokio::sync::watch;
+
+use crate::authorization::AuditLog;
+use crate::common::fenced_brokers::FencedBrokers;
+use crate::common::fetch_session::FetchSessionCache;
+use crate::common::offload::OffloadPools;
+use crate::share_partition::SharePartitions;
+use crate::throttling::Throttler;
+
+/// The parts of this node that the API handlers use.
+pub struct Broker {
+    /// The id of this node.
+    pub node: NodeId,
+    /// The metadata plane.
+    pub metadata: Arc<dyn MetadataPlane>,
+    /// The state of the metadata plane's Raft group, as reported by its leader.
+    pub quorum: Arc<dyn QuorumView>,
+    /// The replicas on this node.
+    pub partitions: Arc<ReplicaManager>,
+    /// The logs on this node.
+    pub logs: Arc<LogManager>,
+    /// The WAL of the data plane. A Produce request waits until it has room.
+    pub wal: Arc<GroupCommitWal>,
+    /// True while the node serves no clients, because its disk has stalled and other nodes have taken
+    /// over.
+    pub withdrawn: watch::Receiver<bool>,
+    /// The coordinator of consumer groups.
+    pub groups: Arc<GroupCoordinator>,
+    /// The coordinator of transactions.
+    pub transactions: Arc<TransactionCoordinator>,
+    /// The members and offsets of share groups.
+    pub share_groups: Arc<ShareGroups>,
+    /// The records that this node delivers to share groups.
+    pub shares: Arc<SharePartitions>,
+    /// Ids for idempotent producers.
+    pub producer_ids: ProducerIds,
+    /// Static and dynamic settings.
+    pub settings: Arc<Settings>,
+    /// What the authorizer has denied.
+    pub audit: AuditLog,
+    /// Fetch sessions (KIP-227).
+    pub fetch_sessions: Arc<FetchSessionCache>,
+    /// Threads for work that would block a network thread.
+    pub offload: OffloadPools,
+    /// The memory for Fetch responses.
+    pub response_memory: ResponseMemory,
+    /// The fenced brokers that Metadata still lists for some clients.
+    pub fenced_brokers: FencedBrokers,
+    /// Applies client quotas.
+    pub throttler: Arc<Throttler>,
+    /// The node's clock.
+    pub clock: Arc<dyn Clock>,
+}

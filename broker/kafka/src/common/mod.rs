@@ -1,0 +1,18 @@
+//! What the handlers of several APIs share.
+
+pub(crate) mod acls;
+pub mod configs;
+pub(crate) mod controller_client;
+pub(crate) mod errors;
+pub(crate) mod features;
+pub mod fenced_brokers;
+pub mod fetch_session;
+pub(crate) mod group_requests;
+pub(crate) mod listener_view;
+pub mod offload;
+pub(crate) mod partition_reads;
+pub(crate) mod replica_lookup;
+pub(crate) mod share_requests;
+pub mod topics;
+pub(crate) mod transaction_requests;
+pub(crate) mod version_negotiation;

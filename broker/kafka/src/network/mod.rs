@@ -1,0 +1,73 @@
+//! Client connections, from the socket to the request handler.
+//!
+//! A [`listener`] accepts connections within the [`limits`] and [`connection_quotas`], and spreads
+//! them over the network threads. The [`handshake`] encrypts a connection and authenticates its
+//! client. A `connection` cuts its bytes into requests and sends the responses in order.
+
+pub(crate) mod connection;
+pub mod connection_quotas;
+pub mod handshake;
+pub mod limits;
+pub mod listener;
+pub(crate) mod listener_context;
+mod open_sockets;
+mod pending_connections;
+pub(crate) mod request_memory;
+
+use std::io;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use self::connection_quotas::ConnectionQuotas;
+use self::limits::ConnectionLimits;
+use self::listener::Listener;
+use crate::Broker;
+use crate::metrics::ListenerMetrics;
+
+/// Serves the clients of `broker` until `stop` is cancelled. Changes of the dynamic settings apply
+/// at once. `max_connections` is the number of connections for which there are file descriptors.
+///
+/// The future is boxed, so that the code of connections is compiled with this crate and at its
+/// optimisation level. The body of an `async fn` is compiled in the crate that awaits it.
+pub fn serve(
+    listeners: Vec<Listener>,
+    broker: Arc<Broker>,
+    max_connections: usize,
+    metrics: Arc<ListenerMetrics>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(async move {
+        let limits = ConnectionLimits {
+            max_descriptors: max_connections,
+            ..ConnectionLimits::from_settings(&broker.settings.static_broker_config())
+        };
+        let quotas = ConnectionQuotas::new(&limits);
+        let handshakes: Vec<_> = listeners
+            .iter()
+            .map(|it| Arc::clone(&it.handshake))
+            .collect();
+        for handshake in &handshakes {
+            handshake.attach(&broker, &metrics);
+        }
+        let reloads = handshakes
+            .iter()
+            .map(|it| Box::pin(it.reload_on_change(&metrics)));
+        let serving = listener::serve(
+            listeners,
+            Arc::clone(&broker),
+            limits,
+            Arc::clone(&quotas),
+            Arc::clone(&metrics),
+            stop,
+        );
+        tokio::select! {
+            biased;
+            never = quotas.follow_settings(&broker, max_connections) => match never {},
+            never = broker.fenced_brokers.follow(&*broker.metadata, &*broker.clock) => match never {},
+            (never, ..) = futures::future::select_all(reloads) => match never {},
+            served = serving => served,
+        }
+    })
+}
