@@ -109,7 +109,7 @@ fn a_state_of_100_000_partitions() {
         println!("image of 100,000 partitions: {} MB", image_bytes >> 20);
         assert!(image_bytes < 200 << 20, "{image_bytes} bytes");
     } else {
-        eprintln!("skipped: only Linux reports the resident memory in /proc");
+        chronik_base::testing::skip("only Linux reports the resident memory in /proc");
     }
 
     let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Reports skipped tests. The operator's tests include this file, so it uses only the standard library.
+//! Reports skipped tests. Other crates' tests include this file, so it uses only the standard library.
 
 use std::io::Write;
 

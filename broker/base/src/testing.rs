@@ -1,4 +1,9 @@
-//! How long the tests of all crates run.
+//! What the tests of all crates share: how long they run, and how they report a skip.
+
+#[path = "../../../tests/src/skip.rs"]
+mod skip;
+
+pub use self::skip::skip;
 
 /// Returns `short`, or `long` if `CHRONIK_LONG` is set (`make test-long`). For numbers of seeds, cases
 /// and rounds.

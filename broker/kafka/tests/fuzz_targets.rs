@@ -3,14 +3,13 @@
 
 use std::path::Path;
 
+use chronik_base::testing::short_or_long;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 #[allow(unreachable_pub, reason = "the file is also a crate of its own")]
 #[path = "../../fuzz/src/lib.rs"]
 mod targets;
-
-const MUTATIONS_PER_INPUT: usize = 200;
 
 /// Runs a target with its seeds, its corpus, and mutations of both.
 fn run_target(target: &str, function: fn(&[u8])) {
@@ -28,14 +27,17 @@ fn run_target(target: &str, function: fn(&[u8])) {
             inputs.push((path.display().to_string(), std::fs::read(path).unwrap()));
         }
     }
-    let seed = rand::random();
+    let seed = std::env::var("PROPTEST_RNG_SEED").map_or_else(
+        |_| rand::random(),
+        |text| text.parse().expect("PROPTEST_RNG_SEED is a number"),
+    );
     println!("{target}: seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
     for (name, input) in inputs {
         // Shown if the test fails: the last name is the input that failed, or was mutated.
         println!("{target}: {name}");
         function(&input);
-        for _ in 0..MUTATIONS_PER_INPUT {
+        for _ in 0..short_or_long(25, 200) {
             function(&mutate(&input, &mut random));
         }
     }

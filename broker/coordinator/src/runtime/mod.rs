@@ -26,7 +26,7 @@ use chronik_protocol::ErrorCode;
 use parking_lot::RwLock;
 
 #[cfg(test)]
-pub use self::batch::MAX_QUEUED_RECORDS;
+pub(crate) use self::batch::MAX_QUEUED_RECORDS;
 use self::load_report::LoadReporter;
 pub use self::marker::{Producer, TransactionMarker};
 pub use self::reply::{Reply, respond};

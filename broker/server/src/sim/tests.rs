@@ -1,11 +1,11 @@
 //! The seeds that are run: recorded ones and a few others by `make test`, and any number of random
 //! ones by `make sim`.
 
+use chronik_base::testing::short_or_long;
+
 use super::fault_sequences::FaultSequence;
 use super::*;
 
-/// Number of seeds in `make test`, besides the recorded ones. They are the same in every run.
-const SEEDS: u64 = 60;
 /// Number of seeds that must be enough to find a planted bug.
 const MAX_SEEDS_PER_BUG: u64 = 2_000;
 
@@ -132,7 +132,7 @@ fn recorded_seeds_find_no_bug_any_more() {
 
 #[test]
 fn the_first_seeds_find_no_bug() {
-    for seed in 0..SEEDS {
+    for seed in 0..short_or_long(12, 60) {
         assert_holds(seed, Scenario::from_seed);
     }
 }

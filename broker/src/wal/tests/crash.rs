@@ -18,7 +18,6 @@ use crate::wal::WalError;
 use crate::wal::journal::{self, ring::file_number};
 
 const FILES: usize = 4;
-const CASES: u64 = 300;
 
 /// Identifies a record. Unique among all records of a case.
 type Uid = u64;
@@ -550,7 +549,8 @@ fn flushed_means_present_after_any_crash() {
         return run_case(seed);
     }
     let first: u64 = rand::random::<u32>().into();
-    let cases = from_environment("CHRONIK_CASES").unwrap_or(CASES);
+    let cases =
+        from_environment("CHRONIK_CASES").unwrap_or(chronik_base::testing::short_or_long(100, 300));
     let threads = std::thread::available_parallelism().map_or(1, |threads| threads.get() as u64);
     std::thread::scope(|scope| {
         for thread in 0..threads {

@@ -34,7 +34,7 @@ fn a_small_commit_writes_one_block_and_not_the_page_caches_unit() {
     const APPEND: u64 = 400;
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (Some(_), true) = (written(), takes_direct_writes(folder.path())) else {
-        eprintln!("skipped: no direct I/O or no counters here");
+        chronik_base::testing::skip("needs direct I/O, and the counters in /proc");
         return;
     };
     let options = WalOptions {

@@ -34,8 +34,8 @@ use uuid::Uuid;
 
 use self::group::Group;
 pub use self::requests::{
-    CommitOffsetsRequest, FetchOffsetsRequest, FetchedOffsets, FetchingMember, GroupRequest,
-    ListedGroup, StableOffsets,
+    CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
+    StableOffsets,
 };
 pub use self::share::ShareGroupRequest;
 use self::writes::delete_offsets;

@@ -6,13 +6,11 @@ use chronik_core::log::Verification;
 use chronik_protocol::ErrorCode;
 
 use super::group::Group;
+use super::requests::FetchedOffsets;
 use super::writes::{
     LogWrite, OffsetDeleteResponse, WriteCompletion, delete_offsets, offset_deletion,
 };
-use super::{
-    CommitOffsetsRequest, FetchOffsetsRequest, FetchedOffsets, FetchingMember,
-    GroupCoordinatorShard,
-};
+use super::{CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupCoordinatorShard};
 use crate::group::modern::Committer;
 use crate::group::records::{CommittedOffset, OffsetKey};
 use crate::runtime::{CurrentTime, Producer, Reply, WriteKind, respond};

@@ -56,7 +56,7 @@ pub struct FetchingMember {
 }
 
 /// Each partition of the request, with its committed offset if it has one.
-pub type FetchedOffsets = Vec<(OffsetKey, Option<CommittedOffset>)>;
+pub(crate) type FetchedOffsets = Vec<(OffsetKey, Option<CommittedOffset>)>;
 
 /// Like [`FetchedOffsets`], with an error for each offset that an open transaction may change.
 pub type StableOffsets = Vec<(OffsetKey, Result<Option<CommittedOffset>, ErrorCode>)>;

@@ -1,15 +1,14 @@
 //! The seeds with long absences that `make test` runs.
 
+use chronik_base::testing::short_or_long;
 use chronik_core::planted_bugs::PlantedBug;
 
 use crate::sim::scenario::Scenario;
 use crate::sim::tests::{assert_found, assert_holds};
 
-const SEEDS: u64 = 8;
-
 #[test]
 fn rule_17_the_first_seeds_find_no_bug() {
-    for seed in 0..SEEDS {
+    for seed in 0..short_or_long(3, 8) {
         let counts = assert_holds(seed, Scenario::with_absences).counts;
         assert!(counts.get("views compared") >= 3, "{counts}");
     }

@@ -225,7 +225,7 @@ mod tests {
         // A file system in memory evicts nothing, and others may not tell what is cached.
         let probe = file.read_cached_at(&mut [0], 0);
         if probe.is_ok() || !supports_cached_reads(folder.path()) {
-            eprintln!("skipped: the page cache is not visible here");
+            crate::testing::skip("the page cache is not visible here");
             return;
         }
         assert_eq!(
@@ -242,7 +242,7 @@ mod tests {
     fn a_cached_read_gives_what_the_page_cache_holds_and_waits_for_nothing_else() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         if !supports_cached_reads(folder.path()) {
-            eprintln!("skipped: the page cache is not visible here");
+            crate::testing::skip("the page cache is not visible here");
             return;
         }
         let path = folder.path().join("f");
