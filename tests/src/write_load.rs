@@ -23,6 +23,10 @@ pub const ACKS_BETWEEN_FAULTS: u64 = 200;
 pub const ACKS_PER_PARTITION: u64 = 50;
 /// The most records that one writer has sent and that are not acknowledged yet.
 const MAX_IN_FLIGHT: usize = 64;
+/// A smaller record counts as this many bytes for a writer's budget, because it takes as long to verify.
+const MIN_RECORD_COST: usize = 1 << 10;
+/// The rate of a writer that has used up its budget.
+const SLOW_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
 
 /// How a [`WriteLoad`] writes.
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +35,9 @@ pub struct WriteLoadOptions {
     pub min_record_bytes: usize,
     /// How long each writer waits after each record.
     pub pause: Duration,
+    /// The bytes after which a writer slows down. Without a limit, a faster broker makes a test slower,
+    /// because there is more to verify. `make test-long` has none.
+    pub budget_bytes: usize,
     /// The settings of the producer.
     pub settings: &'static [(&'static str, &'static str)],
 }
@@ -42,6 +49,10 @@ impl Default for WriteLoadOptions {
             replication_factor: 3,
             min_record_bytes: 0,
             pause: Duration::ZERO,
+            budget_bytes: match std::env::var_os("CHRONIK_LONG") {
+                None => 16 << 20,
+                Some(_) => usize::MAX,
+            },
             settings: &[
                 ("linger.ms", "1"),
                 ("socket.timeout.ms", "5000"),
@@ -197,16 +208,27 @@ struct Writer {
 }
 
 impl Writer {
+    /// How long to wait after each record, once this many are written.
+    fn pause_after(&self, records: usize) -> Duration {
+        let cost = self.options.min_record_bytes.max(MIN_RECORD_COST);
+        if records * cost < self.options.budget_bytes {
+            return self.options.pause;
+        }
+        Duration::from_secs_f64(cost as f64 / SLOW_BYTES_PER_SECOND).max(self.options.pause)
+    }
+
     /// Writes until `stop` is set. Returns the offset of each record, in order. If the response
     /// with a record's offset is lost, librdkafka takes the record as acknowledged when a later one
     /// is; then it knows no offset, and the result has `None`.
     async fn write(self) -> Vec<Option<i64>> {
         let mut in_flight = VecDeque::new();
         let mut offsets = Vec::new();
-        let mut next_number = 0_u64;
+        let mut next_number = 0;
         let partition = usize::try_from(self.partition).expect("partitions begin at 0");
         loop {
-            while in_flight.len() < MAX_IN_FLIGHT && !self.stop.load(Ordering::Relaxed) {
+            let pause = self.pause_after(next_number);
+            let max_in_flight = if pause.is_zero() { MAX_IN_FLIGHT } else { 1 };
+            while in_flight.len() < max_in_flight && !self.stop.load(Ordering::Relaxed) {
                 let width = self.options.min_record_bytes;
                 let payload = format!("{next_number:<width$}");
                 let record = FutureRecord::<(), _>::to(TOPIC)
@@ -215,9 +237,8 @@ impl Writer {
                 let delivery = self.producer.send_result(record);
                 in_flight.push_back(delivery.expect("the producer's queue has room"));
                 next_number += 1;
-                if !self.options.pause.is_zero() {
-                    tokio::time::sleep(self.options.pause).await;
-                    break;
+                if !pause.is_zero() {
+                    tokio::time::sleep(pause).await;
                 }
             }
             let Some(oldest) = in_flight.pop_front() else {

@@ -77,6 +77,7 @@ async fn a_node_with_a_memory_limit_compacts_a_segment_of_distinct_keys_under_lo
     let options = WriteLoadOptions {
         replication_factor: 1,
         min_record_bytes: 1000,
+        budget_bytes: usize::MAX,
         ..WriteLoadOptions::default()
     };
     let load = WriteLoad::start_with(&node, options).await;

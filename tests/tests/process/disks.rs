@@ -193,6 +193,7 @@ async fn start_single_node(volume: &Volume, min_record_bytes: usize) -> (Node, W
     let options = WriteLoadOptions {
         replication_factor: 1,
         min_record_bytes,
+        budget_bytes: usize::MAX,
         ..WriteLoadOptions::default()
     };
     let load = WriteLoad::start_with(&node, options).await;

@@ -223,7 +223,7 @@ impl OffsetMetrics {
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing {
-    use super::*;
+    use super::{GroupMetrics, GroupOffsets, OffsetMetrics};
     use crate::group::records::{CommittedOffset, OffsetKey};
 
     pub(super) fn group_offsets(committed: &[(&str, i32, i64)]) -> GroupOffsets {

@@ -53,7 +53,7 @@ pub struct CommittedOffset {
     pub topic_id: Option<TopicId>,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl CommittedOffset {
     /// An offset without any of the optional fields, committed at time 0.
     pub(super) fn at(offset: i64) -> Self {
