@@ -4,6 +4,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "43 2 * * *"
   workflow_call:
 
 permissions:
@@ -33,7 +35,10 @@ jobs:
       - uses: ./.github/actions/rust
         with: {packages: e2fsprogs fuse3 iproute2 kcat libfuse3-dev pkg-config xfsprogs}
       # As root, because the tests with network namespaces, cgroups and failing disks are skipped otherwise.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test JOBS=4
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make "$TARGET" JOBS=4
+        env:
+          # The long variants run every night, and before a release.
+          TARGET: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 'test-long' || 'test' }}
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target "$HOME/.cargo"
 

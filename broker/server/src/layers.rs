@@ -167,7 +167,9 @@ fn declared_modules(code: &str) -> Vec<&str> {
 /// Returns the top-level modules and macros that a source uses: those of other crates, and with a
 /// `depth` those of its own crate, through `crate::` or as many `super::` as lead to the root.
 fn names_used_at_root(code: &str, depth: Option<usize>) -> BTreeSet<String> {
-    let code: String = code.split_whitespace().collect();
+    // Strings name modules, too, as the targets of log filters.
+    let outside_strings = code.lines().flat_map(|line| line.split('"').step_by(2));
+    let code: String = outside_strings.flat_map(str::split_whitespace).collect();
     let mut used: BTreeSet<String> = MODULE_CRATES
         .into_iter()
         .filter(|name| code.contains(&format!("chronik_{name}::")))
@@ -260,6 +262,7 @@ fn all_forms_of_uses_are_found() {
     assert_eq!(used("use super::super::log::Log;", 2), ["log"]);
     assert_eq!(used("use chronik_base::io::Disk;", 1), ["io"]);
     assert_eq!(used("use chronik_kafka::{Broker, api};", 1), ["kafka"]);
+    assert_eq!(used(r#"f("crate::wal", crate::io::g())"#, 1), ["io"]);
     assert!(used("use super::record;", 2).is_empty(), "a sibling");
     assert_eq!(
         used("use crate::{log, ids};", 1),

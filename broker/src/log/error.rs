@@ -116,7 +116,7 @@ pub enum LogError {
     /// The directory of a new log would be that of another topic.
     #[error(
         "topic {topic} would share its directory with {other}, because the file system ignores case; use another name, \
-         or delete the other one and restart this node"
+         or delete the other one and wait for file.delete.delay.ms"
     )]
     FolderTaken { topic: String, other: String },
     #[error(transparent)]

@@ -13,6 +13,7 @@ const MOVED: &[(&str, &str)] = &[
     ("coordinator::share", "chronik_coordinator::share_state"),
     ("ids", "chronik_base::ids"),
     ("io", "chronik_base::io"),
+    ("io::flood", "chronik_base::io::rate_limited_log"),
     ("kafka", "chronik_kafka"),
     ("kafka::acls", "chronik_kafka::common::acls"),
     ("kafka::configs", "chronik_kafka::common::configs"),

@@ -274,6 +274,8 @@ async fn write_to_each(
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::testing::short_or_long;
+
     use super::*;
     use crate::sim::tests::assert_holds;
 
@@ -288,7 +290,9 @@ mod tests {
     #[test]
     fn each_trial_of_disks_holds() {
         let count = std::env::var("CHRONIK_DISK_TRIALS");
-        let count = count.map_or(2, |text| text.parse().expect("it is a number"));
+        let count = count.map_or(short_or_long(1, 2), |text| {
+            text.parse().expect("it is a number")
+        });
         for trial in [Trial::HungMinority, Trial::SlowDisk, Trial::CommonStall] {
             let has_trial = |seed: &u64| trial_only(*seed).disk_faults.trial == Some(trial);
             for seed in (1_000..).filter(has_trial).take(count) {

@@ -227,7 +227,7 @@ fn planted_bugs_are_found() {
             Some(FaultSequence::EligibleReplicaWiped),
         ),
     ];
-    for (bug, sequence) in bugs {
+    for (bug, sequence) in bugs.into_iter().take(short_or_long(3, usize::MAX)) {
         assert_found(bug, Scenario::from_seed, sequence);
     }
 }

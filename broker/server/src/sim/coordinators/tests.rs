@@ -1,5 +1,6 @@
 //! The seeds with coordinators that `make test` runs.
 
+use chronik_base::testing::short_or_long;
 use chronik_core::planted_bugs::PlantedBug;
 
 use crate::sim::fault_sequences::FaultSequence;
@@ -32,7 +33,8 @@ fn the_first_seeds_find_no_bug_and_do_every_kind_of_work() {
 
 #[test]
 fn planted_bugs_are_found() {
-    for bug in PlantedBug::OF_COORDINATORS {
+    let count = short_or_long(3, usize::MAX);
+    for bug in PlantedBug::OF_COORDINATORS.into_iter().take(count) {
         let sequence = match bug {
             PlantedBug::MarkerBeforePrepare | PlantedBug::LoadAboveHighWatermark => {
                 Some(FaultSequence::PrepareNotCommitted)
