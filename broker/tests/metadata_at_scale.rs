@@ -208,7 +208,7 @@ fn a_node_of_100_000_partitions_is_drained_and_dies(mut state: State) {
 }
 
 fn thousands_of_topics_on_one_node() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let _entered = runtime.enter();
     let plane = start(folder.path());
@@ -273,8 +273,8 @@ fn start(folder: &Path) -> Arc<RaftNode> {
         address: String::new(),
     };
     let options = options(local, folder);
-    RaftNode::form(&options, ClusterVersion::NEWEST).expect("the folder is empty");
-    RaftNode::start(options).expect("the folder has a Raft log")
+    RaftNode::form(&options, ClusterVersion::NEWEST).expect("the directory is empty");
+    RaftNode::start(options).expect("the directory has a Raft log")
 }
 
 fn options(local: LocalNode, folder: &Path) -> RaftOptions {
@@ -291,10 +291,10 @@ fn options(local: LocalNode, folder: &Path) -> RaftOptions {
     }
 }
 
-/// The nodes communicate over TCP, and each has its own folder and syncs it.
+/// The nodes communicate over TCP, and each has its own directory and syncs it.
 fn thousands_of_commands_on_three_nodes() {
     let folders: Vec<_> = (0..3)
-        .map(|_| tempfile::tempdir().expect("a temporary folder"))
+        .map(|_| tempfile::tempdir().expect("a temporary directory"))
         .collect();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
@@ -405,13 +405,13 @@ async fn start_voter(cluster: &BootstrapPeers, at: usize, folder: &Path) -> Arc<
         .expect("the node joins the cluster")
     {
         BootstrapAction::Form(version) => {
-            RaftNode::form(&options, version).expect("the folder is empty");
+            RaftNode::form(&options, version).expect("the directory is empty");
         }
         BootstrapAction::Join(members) => {
-            RaftNode::join(&options, members).expect("the folder is empty");
+            RaftNode::join(&options, members).expect("the directory is empty");
         }
     }
-    let plane = RaftNode::start(options).expect("the folder has a Raft log");
+    let plane = RaftNode::start(options).expect("the directory has a Raft log");
     serving.set_node(plane.clone());
     plane
 }

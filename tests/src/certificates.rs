@@ -46,7 +46,7 @@ impl CertificateAuthority {
         let certificate = params
             .signed_by(&key, &self.0)
             .expect("a certificate can be signed");
-        std::fs::create_dir_all(dir).expect("a folder can be created");
+        std::fs::create_dir_all(dir).expect("a directory can be created");
         replace_file(dir, "tls.crt", &certificate.pem());
         replace_file(dir, "tls.key", &key.serialize_pem());
     }
@@ -55,6 +55,6 @@ impl CertificateAuthority {
 /// Replaces a file atomically, so that a running node never reads half of it.
 pub fn replace_file(dir: &Path, name: &str, content: &str) {
     let new = dir.join(format!(".{name}.new"));
-    std::fs::write(&new, content).expect("the folder can be written");
+    std::fs::write(&new, content).expect("the directory can be written");
     std::fs::rename(&new, dir.join(name)).expect("a file can be renamed");
 }

@@ -275,7 +275,7 @@ impl PartitionState {
 fn dump_batches(partition_dir: &Path) -> Vec<Value> {
     let entries = std::fs::read_dir(partition_dir)
         .unwrap_or_else(|why| panic!("{}: {why}", partition_dir.display()));
-    let paths = entries.map(|entry| entry.expect("the folder can be read").path());
+    let paths = entries.map(|entry| entry.expect("the directory can be read").path());
     // Sorted by name, which is the base offset.
     let segments: BTreeMap<_, _> = paths
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))

@@ -19,7 +19,7 @@ impl SmallDisk {
     /// Mounts a file system of this size. Where that is not allowed, reports that the test is
     /// skipped and returns `None`.
     pub fn new(mebibytes: u32) -> Option<Self> {
-        let mount_point = TempDir::new().expect("a temporary folder can be created");
+        let mount_point = TempDir::new().expect("a temporary directory can be created");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "tmpfs"])
             .arg(mount_point.path())
@@ -32,7 +32,7 @@ impl SmallDisk {
         None
     }
 
-    /// A data folder on this disk.
+    /// A data directory on this disk.
     pub fn data_dir(&self) -> PathBuf {
         self.mount_point.path().join("data")
     }

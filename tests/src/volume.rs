@@ -41,7 +41,7 @@ impl Volume {
             return None;
         }
         let volume = Self {
-            mount_point: TempDir::new().expect("a temporary folder can be created"),
+            mount_point: TempDir::new().expect("a temporary directory can be created"),
         };
         volume.run("up", &["--fs", file_system, "--size", "2G"]);
         Some(volume)

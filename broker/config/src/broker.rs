@@ -178,9 +178,9 @@ settings! {
         log_cleanup_policy: Vec<String> = List "log.cleanup.policy", Some("delete"), OneOf(&["compact", "delete"]), ClusterWide,
             "What happens to old segments: `delete`, `compact` or both. Default of `cleanup.policy`.";
         log_dir: Vec<String> = List "log.dir", Some("/tmp/kafka-logs"), Any, ReadOnly,
-            "The data folder. The same as `data_dir`.";
+            "The data directory. The same as `data_dir`.";
         log_dirs: Option<Vec<String>> = List "log.dirs", None, Any, ReadOnly,
-            "The data folder. The same as `data_dir`. Unlike Kafka, Chronik has only one.";
+            "The data directory. The same as `data_dir`. Unlike Kafka, Chronik has only one.";
         log_index_interval_bytes: i32 = Int "log.index.interval.bytes", Some("4096"), AtLeast(0), ClusterWide,
             "Bytes of log between two entries of the offset index.";
         log_message_timestamp_after_max_ms: i64 = Long "log.message.timestamp.after.max.ms", Some("3600000"), AtLeast(0), ClusterWide,

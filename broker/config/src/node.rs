@@ -182,15 +182,15 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "http_tls_dir",
         default: "",
-        documentation: "Folder with `tls.crt` and `tls.key`, which makes the HTTP server use TLS. Changed files are \
+        documentation: "Directory with `tls.crt` and `tls.key`, which makes the HTTP server use TLS. Changed files are \
                         reloaded.",
         synonyms: &[],
     },
     NodeSetting {
         name: "data_dir",
         default: "./data",
-        documentation: "Folder in which the node stores all of its data. In a container the default may also be the \
-                        folder of one of Kafka's images, if that has the node's data or a volume.",
+        documentation: "Directory in which the node stores all of its data. In a container the default may also be the \
+                        directory of one of Kafka's images, if that has the node's data or a volume.",
         synonyms: &["log.dirs", "log.dir"],
     },
     NodeSetting {
@@ -280,7 +280,7 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "tls_dir",
         default: "",
-        documentation: "Folder with `ca.crt`, `tls.crt` and `tls.key`, the credentials for mutual TLS between nodes \
+        documentation: "Directory with `ca.crt`, `tls.crt` and `tls.key`, the credentials for mutual TLS between nodes \
                         (`grpc_addr`, `wal_receiver_addr`). Changed files are reloaded. Without this setting, links \
                         are in plaintext and only connect nodes on the same machine.",
         synonyms: &[],

@@ -84,7 +84,7 @@ struct SourceFile {
     depth: usize,
 }
 
-/// Reads the file of a module and, recursively, those of its child modules, which are in the folder
+/// Reads the file of a module and, recursively, those of its child modules, which are in the directory
 /// `dir`.
 fn read_module(path: PathBuf, dir: &Path, depth: usize, sources: &mut Vec<SourceFile>) {
     let text = std::fs::read_to_string(&path).expect("the sources are readable");

@@ -68,7 +68,7 @@ pub enum Refused {
     #[error("the broker epoch is stale")]
     StaleBrokerEpoch,
     /// Another process runs with this node id.
-    #[error("the node id is in use by another data folder")]
+    #[error("the node id is in use by another data directory")]
     NodeIdInUse,
     /// `AlterPartition`: the proposer is not the leader, or names another leader epoch.
     #[error("the leader epoch is fenced")]
@@ -143,7 +143,7 @@ pub enum Refused {
     #[error("the replicas that would be left are not in sync")]
     NotEnoughInSync,
     /// The Raft group has no such member, or the member has another data directory.
-    #[error("the node is not a member of the metadata plane, or has another data folder")]
+    #[error("the node is not a member of the metadata plane, or has another data directory")]
     UnknownMember,
     #[error("the node is being removed from the metadata plane")]
     MemberLeaving,

@@ -292,7 +292,7 @@ pub async fn rejoin(
                 NextStep::AskLeader(address) => match client.join(&address, vote).await {
                     Ok(JoinAnswer::Admitted(_)) => return Ok(()),
                     Ok(JoinAnswer::NodeIdInUse { address, .. }) => log.warn(&format!(
-                        "another process, with another data folder, takes part as node {} at {address}: stop that one",
+                        "another process, with another data directory, takes part as node {} at {address}: stop that one",
                         local.node
                     )),
                     other => log_retry(&mut log, other, &mut vote),

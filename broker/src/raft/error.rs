@@ -34,7 +34,7 @@ pub enum RaftError {
     /// acknowledgements given since the copy was made are forgotten, so Raft is no longer safe.
     #[error(
         "{path} does not match the cluster: {source}. One of the two is an old copy. To continue with the cluster as it is, \
-         start this node with an empty data folder: it gets its replicas back from the other nodes"
+         start this node with an empty data directory: it gets its replicas back from the other nodes"
     )]
     OldCopy {
         path: PathBuf,

@@ -19,11 +19,11 @@ pub enum InvalidMessage {
     Entries,
     /// The leader believes that this node has entries that it does not have. So this node's data
     /// directory was restored from an old copy.
-    #[error("the folder lacks metadata that this node had acknowledged")]
+    #[error("the directory lacks metadata that this node had acknowledged")]
     MissingAcknowledgedEntries,
     /// The leader lacks entries that this node knows to be committed. So the data directories of a
     /// majority were restored from old copies.
-    #[error("the leader lacks metadata that this folder knows to be committed")]
+    #[error("the leader lacks metadata that this directory knows to be committed")]
     MissingCommittedEntries,
 }
 

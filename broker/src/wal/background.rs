@@ -109,10 +109,10 @@ impl SyncPass {
                     if in_folder
                         .any(|(file, names)| file.name_state().retirements == names.retirements)
                     {
-                        return Err(error).context("sync folder", folder);
+                        return Err(error).context("sync directory", folder);
                     }
                 }
-                other => other.context("sync folder", folder)?,
+                other => other.context("sync directory", folder)?,
             }
         }
         for (file, names) in unsynced_names {

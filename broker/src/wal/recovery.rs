@@ -53,7 +53,7 @@ pub(super) fn recover(
     root: &Path,
     open_files: usize,
 ) -> Result<RecoveredJournal, WalError> {
-    disk.create_dir_all(dir).context("create folder", dir)?;
+    disk.create_dir_all(dir).context("create directory", dir)?;
     let (files, next_file) = journal_files(disk, dir)?;
     let mut scan = JournalScan::default();
     let mut existing = Vec::new();
@@ -80,7 +80,7 @@ pub(super) fn recover(
     // syncing their names. Rounds are written only to files with durable names.
     if existing.iter().any(|(_, _, generation)| *generation == 0) || scan.generations.is_empty() {
         for folder in dir.ancestors().take(4) {
-            disk.sync_dir(folder).context("sync folder", folder)?;
+            disk.sync_dir(folder).context("sync directory", folder)?;
         }
     }
     if !scan.clean && used {
@@ -232,7 +232,7 @@ impl JournalScan {
             {
                 let what = format!(
                     "it ends at round {} and {} begins at round {}; acknowledged appends between them are lost. \
-                     To start without the appends in the journal, move its folder away",
+                     To start without the appends in the journal, move its directory away",
                     before.last_round,
                     generation.path.display(),
                     generation.first_round
@@ -343,7 +343,7 @@ impl ReplayTargets<'_> {
             if let Some(folder) = path.parent() {
                 self.disk
                     .create_dir_all(folder)
-                    .context("create folder", folder)?;
+                    .context("create directory", folder)?;
             }
             let file = self
                 .disk
@@ -385,7 +385,9 @@ impl ReplayTargets<'_> {
             file.sync_data().context("sync", path)?;
         }
         for folder in all_folders(self.paths.iter().map(PathBuf::as_path), self.root) {
-            self.disk.sync_dir(folder).context("sync folder", folder)?;
+            self.disk
+                .sync_dir(folder)
+                .context("sync directory", folder)?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A node: one `chronik start` process with its own ports and data folder.
+//! A node: one `chronik start` process with its own ports and data directory.
 
 mod http;
 mod log;
@@ -70,7 +70,7 @@ impl NodeBuilder {
         self
     }
 
-    /// The data folder. Default: a new temporary one.
+    /// The data directory. Default: a new temporary one.
     #[must_use]
     pub fn data_dir(mut self, path: &Path) -> Self {
         self.data_dir = Some(path.to_owned());
@@ -86,7 +86,7 @@ impl NodeBuilder {
 
     /// Creates the node without starting it.
     pub fn build(self) -> Node {
-        let temp_dir = TempDir::new().expect("a temporary folder can be created");
+        let temp_dir = TempDir::new().expect("a temporary directory can be created");
         let data_dir = self
             .data_dir
             .clone()

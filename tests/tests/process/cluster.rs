@@ -125,7 +125,7 @@ async fn a_node_whose_data_folder_was_deleted_joins_again_and_votes() {
     block_in_place(|| {
         cluster.wait_until_in_sync(0, TOPIC);
         cluster[2].kill();
-        std::fs::remove_dir_all(cluster[2].data_dir()).expect("the folder belongs to the test");
+        std::fs::remove_dir_all(cluster[2].data_dir()).expect("the directory belongs to the test");
         cluster[2].start();
         cluster.wait_until_in_sync(2, TOPIC);
         // Without the vote of node 2 there would be no majority now.
@@ -168,7 +168,7 @@ async fn a_suspended_node_is_fenced_and_comes_back() {
 #[test]
 fn a_second_process_with_the_id_of_a_running_node_is_refused() {
     let cluster = Cluster::start(3, &[]);
-    let data_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let data_dir = tempfile::tempdir().expect("a temporary directory can be created");
     let data_dir = data_dir.path().to_string_lossy();
     let voters = cluster[1].setting("initial_voters");
     let settings = [

@@ -550,7 +550,7 @@ fn usage_errors_exit_with_code_2_and_help_with_code_0() {
 
 #[test]
 fn manual_pages_are_written_for_all_commands() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let pages = folder.path().join("man1");
     let write_to = |path: &Path| run_chronik(&["man", path.to_str().expect("a UTF-8 path")]);
     write_to(&pages).expect_success();

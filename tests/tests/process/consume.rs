@@ -122,7 +122,7 @@ fn a_record_that_was_written_in_part_is_not_committed_and_those_before_it_are() 
     let node = Node::start_with(&[NO_REBALANCE_DELAY]);
     let all = numbered_lines(100_000);
     node.produce("t", &all);
-    let temp_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let temp_dir = tempfile::tempdir().expect("a temporary directory can be created");
     let path = temp_dir.path().join("output");
     let mut committed = 0;
     for options in [&[][..], &["--format", "%o\t%v"], &["--output", "json"]] {

@@ -118,7 +118,7 @@ fn assert_refused(dev: &mut Command, message_parts: &[&str]) {
 
 #[test]
 fn a_second_cluster_with_the_same_ports_or_folder_is_refused() {
-    let temp_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let temp_dir = tempfile::tempdir().expect("a temporary directory can be created");
     let first_dir = temp_dir.path().join("first");
     let second_dir = temp_dir.path().join("second");
     let port = free_base_port();
@@ -136,7 +136,7 @@ fn a_second_cluster_with_the_same_ports_or_folder_is_refused() {
 
 #[test]
 fn settings_of_single_nodes_and_a_wrong_node_count_are_refused() {
-    let data_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let data_dir = tempfile::tempdir().expect("a temporary directory can be created");
     for setting in ["node_id=1", "seeds=localhost:1", "data_dir=/elsewhere"] {
         let (name, _) = setting.split_once('=').expect("a setting has a name");
         assert_refused(
@@ -146,7 +146,7 @@ fn settings_of_single_nodes_and_a_wrong_node_count_are_refused() {
     }
     for node in ["0", "1", "2"] {
         let node_dir = data_dir.path().join(node).join("data");
-        std::fs::create_dir_all(node_dir).expect("a folder can be created");
+        std::fs::create_dir_all(node_dir).expect("a directory can be created");
     }
     assert_refused(
         &mut dev_command(1, data_dir.path(), free_base_port()),
@@ -156,7 +156,7 @@ fn settings_of_single_nodes_and_a_wrong_node_count_are_refused() {
 
 #[test]
 fn a_node_is_restarted_each_time_it_is_killed() {
-    let data_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let data_dir = tempfile::tempdir().expect("a temporary directory can be created");
     let cluster = DevCluster::start(data_dir.path(), free_base_port());
     let mut killed = None;
     for _ in 0..4 {
@@ -169,10 +169,10 @@ fn a_node_is_restarted_each_time_it_is_killed() {
 }
 
 /// `chronik dev` can't stop its nodes when it is killed. They have to notice it, so that the next
-/// cluster can use their ports and their folders.
+/// cluster can use their ports and their directories.
 #[test]
 fn nodes_shut_down_cleanly_when_chronik_dev_is_killed() {
-    let data_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let data_dir = tempfile::tempdir().expect("a temporary directory can be created");
     let port = free_base_port();
     let mut cluster = DevCluster::start(data_dir.path(), port);
     cluster.process.kill().expect("the cluster is our child");
@@ -184,7 +184,7 @@ fn nodes_shut_down_cleanly_when_chronik_dev_is_killed() {
 
 #[test]
 fn each_signal_to_stop_ends_it_cleanly_also_while_it_starts() {
-    let data_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let data_dir = tempfile::tempdir().expect("a temporary directory can be created");
     for signal in ["HUP", "INT", "TERM"] {
         let mut dev = dev_command(1, data_dir.path(), free_base_port())
             .stderr(Stdio::piped())
@@ -211,7 +211,7 @@ fn the_cluster_version_of_earlier_data_is_raised() {
     let Some(earlier) = earlier_binary() else {
         return;
     };
-    let data_dir = tempfile::tempdir().expect("a temporary folder can be created");
+    let data_dir = tempfile::tempdir().expect("a temporary directory can be created");
     let port = free_base_port();
     let admin = format!("127.0.0.1:{}", port + 299);
     for (binary, version) in [(earlier, 1), (chronik_binary(), 2)] {

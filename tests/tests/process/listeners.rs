@@ -218,7 +218,7 @@ fn renewed_certificates_are_used_for_new_connections() {
     });
 }
 
-/// A node that requires client certificates, and has its files in a folder.
+/// A node that requires client certificates, and has its files in a directory.
 struct MutualTls {
     dir: TempDir,
     authority: CertificateAuthority,

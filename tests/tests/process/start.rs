@@ -1,4 +1,4 @@
-//! Starting and stopping a single node: which settings and folders are refused, what survives a
+//! Starting and stopping a single node: which settings and directories are refused, what survives a
 //! restart, and what the HTTP port shows.
 
 use std::io::Write;
@@ -10,7 +10,7 @@ use chronik_tests::raw_connection::{
 };
 use chronik_tests::{CommandOutput, Node, NodeBuilder, run_chronik};
 
-/// Runs `chronik start` in this folder, for a start that is refused.
+/// Runs `chronik start` in this directory, for a start that is refused.
 fn start_in(data_dir: &Path, options: &[&str]) -> CommandOutput {
     let data_dir = data_dir.to_str().unwrap();
     let start = ["start", "--data-dir", data_dir];
@@ -126,7 +126,7 @@ fn a_port_in_use_is_refused_with_its_setting_and_no_folder_is_created() {
         let refused = start_in(&data_dir, &["--set", &format!("{setting}={used_address}")]);
         assert_refused(&refused, &used_address);
         assert_refused(&refused, setting);
-        assert!(!data_dir.exists(), "{setting}: the folder was created");
+        assert!(!data_dir.exists(), "{setting}: the directory was created");
     }
 }
 

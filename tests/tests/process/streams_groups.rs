@@ -21,7 +21,7 @@ fn an_application_grows_and_shrinks_after_its_coordinator_was_killed() {
         ("group.streams.heartbeat.interval.ms", "200"),
     ];
     let mut cluster = Cluster::start(3, &settings);
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let path = folder.path().to_str().expect("the path is UTF-8");
     let mut application = JavaProgram::start("StreamsGroup", &[&cluster.bootstrap(), path]);
     let mut wait_for_step = |step: &str| {
@@ -43,7 +43,7 @@ fn an_application_grows_and_shrinks_after_its_coordinator_was_killed() {
     cluster.wait_until_in_sync(0, OFFSETS_TOPIC);
     let coordinator = cluster.partition_leader(0, OFFSETS_TOPIC, 0);
     cluster[coordinator].kill();
-    std::fs::write(folder.path().join("go on"), "").expect("the folder is writable");
+    std::fs::write(folder.path().join("go on"), "").expect("the directory is writable");
     wait_for_step("two on 3 instances");
     wait_for_step("two on 2 instances");
     wait_for_step("committed offsets");

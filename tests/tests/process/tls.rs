@@ -23,7 +23,7 @@ struct Credentials {
 impl Credentials {
     fn issue(authority: &CertificateAuthority) -> Self {
         let credentials = Self {
-            temp_dir: TempDir::new().expect("a temporary folder can be created"),
+            temp_dir: TempDir::new().expect("a temporary directory can be created"),
         };
         let trusted = authority.pem();
         for id in 0..3 {
@@ -58,7 +58,7 @@ fn operator_uri() -> String {
     format!("chronik://{CLUSTER_ID}/operator")
 }
 
-/// Runs `chronik cluster nodes` with the credentials in this folder.
+/// Runs `chronik cluster nodes` with the credentials in this directory.
 fn list_nodes(cluster: &Cluster, tls_dir: &Path) -> CommandOutput {
     let tls_dir = tls_dir.to_string_lossy();
     cluster.administer(&["nodes", "--output", "json", "--tls-dir", &tls_dir])
@@ -86,7 +86,7 @@ async fn a_cluster_under_tls_accepts_only_certificates_of_its_authority_and_its_
         let without_certificate = cluster.administer(&["nodes"]);
         assert_eq!(without_certificate.code, 1, "{without_certificate:?}");
 
-        let temp_dir = TempDir::new().expect("a temporary folder can be created");
+        let temp_dir = TempDir::new().expect("a temporary directory can be created");
         let tls_dir = temp_dir.path().join("other-authority");
         CertificateAuthority::new().issue(&tls_dir, &operator_uri(), &authority.pem());
         let refused = list_nodes(&cluster, &tls_dir);
@@ -157,7 +157,7 @@ fn the_admin_service_refuses_the_certificate_of_another_node() {
 #[test]
 fn a_node_with_the_certificate_of_another_node_does_not_start() {
     let credentials = Credentials::issue(&CertificateAuthority::new());
-    let temp_dir = TempDir::new().expect("a temporary folder can be created");
+    let temp_dir = TempDir::new().expect("a temporary directory can be created");
     let data_dir = temp_dir.path().join("data").to_string_lossy().into_owned();
     let tls_dir = format!("tls_dir={}", credentials.node_dir(2).display());
     let cluster_id = format!("cluster_id={CLUSTER_ID}");

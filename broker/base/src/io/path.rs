@@ -3,7 +3,7 @@
 
 /// The reason for an error whose path must not be shown.
 const IS_CONTENT: &str =
-    "it must be the path of a file or folder, but it looks like a file's content";
+    "it must be the path of a file or directory, but it looks like a file's content";
 
 /// Fails if `text` is rather a file's content than a path. The error does not quote it.
 pub fn check(text: &str) -> Result<(), &'static str> {

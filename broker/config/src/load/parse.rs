@@ -83,14 +83,14 @@ pub(super) fn cluster_id(text: &str) -> Result<String, String> {
 
 pub(super) fn data_dir(text: &str) -> Result<PathBuf, String> {
     if text.contains(',') {
-        return Err("must be one folder, because Chronik has one data folder".to_owned());
+        return Err("must be one directory, because Chronik has one data directory".to_owned());
     }
     folder(text)
 }
 
 pub(super) fn folder(text: &str) -> Result<PathBuf, String> {
     if text.is_empty() {
-        Err("must be the path of a folder".to_owned())
+        Err("must be the path of a directory".to_owned())
     } else {
         Ok(PathBuf::from(text))
     }

@@ -14,7 +14,7 @@ pub(super) fn load_from(
     environment: &[(&str, &str)],
     command_line: &[(&str, &str)],
 ) -> Result<NodeConfig, ConfigError> {
-    let folder = tempfile::tempdir().expect("a temp folder");
+    let folder = tempfile::tempdir().expect("a temp directory");
     let file = folder.path().join("chronik.yaml");
     std::fs::write(&file, yaml).expect("a temp file");
     load(Some(&file), pairs(environment), pairs(command_line))

@@ -67,7 +67,7 @@ fn disk_space(folder: &Path) -> (i64, i64) {
             (bytes(found.f_blocks), bytes(found.f_bavail))
         }
         Err(error) => {
-            tracing::warn!(folder = %folder.display(), %error, "failed to read the disk space of the data folder");
+            tracing::warn!(folder = %folder.display(), %error, "failed to read the disk space of the data directory");
             (UNKNOWN, UNKNOWN)
         }
     }

@@ -118,7 +118,7 @@ enum IdentityError {
     #[error("the request's {0} is malformed")]
     Malformed(&'static str),
     #[error(
-        "node {0} is a member of the metadata plane with another data folder; stop the process that uses the wrong one"
+        "node {0} is a member of the metadata plane with another data directory; stop the process that uses the wrong one"
     )]
     OtherDirectory(NodeId),
 }
@@ -307,7 +307,7 @@ mod tests {
             (
                 certificate("c", Some(1)),
                 wiped,
-                "node 1 is a member of the metadata plane with another data folder; stop the process that uses the wrong one",
+                "node 1 is a member of the metadata plane with another data directory; stop the process that uses the wrong one",
             ),
         ] {
             assert_eq!(

@@ -18,7 +18,7 @@ impl AdminService {
         let directory = match &request.directory {
             Some(text) => Uuid::parse_str(text).map_err(|why| {
                 Status::invalid_argument(format!(
-                    "{attempt}: {text} is not the UUID of a data folder: {why}"
+                    "{attempt}: {text} is not the UUID of a data directory: {why}"
                 ))
             })?,
             None => self.directory_of(&attempt, node)?,

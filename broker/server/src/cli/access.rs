@@ -20,7 +20,7 @@ pub(super) struct AccessArgs {
     #[arg(long, global = true, value_name = "HOST:PORT[,…]", value_parser = parse_addresses)]
     #[expect(clippy::option_option, reason = "the flag's value is optional")]
     admin: Option<Option<String>>,
-    /// With --admin: folder with ca.crt, tls.crt and tls.key of a node or an operator; required if
+    /// With --admin: directory with ca.crt, tls.crt and tls.key of a node or an operator; required if
     /// the nodes use TLS between them
     #[arg(
         long,

@@ -26,16 +26,16 @@ const BROKER_FILES: [&str; 3] = [CA_FILE, "tls.crt", "tls.key"];
 
 #[derive(Debug, Args)]
 pub(super) struct CertificateArgs {
-    /// Source folder with ca.crt, and with NAME.crt and NAME.key for each node
+    /// Source directory with ca.crt, and with NAME.crt and NAME.key for each node
     #[arg(long, value_name = "DIR", required_unless_present = "check")]
     from: Option<PathBuf>,
-    /// Name of the node in the source folder
+    /// Name of the node in the source directory
     #[arg(long, value_name = "NAME", required_unless_present = "check")]
     name: Option<String>,
-    /// Target folder for ca.crt, tls.crt and tls.key
+    /// Target directory for ca.crt, tls.crt and tls.key
     #[arg(long, value_name = "DIR")]
     into: PathBuf,
-    /// Only check whether the target folder has these files: exit code 0 or 1
+    /// Only check whether the target directory has these files: exit code 0 or 1
     #[arg(long, conflicts_with_all = ["from", "name"])]
     check: bool,
 }
@@ -143,11 +143,11 @@ mod tests {
     use super::*;
 
     fn folders() -> (tempfile::TempDir, PathBuf, PathBuf) {
-        let root = tempfile::tempdir().expect("a temporary folder");
+        let root = tempfile::tempdir().expect("a temporary directory");
         let (from, into) = (root.path().join("from"), root.path().join("into"));
         fs::create_dir(&from)
             .and_then(|()| fs::create_dir(&into))
-            .expect("folders");
+            .expect("directories");
         for (file, content) in [
             (CA_FILE, "ca"),
             ("a-0.crt", "c0"),
@@ -162,7 +162,7 @@ mod tests {
 
     fn files(folder: &Path) -> Vec<(String, String)> {
         let mut files: Vec<_> = fs::read_dir(folder)
-            .expect("a folder")
+            .expect("a directory")
             .map(|entry| {
                 let path = entry.expect("an entry").path();
                 let name = path

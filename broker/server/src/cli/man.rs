@@ -11,7 +11,7 @@ use super::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct ManArgs {
-    /// Target folder; it is created if it doesn't exist
+    /// Target directory; it is created if it doesn't exist
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }

@@ -83,7 +83,7 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     /// Print the contents of segment, index and journal files
     Dump(dump::DumpArgs),
-    /// Copy one node's certificate out of a shared folder, and keep the copy up to date (on
+    /// Copy one node's certificate out of a shared directory, and keep the copy up to date (on
     /// Kubernetes, a container beside each node runs this)
     Certificate(certificate::CertificateArgs),
     /// Measure the throughput and latency of a cluster
@@ -92,7 +92,7 @@ enum Command {
     /// Print a shell completion script
     #[command(after_help = "To enable completion in bash: source <(chronik completions bash)")]
     Completions(completions::CompletionsArgs),
-    /// Write the manual pages of all commands to a folder
+    /// Write the manual pages of all commands to a directory
     #[command(after_help = "To read one: man -l DIR/chronik.1")]
     Man(man::ManArgs),
     /// Print the version

@@ -44,7 +44,7 @@ pub(super) struct StartArgs {
     /// Address to listen on for health checks and metrics (default: 0.0.0.0:9491)
     #[arg(long, value_name = "HOST:PORT")]
     http_addr: Option<String>,
-    /// Data folder (default: ./data)
+    /// Data directory (default: ./data)
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
     /// Id of the node in its cluster (default: 0)

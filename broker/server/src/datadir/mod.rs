@@ -34,19 +34,19 @@ pub(crate) const META: &str = "__meta";
 /// Why a data directory can't be used. Each message is one line with the path of the directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    #[error("the data folder {0} is in use by another process")]
+    #[error("the data directory {0} is in use by another process")]
     InUse(PathBuf),
     #[error(
-        "the data folder {path} has format {found}, written by a newer version; this one reads up to {FORMAT_VERSION}"
+        "the data directory {path} has format {found}, written by a newer version; this one reads up to {FORMAT_VERSION}"
     )]
     NewerFormat { path: PathBuf, found: u32 },
-    #[error("the data folder {path} belongs to node {found}, not to node {given}")]
+    #[error("the data directory {path} belongs to node {found}, not to node {given}")]
     OtherNode {
         path: PathBuf,
         found: NodeId,
         given: NodeId,
     },
-    #[error("the data folder {path} belongs to cluster {found}, not to cluster {given}")]
+    #[error("the data directory {path} belongs to cluster {found}, not to cluster {given}")]
     OtherCluster {
         path: PathBuf,
         found: String,
@@ -54,12 +54,12 @@ pub enum DataDirError {
     },
     /// The directory contains data, but `node.json` is missing.
     #[error(
-        "the data folder {0} holds data but no node.json: the file was lost, or this is not a data folder"
+        "the data directory {0} holds data but no node.json: the file was lost, or this is not a data directory"
     )]
     NoIdentity(PathBuf),
     /// The node was part of a cluster, but the directory contains no metadata.
     #[error(
-        "the data folder {0} holds no metadata, but its node was part of a cluster: the data was lost or is not mounted"
+        "the data directory {0} holds no metadata, but its node was part of a cluster: the data was lost or is not mounted"
     )]
     NoMetadata(PathBuf),
     /// A file in the directory is damaged.
@@ -360,7 +360,7 @@ impl Drop for DataDir {
         if self.identity_state == IdentityState::NewFolder
             && let Err(why) = self.remove_unused()
         {
-            tracing::warn!(%why, "failed to remove an unused data folder");
+            tracing::warn!(%why, "failed to remove an unused data directory");
         }
     }
 }
@@ -406,7 +406,7 @@ mod tests {
     }
 
     fn refusal(result: Result<DataDir, DataDirError>) -> String {
-        result.err().expect("the folder is refused").to_string()
+        result.err().expect("the directory is refused").to_string()
     }
 
     fn form(disk: &SimDisk) -> DataDir {
@@ -414,7 +414,7 @@ mod tests {
     }
 
     fn form_as(disk: &SimDisk, cluster_id: Option<&str>) -> DataDir {
-        let mut dir = used_as(disk, cluster_id).expect("a new folder");
+        let mut dir = used_as(disk, cluster_id).expect("a new directory");
         disk.create_dir_all(&dir.meta_dir()).expect("no faults");
         replace(disk, &dir.meta_dir(), "log", b"metadata").expect("no faults");
         dir.set_formed().expect("no faults");
@@ -424,12 +424,12 @@ mod tests {
     #[test]
     fn the_identity_is_born_once_and_survives_a_power_loss() {
         let disk = SimDisk::new();
-        let dir = used(&disk).expect("a new folder");
+        let dir = used(&disk).expect("a new directory");
         let born = dir.identity().clone();
         assert_eq!(born.cluster_id.len(), 22, "as Kafka writes UUIDs");
         drop(dir);
         let disk = disk.crash(1);
-        let dir = open(&disk).expect("the same folder");
+        let dir = open(&disk).expect("the same directory");
         assert_eq!(*dir.identity(), born);
         assert!(!dir.is_formed());
     }
@@ -437,10 +437,10 @@ mod tests {
     #[test]
     fn a_folder_in_use_is_refused() {
         let disk = SimDisk::new();
-        let dir = open(&disk).expect("a new folder");
+        let dir = open(&disk).expect("a new directory");
         assert_eq!(
             refusal(open(&disk)),
-            "the data folder /srv/data is in use by another process"
+            "the data directory /srv/data is in use by another process"
         );
         drop(dir);
         open(&disk).expect("free again");
@@ -471,7 +471,7 @@ mod tests {
     #[test]
     fn a_newer_format_is_refused_whatever_else_it_holds() {
         let disk = SimDisk::new();
-        drop(used(&disk).expect("a new folder"));
+        drop(used(&disk).expect("a new directory"));
         replace(
             &disk,
             path(),
@@ -479,7 +479,7 @@ mod tests {
             br#"{"format_version": 5, "anything": []}"#,
         )
         .expect("no faults");
-        let text = "the data folder /srv/data has format 5, written by a newer version; this one reads up to 4";
+        let text = "the data directory /srv/data has format 5, written by a newer version; this one reads up to 4";
         assert_eq!(refusal(open(&disk)), text);
     }
 
@@ -487,7 +487,7 @@ mod tests {
     fn a_folder_that_was_never_part_of_a_cluster_takes_the_ids_that_are_given() {
         let disk = SimDisk::new();
         let directory = used_as(&disk, Some("bleu"))
-            .expect("a new folder")
+            .expect("a new directory")
             .identity()
             .directory;
         let mut dir =
@@ -512,9 +512,9 @@ mod tests {
     fn a_folder_of_another_node_or_cluster_is_refused() {
         let disk = SimDisk::new();
         drop(form_as(&disk, Some("blue")));
-        let text = "the data folder /srv/data belongs to node 3, not to node 4";
+        let text = "the data directory /srv/data belongs to node 3, not to node 4";
         assert_eq!(refusal(open_as(&disk, NodeId::new(4), None)), text);
-        let text = "the data folder /srv/data belongs to cluster blue, not to cluster green";
+        let text = "the data directory /srv/data belongs to cluster blue, not to cluster green";
         assert_eq!(refusal(open_as(&disk, NODE, Some("green"))), text);
         open_as(&disk, NODE, Some("blue")).expect("its own");
     }
@@ -542,7 +542,7 @@ mod tests {
     #[test]
     fn a_clean_shutdown_counts_for_one_start() {
         let disk = SimDisk::new();
-        let dir = used(&disk).expect("a new folder");
+        let dir = used(&disk).expect("a new directory");
         assert_eq!(dir.clean_shutdown(), None);
         dir.set_clean_shutdown(BrokerEpoch::new(17))
             .expect("no faults");
@@ -565,7 +565,7 @@ mod tests {
     #[test]
     fn what_was_acknowledged_unflushed_may_be_lost_whatever_the_next_run_does() {
         let disk = SimDisk::new();
-        let mut dir = open(&disk).expect("a new folder");
+        let mut dir = open(&disk).expect("a new directory");
         dir.begin_use(Durability::Os).expect("no faults");
         assert!(!dir.acked_may_be_lost(), "there was nothing before");
         drop(dir);
@@ -585,7 +585,7 @@ mod tests {
     #[test]
     fn a_clean_stop_loses_nothing_that_was_acknowledged() {
         let disk = SimDisk::new();
-        let mut dir = open(&disk).expect("a new folder");
+        let mut dir = open(&disk).expect("a new directory");
         dir.begin_use(Durability::Os).expect("no faults");
         dir.set_clean_shutdown(BrokerEpoch::new(17))
             .expect("no faults");
@@ -599,7 +599,7 @@ mod tests {
     fn a_start_that_fails_before_it_changes_anything_leaves_the_mark() {
         let disk = SimDisk::new();
         used(&disk)
-            .expect("a new folder")
+            .expect("a new directory")
             .set_clean_shutdown(BrokerEpoch::new(17))
             .expect("no faults");
         drop(open(&disk).expect("its own"));
@@ -616,7 +616,7 @@ mod tests {
             disk.crash_at(point);
             let finished = used(&disk).is_ok();
             for seed in 0..8 {
-                used(&disk.crash(seed)).expect("whatever was written, the folder starts");
+                used(&disk.crash(seed)).expect("whatever was written, the directory starts");
             }
             if finished {
                 assert!(point > 10, "the crash points were passed");
@@ -628,10 +628,10 @@ mod tests {
     #[test]
     fn a_start_that_fails_before_it_uses_the_folder_leaves_none_that_it_made() {
         let disk = SimDisk::new();
-        drop(open(&disk).expect("a new folder"));
+        drop(open(&disk).expect("a new directory"));
         assert!(!disk.exists(path()).expect("no faults"), "nothing is left");
         disk.create_dir_all(path()).expect("no faults");
-        drop(open(&disk).expect("an empty folder"));
+        drop(open(&disk).expect("an empty directory"));
         assert!(
             disk.exists(path()).expect("no faults"),
             "it was there before"
@@ -640,7 +640,7 @@ mod tests {
             !disk.exists(&path().join(IDENTITY_FILE)).expect("no faults"),
             "and is anybody's"
         );
-        drop(used(&disk).expect("an empty folder"));
+        drop(used(&disk).expect("an empty directory"));
         assert!(
             disk.exists(&path().join(IDENTITY_FILE)).expect("no faults"),
             "now it is this node's"
@@ -650,7 +650,7 @@ mod tests {
     #[test]
     fn a_refused_start_removes_nothing_of_the_folder_that_another_uses() {
         let disk = SimDisk::new();
-        let _used = open(&disk).expect("a new folder");
+        let _used = open(&disk).expect("a new directory");
         assert!(matches!(open(&disk), Err(DataDirError::InUse(_))));
         assert!(disk.exists(&path().join(LOCK_FILE)).expect("no faults"));
     }

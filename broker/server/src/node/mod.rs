@@ -244,7 +244,7 @@ impl Planes {
             settings.clone(),
         );
         let mut replica_tasks = TaskGroup::new();
-        replica_tasks.spawn("raise the format of the data folder", |stop| {
+        replica_tasks.spawn("raise the format of the data directory", |stop| {
             upgrade::raise_data_format(
                 io.disk.clone(),
                 dir.path().to_owned(),

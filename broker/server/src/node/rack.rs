@@ -77,7 +77,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_rack_file_contains_one_line_or_white_space() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let file = folder.path().join("rack");
         let started = Instant::now();
         for (text, rack) in [
@@ -96,14 +96,14 @@ mod tests {
         }
         assert!(
             await_rack_file(folder.path()).await.is_err(),
-            "a folder cannot be read"
+            "a directory cannot be read"
         );
         assert_eq!(started.elapsed(), Duration::ZERO, "nothing was waited for");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_rack_that_comes_late_is_waited_for() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let file = folder.path().join("rack");
         let late = async {
             tokio::time::sleep(TIMEOUT / 2).await;
@@ -117,7 +117,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_rack_that_never_comes_does_not_keep_the_node_from_starting() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let file = folder.path().join("rack");
         for text in [None, Some("")] {
             if let Some(text) = text {

@@ -68,7 +68,7 @@ pub(super) async fn raise_data_format(
             Err(DataDirError::Io { source, .. })
                 if is_full_error(&source) || is_out_of_descriptors(&source) =>
             {
-                tracing::warn!(error = %source, "could not write the format of the data folder; retrying");
+                tracing::warn!(error = %source, "could not write the format of the data directory; retrying");
                 let pause = stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY));
                 if pause.await.is_none() {
                     return Ok(());

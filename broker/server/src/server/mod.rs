@@ -360,8 +360,8 @@ mod tests {
         let start = tokio::time::Instant::now();
         let (result, attempts) = open_when_in_use_for(u32::MAX).await;
         assert_eq!(
-            result.expect_err("the folder stays in use").to_string(),
-            "the data folder d is in use by another process"
+            result.expect_err("the directory stays in use").to_string(),
+            "the data directory d is in use by another process"
         );
         assert!(
             attempts > 10

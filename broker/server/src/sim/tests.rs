@@ -72,7 +72,7 @@ const RECORDED_SEEDS: [(u64, ScenarioVersion, &str); 16] = [
     (
         7_007_426,
         Scenario::from_seed_v3,
-        "a full disk rejected the first records of a log, and the node failed because the folder of the log was missing",
+        "a full disk rejected the first records of a log, and the node failed because the directory of the log was missing",
     ),
     (
         8_001_467,

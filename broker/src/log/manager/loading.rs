@@ -130,7 +130,7 @@ fn open_log(
                 "it has records, but no partition.json",
             )?;
         } else {
-            tracing::info!(folder = %path.display(), "an empty folder without partition.json is removed");
+            tracing::info!(folder = %path.display(), "an empty directory without partition.json is removed");
             disk.remove_dir_all(path)
                 .map_err(LogError::io("removing", path))?;
         }

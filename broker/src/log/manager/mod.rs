@@ -211,7 +211,7 @@ impl LogManager {
             }
             self.close_and_remove(
                 &id,
-                Removal::Stray("the partition was removed from this node, but its folder could not be moved then"),
+                Removal::Stray("the partition was removed from this node, but its directory could not be moved then"),
             )?;
         }
         let folder = self.partition_folder(topic, id.partition)?;
@@ -220,7 +220,7 @@ impl LogManager {
         if let Some(other) = other {
             self.close_and_remove(
                 &other,
-                Removal::Stray("another topic with the same name needs the folder"),
+                Removal::Stray("another topic with the same name needs the directory"),
             )?;
         }
         self.context
@@ -338,7 +338,7 @@ impl LogManager {
         let folder = log.folder();
         let parent = folder
             .parent()
-            .expect("a partition's folder is in its topic's");
+            .expect("a partition's directory is in its topic's");
         let renamed = deleted_folder_name(disk, parent, log.id().partition)?;
         disk.rename(folder, &renamed)
             .map_err(LogError::io("renaming", folder))?;

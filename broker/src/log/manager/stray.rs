@@ -39,12 +39,12 @@ impl StrayFolder<'_> {
         let old_parent = self
             .path
             .parent()
-            .expect("a partition's folder is in its topic's");
+            .expect("a partition's directory is in its topic's");
         for changed in [&new_parent, old_parent] {
             disk.sync_dir(changed)
                 .map_err(LogError::io("syncing", changed))?;
         }
-        tracing::warn!(folder = %self.path.display(), moved_to = %new_path.display(), why, "a stray folder was moved aside");
+        tracing::warn!(folder = %self.path.display(), moved_to = %new_path.display(), why, "a stray directory was moved aside");
         Ok(())
     }
 

@@ -238,7 +238,7 @@ fn a_checkpoint_taken_before_a_deletion_says_nothing_of_the_log() {
     node.manager.delete(&id(1, 0)).expect("deleted");
     assert!(
         !log.store_capture(capture, false)
-            .expect("the folder is not looked for")
+            .expect("the directory is not looked for")
     );
     assert!(
         node.manager

@@ -100,7 +100,7 @@ fn topics_that_differ_in_case_never_share_a_folder() {
     node.log(small_segments());
     create(&node, "Topic", id(2, 0)).expect("this file system tells them apart");
 
-    // With this folder, the disk looks like one that ignores case.
+    // With this directory, the disk looks like one that ignores case.
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("data/WAL")).expect("made");
     let node = Node::start(disk);
@@ -111,8 +111,11 @@ fn topics_that_differ_in_case_never_share_a_folder() {
     assert_eq!(values(&log), ["kept"]);
     create(&node, "other", id(3, 0)).expect("its name is free");
     node.manager.delete(&id(1, 0)).expect("deleted");
-    assert!(is_refused(&node, "Topic"), "the old folder is still there");
-    create(&node, "topic", id(4, 0)).expect("it has the folder's spelling");
+    assert!(
+        is_refused(&node, "Topic"),
+        "the old directory is still there"
+    );
+    create(&node, "topic", id(4, 0)).expect("it has the directory's spelling");
 }
 
 #[test]
@@ -394,7 +397,7 @@ impl Disk for SlowDisk {
     }
 
     fn create_dir_all(&self, _: &Path) -> io::Result<()> {
-        unreachable!("an index has its folder")
+        unreachable!("an index has its directory")
     }
 
     fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {

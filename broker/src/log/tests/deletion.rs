@@ -17,7 +17,7 @@ fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {
     let next = node
         .manager
         .open_or_create("topic", id(2, 0), Arc::new(small_segments()))
-        .expect("made in the same folder");
+        .expect("made in the same directory");
     append_flushed(&node, &next, batch(&["new"]));
     let before = node.disk.list(folder()).expect("listed");
     assert!(
@@ -27,7 +27,7 @@ fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {
     assert_eq!(
         node.disk.list(folder()).expect("listed"),
         before,
-        "nor into another log's folder"
+        "nor into another log's directory"
     );
     log.truncate_to(offset(0)).expect("nothing to cut");
     assert_eq!(values(&next), ["new"]);

@@ -441,7 +441,7 @@ fn rule_14_a_restarted_broker_never_resumes_a_leader_epoch() {
     let mut cluster = orders(1);
     let before = cluster.partition("orders");
     let Outcome::Registered(epoch) = cluster.register(node(0), false) else {
-        panic!("the same data folder")
+        panic!("the same data directory")
     };
     let after = cluster.partition("orders");
     assert_eq!(after.leader, before.leader);

@@ -122,7 +122,7 @@ impl RaftNode {
         tracing::warn!(
             node,
             address,
-            "a node came back with another data folder: removing its old member"
+            "a node came back with another data directory: removing its old member"
         );
         Ok(JoinDecision::OldMemberLeaving {
             was_voter: member.target == TargetRole::Voter,

@@ -45,10 +45,10 @@ pub enum PeerRefusal {
     Certificate(NodeId),
     /// The request was meant for another process than the one at this address.
     #[error(
-        "the request names another node id or data folder than those of this process, node {0}"
+        "the request names another node id or data directory than those of this process, node {0}"
     )]
     WrongAddress(NodeId),
-    #[error("node {0} is not a member of the metadata plane with that data folder")]
+    #[error("node {0} is not a member of the metadata plane with that data directory")]
     NotAMember(NodeId),
 }
 

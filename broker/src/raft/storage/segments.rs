@@ -20,7 +20,7 @@ use crate::raft::error::RaftError;
 
 const EXTENSION: &str = ".log";
 /// What an operator can do about a damaged log.
-const REMEDY: &str = "nothing was changed: restore the folder from a back-up";
+const REMEDY: &str = "nothing was changed: restore the directory from a backup";
 
 /// The segments of one directory.
 pub struct LogSegments {

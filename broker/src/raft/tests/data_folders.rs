@@ -113,7 +113,7 @@ async fn a_voter_with_an_old_copy_of_its_folder_ends_and_says_why() {
     let why = failed.expect("in time").expect("the node runs").clone();
     assert!(
         why.as_ref()
-            .is_some_and(|why| why.contains("old copy") && why.contains("empty data folder")),
+            .is_some_and(|why| why.contains("old copy") && why.contains("empty data directory")),
         "{why:?}"
     );
 }

@@ -291,7 +291,7 @@ impl Cluster {
             acked_may_be_lost: false,
         };
         let Outcome::Registered(epoch) = self.command(command) else {
-            unreachable!("the same folder, or fenced")
+            unreachable!("the same directory, or fenced")
         };
         self.members[member].restart(epoch);
         // A node applies no image before the one with its registration.

@@ -376,7 +376,7 @@ fn rule_3_a_member_of_the_isr_whose_records_are_all_deleted_keeps_its_end() {
             cluster.members[2].maintain();
             cluster.crash(2, Some(1));
             cluster.restart(2, false);
-            assert_eq!(cluster.isr(), [1, 2], "its data folder is the same");
+            assert_eq!(cluster.isr(), [1, 2], "its data directory is the same");
         }
         run_and_check_end(&mut cluster, 5);
         cluster.crash(1, None);

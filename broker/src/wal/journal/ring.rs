@@ -83,7 +83,9 @@ pub(crate) fn create_zeroed(
     bytes: u64,
     min_free_bytes: u64,
 ) -> io::Result<bool> {
-    let dir = path.parent().expect("a file of the journal is in a folder");
+    let dir = path
+        .parent()
+        .expect("a file of the journal is in a directory");
     if disk.free_bytes(dir)? < bytes.saturating_add(min_free_bytes) {
         return Ok(false);
     }
@@ -358,7 +360,8 @@ mod tests {
         let path = dir.join(file_name(1));
         let prepared = |failing_sync: Option<u64>| {
             let disk = SimDisk::new();
-            disk.create_dir_all(dir).expect("a new disk takes a folder");
+            disk.create_dir_all(dir)
+                .expect("a new disk takes a directory");
             if let Some(sync) = failing_sync {
                 disk.fail(Operation::Sync, &path.to_string_lossy(), sync, EIO);
             }

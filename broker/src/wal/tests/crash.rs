@@ -278,7 +278,10 @@ impl WalRun<'_> {
         (model.length, model.flushed) = (0, 0);
         model.alternatives.clear();
         if synced {
-            test_io(self.disk.sync_dir(model.path.parent().expect("a folder")))?;
+            test_io(
+                self.disk
+                    .sync_dir(model.path.parent().expect("a directory")),
+            )?;
             model.deleted_contents.clear();
         }
         (model.file, model.recorder) = register(&self.wal, model.path.clone());
@@ -315,7 +318,10 @@ impl WalRun<'_> {
         test_io(file.write_all_at(&[std::io::IoSlice::new(&bytes)], 0))?;
         test_io(file.sync_all())?;
         test_io(self.disk.rename(&swap, &model.path))?;
-        test_io(self.disk.sync_dir(model.path.parent().expect("a folder")))?;
+        test_io(
+            self.disk
+                .sync_dir(model.path.parent().expect("a directory")),
+        )?;
         (model.flushed, model.length, model.frames) = (uids.len(), bytes.len() as u64, uids);
         model.alternatives.clear();
         model.deleted_contents.clear();

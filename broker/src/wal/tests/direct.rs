@@ -32,7 +32,7 @@ fn takes_direct_writes(folder: &Path) -> bool {
 fn a_small_commit_writes_one_block_and_not_the_page_caches_unit() {
     const COMMITS: u64 = 200;
     const APPEND: u64 = 400;
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let (Some(_), true) = (written(), takes_direct_writes(folder.path())) else {
         chronik_base::testing::skip("needs direct I/O, and the counters in /proc");
         return;

@@ -330,7 +330,7 @@ fn a_retired_file_whose_folder_is_gone_stops_no_sync() {
         .expect("committed, and waiting for the background");
     f.stepper.retire(&f.file).expect("retired");
     f.disk
-        .remove_dir_all(Path::new(FILE).parent().expect("a folder"))
+        .remove_dir_all(Path::new(FILE).parent().expect("a directory"))
         .expect("deleted, with its topic");
     f.stepper.sync_all().expect("nothing of it is left to sync");
     f.stepper.retire(&f.file).expect("retired again");
@@ -385,7 +385,7 @@ fn run_steps(steps: &[Step], options: WalOptions) {
                 // Like the logs, sync the parent directory: a power loss may undo an unsynced
                 // removal.
                 f.disk
-                    .remove_dir_all(path(n).parent().expect("a folder"))
+                    .remove_dir_all(path(n).parent().expect("a directory"))
                     .expect("removed");
                 f.disk
                     .sync_dir(Path::new("/data/wal/topic"))

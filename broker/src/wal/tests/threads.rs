@@ -34,7 +34,7 @@ fn big_options() -> WalOptions {
 fn appends_of_many_threads_are_flushed_in_order_and_found_again() {
     const FILES: usize = 8;
     const APPENDS: u64 = 400;
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let dir = folder.path().join("wal/__commit");
     let path = |n: usize| folder.path().join(format!("wal/topic/{n}/0.log"));
     {
@@ -91,7 +91,7 @@ fn appends_of_many_threads_are_flushed_in_order_and_found_again() {
 
 #[test]
 fn a_data_folder_may_be_moved_after_a_crash() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let (before, after) = (folder.path().join("before"), folder.path().join("after"));
     let (sender, flushed) = mpsc::channel();
     let listener: Arc<dyn FlushListener> = Arc::new(Forward(sender));

@@ -220,7 +220,7 @@ fn count_words(group_protocol: &str) {
         return;
     }
     let mut cluster = start_cluster(&[INPUT, OUTPUT]);
-    let state = tempfile::tempdir().expect("a temporary folder can be created");
+    let state = tempfile::tempdir().expect("a temporary directory can be created");
     let streams = JavaProgram::start(
         "WordCount",
         &[

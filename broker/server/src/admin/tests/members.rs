@@ -98,7 +98,7 @@ async fn voters_are_demoted_and_promoted_and_the_last_one_stays() {
     };
     let wiped = promote(Some(&Uuid::from_u128(5).to_string()))
         .await
-        .expect_err("another data folder");
+        .expect_err("another data directory");
     assert_eq!(wiped.code(), Code::NotFound);
     assert_eq!(
         promote(Some("no uuid")).await.err().map(|it| it.code()),

@@ -76,7 +76,7 @@ async fn nodes_ask_each_other_over_the_network() {
 
 /// The network of a process that has this node's certificate.
 async fn network(authority: &Authority, node: i32) -> (Arc<TlsNetwork>, TempDir) {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     authority.issue(dir.path(), &[&format!("chronik://c/node/{node}")]);
     let network = TlsNetwork::open(Arc::new(RealNetwork), dir.path())
         .await
@@ -147,7 +147,7 @@ async fn with_tls_a_node_accepts_only_callers_and_servers_with_the_expected_cert
     let wrong_directory = nodes("c", 1, Some(Uuid::from_u128(1)))
         .raft(id(0), &address)
         .await
-        .expect_err("another folder");
+        .expect_err("another directory");
     assert_eq!(
         wrong_directory.code(),
         Code::PermissionDenied,

@@ -43,7 +43,7 @@ pub(in crate::cli) struct AdminArgs {
         hide_env = true
     )]
     admin: String,
-    /// Folder with ca.crt, tls.crt and tls.key of a node or an operator; required if the cluster
+    /// Directory with ca.crt, tls.crt and tls.key of a node or an operator; required if the cluster
     /// uses TLS
     #[arg(
         long,

@@ -100,7 +100,7 @@ impl ClusterLayout {
             .map(|last| last + 1)
         {
             Some(nodes) => Err(format!(
-                "{} contains a cluster of {nodes} nodes: start all of them (--nodes {nodes}), or use another folder (--data-dir)",
+                "{} contains a cluster of {nodes} nodes: start all of them (--nodes {nodes}), or use another directory (--data-dir)",
                 self.data_dir.display(),
             )),
             None => Ok(()),

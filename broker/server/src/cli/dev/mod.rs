@@ -47,7 +47,7 @@ pub(super) struct DevArgs {
     /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_NODES)))]
     nodes: u16,
-    /// Folder for the nodes' data and logs
+    /// Directory for the nodes' data and logs
     #[arg(long, value_name = "DIR", default_value = "./dev-data")]
     data_dir: PathBuf,
     /// Kafka port of the first node

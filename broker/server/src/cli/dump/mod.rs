@@ -29,7 +29,7 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
     for path in &args.files {
         if path.is_dir() {
             return Err(Failure::Usage(format!(
-                "{} is a folder; specify the files in it",
+                "{} is a directory; specify the files in it",
                 path.display()
             )));
         }
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_file_is_also_found_in_the_current_folder() {
-        let current = std::env::current_dir().expect("the current folder exists");
+        let current = std::env::current_dir().expect("the current directory exists");
         let name = current.file_name().expect("it is not the root");
         let name = name.to_str().expect("its name is text");
         assert!(is_in(Path::new("file"), name) && is_in(&current.join("file"), name));

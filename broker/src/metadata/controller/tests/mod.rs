@@ -747,7 +747,7 @@ async fn a_node_is_kept_alive_by_its_heartbeats_and_fenced_without_them() {
 
     let epoch = register_node(plane.as_ref(), node(1), false)
         .await
-        .expect("the same data folder");
+        .expect("the same data directory");
     prober.0.lock().insert(1, ProbeResult::Refused);
     lost.send(NodeId::new(1)).expect("the controller listens");
     let took = wait_for(&plane, fenced).await;
@@ -758,7 +758,7 @@ async fn a_node_is_kept_alive_by_its_heartbeats_and_fenced_without_them() {
 
     register_node(plane.as_ref(), node(1), false)
         .await
-        .expect("the same data folder");
+        .expect("the same data directory");
     let options = ControllerOptions::default();
     let superseded = send_heartbeats(
         plane.clone(),
@@ -931,7 +931,7 @@ async fn a_second_process_with_the_same_node_id_is_refused_and_says_so() {
         .await
         .expect_err("node 0 is alive");
     let text =
-        "the registration of node 0 was refused: the node id is in use by another data folder";
+        "the registration of node 0 was refused: the node id is in use by another data directory";
     assert_eq!(error.to_string(), text);
 }
 
@@ -940,10 +940,10 @@ async fn a_registration_answers_a_newer_broker_epoch_each_time() {
     let plane = InMemoryMetadata::new();
     let first = register_node(plane.as_ref(), node(0), false)
         .await
-        .expect("the same data folder");
+        .expect("the same data directory");
     let second = register_node(plane.as_ref(), node(0), false)
         .await
-        .expect("the same data folder");
+        .expect("the same data directory");
     assert!(second > first);
 }
 

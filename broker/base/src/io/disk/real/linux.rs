@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_read_does_not_write_the_access_time() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("f");
         fs::write(&path, "a").expect("written");
         let long_ago = fs::FileTimes::new().set_accessed(UNIX_EPOCH);
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn an_evicted_file_is_loaded_into_the_page_cache_up_to_its_end() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let file = LinuxDisk
             .open(&folder.path().join("f"), OpenMode::CreateNew)
             .expect("made");
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn a_cached_read_gives_what_the_page_cache_holds_and_waits_for_nothing_else() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         if !supports_cached_reads(folder.path()) {
             crate::testing::skip("the page cache is not visible here");
             return;

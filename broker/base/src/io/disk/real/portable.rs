@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn what_needs_a_call_of_linux_fails_so_that_the_caller_takes_its_other_path() {
         use io::ErrorKind::{Unsupported, WouldBlock};
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("f");
         fs::write(&path, "a").expect("written");
         let cached = PortableDisk.open(&path, OpenMode::ReadCached);

@@ -10,7 +10,7 @@ fn disks() -> [&'static dyn Disk; 2] {
 #[test]
 fn vectored_writes_of_any_number_of_parts_arrive_whole() {
     for disk in disks() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let file = disk
             .open(&folder.path().join("f"), OpenMode::CreateNew)
             .expect("made");
@@ -34,7 +34,7 @@ fn vectored_writes_of_any_number_of_parts_arrive_whole() {
 #[test]
 fn a_file_keeps_the_time_that_is_set_until_it_is_changed() {
     for disk in disks() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let file = disk
             .open(&folder.path().join("f"), OpenMode::CreateNew)
             .expect("made");
@@ -50,7 +50,7 @@ fn a_file_keeps_the_time_that_is_set_until_it_is_changed() {
 #[test]
 fn a_direct_file_takes_whole_blocks_and_reads_them_back_through_the_cache_too() {
     for disk in disks() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("f");
         let missing = disk
             .open(&path, OpenMode::Direct)
@@ -82,7 +82,7 @@ fn a_direct_file_takes_whole_blocks_and_reads_them_back_through_the_cache_too() 
 fn a_lock_is_held_until_its_guard_goes() {
     let _no_children = crate::io::process::SPAWN_LOCK.lock();
     for disk in disks() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("lock");
         let guard = disk.lock(&path).expect("the first gets it");
         let refused = disk.lock(&path).err().expect("the second does not");
@@ -94,7 +94,7 @@ fn a_lock_is_held_until_its_guard_goes() {
 
 #[test]
 fn a_file_that_was_removed_is_known_from_the_one_that_has_its_name() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("lock");
     let removed = File::create(&path).expect("made");
     assert!(has_path(&removed, &path).expect("looked"));
@@ -109,7 +109,7 @@ fn a_file_that_was_removed_is_known_from_the_one_that_has_its_name() {
 #[test]
 fn folders_are_listed_synced_and_removed() {
     for disk in disks() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let nested = folder.path().join("a/b");
         disk.create_dir_all(&nested).expect("made");
         disk.open(&nested.join("x"), OpenMode::Create)
@@ -143,7 +143,7 @@ fn folders_are_listed_synced_and_removed() {
 
 #[test]
 fn a_tree_is_synced_without_following_links_and_must_exist() {
-    let root = tempfile::tempdir().expect("a temporary folder");
+    let root = tempfile::tempdir().expect("a temporary directory");
     let nested = root.path().join("topic/0");
     fs::create_dir_all(&nested).expect("made");
     fs::write(nested.join("0.log"), "a").expect("written");
@@ -156,7 +156,7 @@ fn a_tree_is_synced_without_following_links_and_must_exist() {
 #[test]
 fn loading_and_evicting_change_no_data() {
     for disk in disks() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("f");
         fs::write(&path, "abc").expect("written");
         let file = disk.open(&path, OpenMode::Write).expect("there");

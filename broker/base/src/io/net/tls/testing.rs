@@ -54,5 +54,5 @@ impl Authority {
 }
 
 pub fn write(dir: &Path, name: &str, content: &str) {
-    std::fs::write(dir.join(name), content).expect("a temporary folder can be written");
+    std::fs::write(dir.join(name), content).expect("a temporary directory can be written");
 }
