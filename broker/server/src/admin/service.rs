@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::Clock;
-use chronik_config::{Settings, check_file, environment};
+use chronik_config::{Settings, check_file};
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::metadata::{
     ClusterVersion, Command, ConfigResource, Image, Membership, Outcome, Refused,
@@ -43,6 +43,8 @@ pub struct AdminOptions {
     pub replicas: Arc<dyn LocalReplicas>,
     pub nodes: Arc<dyn OtherNodes>,
     pub settings: Arc<Settings>,
+    /// The variables of the process, with which a configuration file is checked.
+    pub environment: Vec<(String, String)>,
     /// Ends watches when the node stops.
     pub stop: CancellationToken,
 }
@@ -317,7 +319,8 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::CheckConfigFileRequest>,
     ) -> Answer<proto::CheckConfigFileResponse> {
-        let checked = check_file(&request.into_inner().content, environment());
+        let environment = self.options.environment.iter().cloned();
+        let checked = check_file(&request.into_inner().content, environment);
         let error = checked.err().map(|error| error.to_string());
         answer(proto::CheckConfigFileResponse { error })
     }

@@ -148,6 +148,7 @@ impl GrpcServer {
             replicas: partitions.clone(),
             nodes,
             settings: settings.clone(),
+            environment: chronik_config::environment().collect(),
             stop: self.stop_requests.clone(),
         });
         self.admin.set(AdminServer::with_interceptor(
@@ -305,6 +306,7 @@ mod tests {
             metadata: member.clone(),
             quorum: member,
             replicas: Arc::new(NoReplicas),
+            environment: Vec::new(),
             nodes: Arc::new(GrpcNodes::new(
                 network.clone(),
                 "c",

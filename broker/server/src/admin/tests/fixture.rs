@@ -145,6 +145,7 @@ impl Cluster {
                     settings: Arc::new(Settings::new(
                         load(None, [], []).expect("the defaults are valid"),
                     )),
+                    environment: Vec::new(),
                     stop: CancellationToken::new(),
                 })
             };
