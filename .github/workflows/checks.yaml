@@ -52,7 +52,7 @@ jobs:
         with: {packages: buildah}
       - uses: helm/kind-action@v1
         with: {cluster_name: kind}
-      - run: KUBECONFIG="$HOME/.kube/config" CHRONIK_E2E_LOAD=tests/k8s/load-kind make e2e
+      - run: KUBECONFIG="$HOME/.kube/config" make e2e
 
   macos:
     runs-on: macos-15
