@@ -50,7 +50,7 @@ fn a_damaged_metadata_log_is_refused_and_no_record_is_deleted() {
             .filter(|line| line.starts_with("chronik: "))
             .collect();
         assert!(
-            errors.len() == 1 && errors[0].contains(FIRST_SEGMENT) && errors[0].contains("back-up"),
+            errors.len() == 1 && errors[0].contains(FIRST_SEGMENT) && errors[0].contains("backup"),
             "one error names the file and what to do: {refused:?}"
         );
         assert!(partition_dir(&node).join(FIRST_SEGMENT).exists());

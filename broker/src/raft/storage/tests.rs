@@ -484,7 +484,7 @@ fn after_a_clean_shutdown_a_torn_log_is_refused() {
             .expect("written");
         let refused = check(&disk).expect_err("the log is damaged").to_string();
         assert!(
-            refused.contains("00000000000000000000.log") && refused.contains("back-up"),
+            refused.contains("00000000000000000000.log") && refused.contains("backup"),
             "{refused}"
         );
         assert_eq!(contents(&disk), bytes, "nothing was changed");

@@ -32,10 +32,9 @@ const PORT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Nodes are not restarted while the cluster version is raised, so that must not take long.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_NODES: u16 = 50;
-/// Printed by builds without optimisations. `make run` makes such a build, because optimisations
-/// triple the time of the first one.
+/// Printed by the build of `make run`, which optimises only the path of a record.
 const UNOPTIMISED_NOTE: &str = if cfg!(debug_assertions) {
-    "This build is not optimised, so it is slow under load. `make build` makes a fast one.\n\n"
+    "This build is only partly optimised. For benchmarks, use the one of `make build`.\n\n"
 } else {
     ""
 };
