@@ -45,10 +45,10 @@ check-macos: ## type-check the broker and the kubectl plugin for macOS; needs `r
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
 	broker/fuzz/run $(FUZZ_SECONDS)
 
-bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
+bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; GOALS=1: beside both; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
 	$(if $(CHRONIK_BIN),,$(CARGO) build --release -j$(JOBS) -p chronik-broker)
 	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(ONLY),-only '$(ONLY)') \
-		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT))
+		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT)) $(if $(GOALS),-goals) $(if $(KAFKA),-kafka '$(KAFKA)')
 
 wire-diff: ## send the same requests to Apache Kafka and Chronik, and compare the responses; needs Go, a JDK and Maven
 	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)

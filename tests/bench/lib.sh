@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034
-# What the benchmarks share: the two sides, the broker's binary and the load generator. To be sourced.
+# What the benchmarks share: the sides, the broker's binary and the load generator. To be sourced.
 benchmarks=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 side=$benchmarks/side
 kafka=$benchmarks/peer/kafka

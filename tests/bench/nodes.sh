@@ -2,10 +2,10 @@
 # The commands that both sides of a comparison (`side` and `peer/kafka`) understand. To be sourced by a script that
 # defines three functions, and then calls `main "$@"`:
 #
-#   configure ID   prepares the directory of a node
+#   configure ID   prepares the directory of a node; $dir/ID/log-dirs lists its data directories, separated by commas
 #   launch ID      starts the node in the background, with its output in $dir/ID/log
 #   is_ready ID    whether the node serves clients
-nodes=1 dir=${TMPDIR:-/tmp}/chronik-$(basename "$0") base_port=9092 fsync=0 wipe=0 settings=()
+nodes=1 dir=${TMPDIR:-/tmp}/chronik-$(basename "$0") base_port=9092 fsync=0 wipe=0 settings=() log_dirs=()
 # Only a node that hangs needs this many seconds to start or to stop.
 patience=180
 
@@ -18,6 +18,7 @@ $name down [--wipe]       stop; --wipe deletes the data
 $name pid                 the pids, separated by commas, by node id
 $name kill|stop|start N   one node: SIGKILL, SIGTERM, start
 Each command takes --dir D, the directory of the nodes. A cluster uses 100 ports from P on.
+With --log-dirs A[,B...], once for each node, up puts the data elsewhere. --wipe does not delete it there.
 END
   exit 2
 }
@@ -83,6 +84,7 @@ wait_until_stopped() {
 up() {
   local id bootstrap=
   [[ $nodes == [13] ]] || usage
+  ((${#log_dirs[@]} == 0 || ${#log_dirs[@]} == nodes)) || usage
   [[ -z $(pids) ]] || fail "already up: $(pids)"
   trap '(($? == 0)) || down' EXIT
   mkdir -p "$dir"
@@ -90,6 +92,7 @@ up() {
   for ((id = 1; id <= nodes; id++)); do
     mkdir -p "$dir/$id"
     printf '%s\n' "${settings[@]}" | sed '/^$/d' >"$dir/$id/settings"
+    echo "${log_dirs[id - 1]:-$dir/$id/data}" >"$dir/$id/log-dirs"
     configure "$id"
   done
   for ((id = 1; id <= nodes; id++)); do start_node "$id"; done
@@ -124,6 +127,7 @@ main() {
     --dir) dir=${2:?} && shift ;;
     --base-port) base_port=${2:?} && shift ;;
     --set) settings+=("${2:?}") && shift ;;
+    --log-dirs) log_dirs+=("${2:?}") && shift ;;
     --fsync) fsync=1 ;;
     --wipe) wipe=1 ;;
     [1-9]) node=$1 ;;

@@ -7,3 +7,5 @@ import (
 )
 
 func dropFromPageCache(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+
+func syncFileSystem(f *os.File) error { return unix.Syncfs(int(f.Fd())) }

@@ -1,0 +1,155 @@
+// Runs the cases of a setup.
+
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxRepeats limits the runs of a side in one setup that don't count because its journal grew.
+const maxRepeats = 8
+
+// checkpointWait is the time after which an idle node has written all that it had deferred.
+const checkpointWait = 6 * time.Second
+
+// runSetup starts the sides, runs the cases, and prints each as soon as it is done.
+func runSetup(k setup, cases []scenario, sides []*side) (rows []*row) {
+	if k.volumes > 0 {
+		if err := checkVolumes(); err != nil {
+			fmt.Printf("\nSkipped '%s': %v\n", k.name, err)
+			return nil
+		}
+	}
+	sides = slices.DeleteFunc(slices.Clone(sides), func(s *side) bool {
+		return !slices.ContainsFunc(cases, func(c scenario) bool { return slices.Contains(c.sides, s) })
+	})
+	sides = startSides(k, sides)
+	for i, c := range cases {
+		c.sides = slices.DeleteFunc(c.sides, func(s *side) bool { return !slices.Contains(sides, s) })
+		if c.once {
+			for _, s := range c.sides {
+				s.run(c, c.topic)
+			}
+		} else if len(c.sides) > 0 {
+			start := time.Now()
+			r := runCase(i, c)
+			fmt.Fprintf(os.Stderr, "%s took %.0f s\n", c.title(), time.Since(start).Seconds())
+			fmt.Print(r)
+			rows = append(rows, r)
+		}
+	}
+	check(tearDown())
+	return rows
+}
+
+// startSides returns the sides that are up and warm. Only one that can't use several data directories is left out.
+func startSides(k setup, sides []*side) (started []*side) {
+	for _, s := range sides {
+		s.prepare(k)
+	}
+	if k.life && *only == "" && !*quick {
+		fmt.Print(lifecycle(k, sides))
+	}
+	for _, s := range sides {
+		if s.pids == "" {
+			err := s.up(k)
+			if err != nil && k.volumes > 1 {
+				fmt.Printf("\nSkipped '%s' for %s: %s\n", k.name, s.role, strings.Join(strings.Fields(err.Error()), " "))
+				continue
+			}
+			check(err)
+		}
+		if s.role == kafka {
+			for _, w := range warmups {
+				s.bench(append(strings.Fields(w), "--rf", k.rf())...)
+			}
+			s.sync()
+		}
+		started = append(started, s)
+	}
+	return started
+}
+
+func runCase(number int, c scenario) *row {
+	if *quick {
+		// The short runs share a topic, so that none of them pays for the first writes to its partitions.
+		c.topic = cmp.Or(c.topic, fmt.Sprint("case-", number))
+		for _, s := range c.sides {
+			s.run(c, c.topic)
+		}
+	}
+	runs := map[*side][]result{}
+	for round := range *rounds {
+		for turn := range c.sides {
+			// Each round begins with another side, so none is always the first.
+			s := c.sides[(turn+round)%len(c.sides)]
+			runs[s] = append(runs[s], s.steadyRun(c, cmp.Or(c.topic, fmt.Sprintf("case-%d-%d", number, round))))
+		}
+	}
+	if c.toDevice {
+		time.Sleep(checkpointWait)
+	}
+	r := newRow(c.title())
+	for _, s := range c.sides {
+		for _, run := range runs[s] {
+			r.addRun(s.role, run)
+		}
+		if c.toDevice {
+			s.sync()
+			r.addDeviceFigures(s.role, runs[s], s.written())
+		}
+	}
+	return r
+}
+
+// steadyRun repeats a run during which a node has created journal files: it does that only once in its life.
+func (s *side) steadyRun(c scenario, topic string) result {
+	written := s.written()
+	for {
+		before := s.journalBytes()
+		r := s.run(c, topic)
+		if s.journalBytes() <= before || s.repeats == maxRepeats {
+			r.writtenAtTurn = written
+			record(s, c, r)
+			return r
+		}
+		s.repeats++
+		fmt.Fprintf(os.Stderr, "%s %s: the journal grew, so this run was a warm-up\n", s.name, c.title())
+	}
+}
+
+// run loads the side once. It ends with a sync, so that the next side does not wait for this one's dirty pages.
+func (s *side) run(c scenario, topic string) (r result) {
+	if c.evict {
+		s.evict()
+	}
+	if len(s.volumes) > 0 {
+		check(checkMemory())
+	}
+	r.writtenBefore = s.written()
+	r.line = s.bench(c.runArgs(topic)...)
+	start := time.Now()
+	s.sync()
+	r.syncSeconds = time.Since(start).Seconds()
+	check(json.Unmarshal(r.line, &r))
+	return r
+}
+
+func record(s *side, c scenario, r result) {
+	fmt.Fprintf(os.Stderr, "%s %s: %s\n", s.name, c.title(), r.line)
+	if *raw == "" {
+		return
+	}
+	f, err := os.OpenFile(*raw, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	check(err)
+	defer f.Close()
+	check(json.NewEncoder(f).Encode(map[string]any{
+		"side": s.name, "setup": c.setup.name, "case": c.name, "result": json.RawMessage(r.line),
+	}))
+}
