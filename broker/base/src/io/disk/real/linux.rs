@@ -114,8 +114,11 @@ impl Platform for LinuxDisk {
     }
 
     /// Uses `sendfile` to `/dev/null`, because `readahead` and `POSIX_FADV_WILLNEED` don't wait for
-    /// the disk.
+    /// the disk. They also fill the page cache with single pages instead of large folios, which takes
+    /// three times the CPU time.
     fn load(file: &File, position: u64, len: usize) -> io::Result<()> {
+        // Doubles the kernel's readahead window.
+        fadvise(file, 0, None, Advice::Sequential)?;
         let null = OpenOptions::new().write(true).open("/dev/null")?;
         let mut done = 0;
         while done < len {

@@ -52,6 +52,15 @@ pub enum Operation {
     Remove,
 }
 
+/// An operation that the disk has noted. See [`SimDisk::record`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordedOperation {
+    pub operation: Operation,
+    pub path: PathBuf,
+    /// Of a read or a write; otherwise 0.
+    pub bytes: usize,
+}
+
 struct Fault {
     operation: Operation,
     path: String,
@@ -67,6 +76,7 @@ struct State {
     /// A part of a path, and what happens before the next read of such a file.
     before_read: Option<(String, Box<dyn FnOnce() + Send>)>,
     block: Option<Block>,
+    recording: Option<Vec<RecordedOperation>>,
     /// Whether `syncfs` hides errors, as before Linux 5.8.
     has_old_kernel: bool,
     capacity: Option<u64>,
@@ -120,6 +130,7 @@ impl SimDisk {
             faults: Vec::new(),
             before_read: None,
             block: None,
+            recording: None,
             has_old_kernel: false,
             capacity,
             used,
@@ -244,6 +255,13 @@ impl SimDisk {
         self.state.lock().before_read = Some((path.to_owned(), Box::new(event)));
     }
 
+    /// Runs `work`, and returns the reads and changes of all threads meanwhile.
+    pub fn record(&self, work: impl FnOnce()) -> Vec<RecordedOperation> {
+        self.state.lock().recording = Some(Vec::new());
+        work();
+        self.state.lock().recording.take().unwrap_or_default()
+    }
+
     fn change<T>(
         &self,
         operation: Operation,
@@ -254,6 +272,7 @@ impl SimDisk {
         let mut state = self.state.lock();
         state.pass_fault_point()?;
         state.take_injected_fault(operation, path)?;
+        state.note(operation, path);
         let done = body(&mut state);
         state.pass_fault_point()?;
         done
@@ -270,6 +289,23 @@ impl SimDisk {
 }
 
 impl State {
+    fn note(&mut self, operation: Operation, path: &Path) {
+        if let Some(recording) = &mut self.recording {
+            recording.push(RecordedOperation {
+                operation,
+                path: path.to_owned(),
+                bytes: 0,
+            });
+        }
+    }
+
+    /// Sets the size of the operation that was noted last.
+    fn note_bytes(&mut self, bytes: usize) {
+        if let Some(last) = self.recording.as_mut().and_then(|all| all.last_mut()) {
+            last.bytes = bytes;
+        }
+    }
+
     fn pass_fault_point(&mut self) -> io::Result<()> {
         self.operations += 1;
         self.crashed |= self.crash_at == Some(self.operations);
@@ -558,7 +594,10 @@ impl ReadAt for SimFile {
         state.take_injected_fault(Operation::Read, &self.path)?;
         let file = state.file(self.inode);
         file.load(position, buffer.len());
-        Ok(file.read(buffer, position))
+        let count = file.read(buffer, position);
+        state.note(Operation::Read, &self.path);
+        state.note_bytes(count);
+        Ok(count)
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
@@ -579,6 +618,7 @@ impl DiskFile for SimFile {
             self.check_alignment(part, position);
         }
         self.change(Operation::Write, |state, inode| {
+            state.note_bytes(parts.iter().map(|part| part.len()).sum());
             state.write(inode, parts, position)
         })
     }
