@@ -1,6 +1,8 @@
 //! When a node stands for election: after a timeout that it draws for each term, or as soon as the
 //! leader is known to be dead.
 
+use chronik_base::ids::NodeId;
+
 /// Ticks without a leader after which a node stands for election, at least.
 pub(super) const ELECTION_TICKS: usize = 10;
 /// Ticks between a leader's heartbeats.
@@ -8,6 +10,10 @@ pub(super) const HEARTBEAT_TICKS: usize = 2;
 
 /// Campaigns of one voter after the leader's death.
 const MAX_CAMPAIGNS: u32 = 5;
+
+/// Ticks for which a voter leaves the election to a candidate that has got its pre-vote. The
+/// candidate needs a round trip and a sync.
+const POSTPONEMENT_TICKS: usize = 2 * HEARTBEAT_TICKS;
 
 /// The election timeout in `term`: one to two times [`ELECTION_TICKS`]. raft-rs would draw it from
 /// the thread's random generator. This one depends on the node's seed and the term only, so that
@@ -27,19 +33,36 @@ fn mix(number: u64) -> u64 {
 
 /// The campaigns of a voter that knows that the leader is dead. The first voter campaigns at once
 /// and the others a little later, so that they do not split the votes. Each campaigns several
-/// times, because a voter grants no vote before it has noticed the leader's death itself.
+/// times, because messages may be lost, and other voters may notice the leader's death much later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FailoverCampaigns {
     ticks_to_next: usize,
     left: u32,
+    /// The voter whose turn is before this one's.
+    predecessor: Option<NodeId>,
 }
 
 impl FailoverCampaigns {
-    /// `rank` is the voter's position among the remaining voters, by node id.
-    pub(super) fn with_rank(rank: usize) -> Self {
+    /// `earlier_voters` are the remaining voters with a lower node id, in order.
+    pub(super) fn after(earlier_voters: &[NodeId]) -> Self {
         Self {
-            ticks_to_next: rank * HEARTBEAT_TICKS,
+            ticks_to_next: earlier_voters.len() * HEARTBEAT_TICKS,
             left: MAX_CAMPAIGNS,
+            predecessor: earlier_voters.last().copied(),
+        }
+    }
+
+    /// To be called when another voter gets this one's pre-vote.
+    pub(super) fn postpone(&mut self) {
+        self.ticks_to_next = self.ticks_to_next.max(POSTPONEMENT_TICKS);
+        self.predecessor = None;
+    }
+
+    /// To be called when a candidate's log is behind this voter's. Only the next voter takes over,
+    /// so that not all campaign at once.
+    pub(super) fn take_over_from(&mut self, candidate: NodeId) {
+        if self.predecessor.take_if(|it| *it == candidate).is_some() {
+            self.ticks_to_next = 0;
         }
     }
 
@@ -86,9 +109,9 @@ mod tests {
 
     #[test]
     fn the_first_campaigns_at_once_and_the_next_a_little_later() {
-        let mut first = FailoverCampaigns::with_rank(0);
+        let mut first = FailoverCampaigns::after(&[]);
         assert_eq!((first.is_due(), first.is_due()), (Some(true), Some(false)));
-        let mut second = FailoverCampaigns::with_rank(1);
+        let mut second = FailoverCampaigns::after(&[NodeId::new(1)]);
         assert_eq!(second.is_due(), Some(false));
         for _ in 0..HEARTBEAT_TICKS {
             second.tick();
@@ -98,7 +121,7 @@ mod tests {
 
     #[test]
     fn campaigns_end() {
-        let mut campaigns = FailoverCampaigns::with_rank(0);
+        let mut campaigns = FailoverCampaigns::after(&[]);
         let due = (0..1000).map_while(|_| {
             campaigns.tick();
             campaigns.is_due()

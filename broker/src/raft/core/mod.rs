@@ -5,7 +5,8 @@
 //! the driver has to do.
 //!
 //! `election` decides when the node stands for election, `snapshots` when a snapshot is taken, and
-//! `conf_change` how the members change. `leader` has what only a leader does.
+//! `conf_change` how the members change. `leader` has what only a leader does, and `failover` what
+//! the others do when it is dead.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +18,7 @@ use chronik_base::io::disk::Disk;
 use election::{ELECTION_TICKS, FailoverCampaigns, HEARTBEAT_TICKS};
 use futures::future::BoxFuture;
 use raft::eraftpb::{Message, MessageType};
-use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole, Storage as _};
+use raft::{Config, RawNode, SnapshotStatus, StateRole, Storage as _};
 
 use super::error::RaftError;
 use super::message_check::{check_committed_entries, check_message};
@@ -26,10 +27,11 @@ use super::raft_id::{RaftId, voting_roles};
 use super::stats::RaftStats;
 use super::storage::reserve_file::ReserveFile;
 use super::storage::{RaftLimits, RaftWalStorage};
-use crate::metadata::{Image, State, VotingRole, snapshot};
+use crate::metadata::{Image, State, snapshot};
 
 mod conf_change;
 mod election;
+mod failover;
 mod leader;
 mod logger;
 mod output;
@@ -76,6 +78,8 @@ pub struct RaftCore<W> {
     pending_reads: Vec<(u64, u64)>,
     /// Present after the leader's death.
     campaigns: Option<FailoverCampaigns>,
+    /// The last pre-vote request of each member that came while this node had a leader, and its tick.
+    early_pre_votes: BTreeMap<u64, (u64, Message)>,
     ticks: u64,
     /// The tick in which this node became the leader.
     leader_since: u64,
@@ -134,6 +138,7 @@ impl<W> RaftCore<W> {
             last_read: 0,
             pending_reads: Vec::new(),
             campaigns: None,
+            early_pre_votes: BTreeMap::new(),
             ticks: 0,
             leader_since: 0,
             contacts: BTreeMap::new(),
@@ -194,7 +199,7 @@ impl<W> RaftCore<W> {
     pub fn tick(&mut self) {
         self.ticks += 1;
         self.raw.tick();
-        self.campaign_if_due();
+        self.tick_failover();
         self.set_election_timeout();
     }
 
@@ -239,11 +244,19 @@ impl<W> RaftCore<W> {
         if let Some(from) = RaftId(message.from).node() {
             self.contacts.entry(from).or_default().last_heard = Some(self.ticks);
         }
-        if let Err(error) = self.raw.step(message) {
-            tracing::debug!(%error, "dropped a Raft message");
+        if message.get_msg_type() == MessageType::MsgRequestPreVote {
+            self.step_pre_vote(message);
+        } else {
+            self.step_checked(message);
         }
         self.set_election_timeout();
         Ok(())
+    }
+
+    fn step_checked(&mut self, message: Message) {
+        if let Err(error) = self.raw.step(message) {
+            tracing::debug!(%error, "dropped a Raft message");
+        }
     }
 
     /// Proposes an encoded command. Returns the waiter if this node does not lead. `number` must
@@ -311,34 +324,6 @@ impl<W> RaftCore<W> {
         self.raw.transfer_leader(RaftId::of(to).0);
     }
 
-    /// To be called when a peer is known to be dead. If it was the leader, this node no longer
-    /// waits for the leader's lease to expire. With `check_quorum` a node that has a leader ignores
-    /// all candidates, so the nodes that know of the leader's death must drop it first.
-    pub fn on_peer_death(&mut self, node: NodeId) {
-        let raft = &mut self.raw.raft;
-        if raft.leader_id != RaftId::of(node).0 || node == self.node {
-            return;
-        }
-        tracing::info!(
-            leader = node.get(),
-            term = raft.term,
-            "the metadata leader is dead: the voters elect another one"
-        );
-        raft.become_follower(raft.term, INVALID_ID);
-        if raft.promotable() {
-            let image = self.state.image();
-            let remaining_voters = image
-                .voting_roles()
-                .filter(|&(other, role)| role == VotingRole::Voter && other != node);
-            let rank = remaining_voters
-                .take_while(|&(other, _)| other != self.node)
-                .count();
-            self.campaigns = Some(FailoverCampaigns::with_rank(rank));
-        }
-        self.campaign_if_due();
-        self.set_election_timeout();
-    }
-
     /// To be called when a message could not be delivered.
     pub fn report_unreachable(&mut self, node: NodeId) {
         self.raw.report_unreachable(RaftId::of(node).0);
@@ -356,33 +341,6 @@ impl<W> RaftCore<W> {
 
     fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
-    }
-
-    /// Campaigns if the leader is dead and it is this node's turn.
-    fn campaign_if_due(&mut self) {
-        let Some(mut campaigns) = self.campaigns.take() else {
-            return;
-        };
-        if self.leader().is_some() {
-            return;
-        }
-        // `None` after the last campaign: from then on only the election timeout counts.
-        let Some(is_due) = campaigns.is_due() else {
-            return;
-        };
-        // A candidate that is already in an election continues with it.
-        let may_campaign = matches!(
-            self.raw.raft.state,
-            StateRole::Follower | StateRole::PreCandidate
-        );
-        if is_due
-            && may_campaign
-            && let Err(error) = self.raw.campaign()
-        {
-            tracing::warn!(%error, "cannot stand for election");
-        }
-        campaigns.tick();
-        self.campaigns = Some(campaigns);
     }
 
     /// Replaces the random election timeout, which raft-rs draws whenever it resets, by the

@@ -3,6 +3,9 @@
 //! A snapshot is sent on a stream of its own, so that heartbeats do not wait for it. If a
 //! connection ends and the next one is refused, no process listens at the address any more: the peer
 //! is dead, and this is reported at once.
+//!
+//! Between two attempts to connect, messages are dropped. A message of an election ends the pause
+//! instead: the peer may have just restarted, and without its vote there may be no leader.
 
 use std::io;
 use std::sync::Arc;
@@ -33,6 +36,9 @@ const MAX_RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// A connection that ends earlier has probably never worked, so the next attempt comes after a pause.
 /// For example, the peer may reject this node's certificate, or a proxy may listen in its place.
 const MIN_CONNECTION_AGE: Duration = Duration::from_secs(1);
+/// A peer's death is reported with each refusal in this time. Its last messages come over another
+/// connection, so they may arrive after the first report, and make it seem alive again.
+const DEATH_REPORT_TIME: Duration = Duration::from_millis(200);
 
 /// What all connections of a node share.
 pub(super) struct ConnectionContext {
@@ -84,12 +90,14 @@ impl PeerConnection {
         let mut was_connected = false;
         let mut pause = MIN_RECONNECT_PAUSE;
         let (mut use_discovered, mut has_warned) = (false, false);
+        let mut lost_at = None;
+        let mut vote = None;
         loop {
             match tokio::time::timeout(DIAL_TIMEOUT, self.dial(use_discovered)).await {
                 Ok(Ok(channel)) => {
                     self.channel.store(Some(Arc::new(channel.clone())));
                     let connected = Instant::now();
-                    let end = self.send_messages(channel).await;
+                    let end = self.send_messages(channel, vote.take()).await;
                     self.channel.store(None);
                     let (peer, why) = (self.id.node.get(), end.why);
                     was_connected = end.kind != EndKind::Rejected;
@@ -124,12 +132,15 @@ impl PeerConnection {
                         io::ErrorKind::ConnectionRefused | io::ErrorKind::HostUnreachable
                     ) =>
                 {
+                    let peer = self.id.node;
                     if was_connected {
-                        let peer = self.id.node;
                         tracing::info!(peer = peer.get(), %why, "lost a peer: it can't be reached");
-                        let _ = self.context.inputs.send(DriverInput::PeerDied(peer));
+                        lost_at = Some(Instant::now());
                         // There may be no subscriber.
                         let _ = self.context.lost_peers.send(peer);
+                    }
+                    if lost_at.is_some_and(|it| it.elapsed() < DEATH_REPORT_TIME) {
+                        let _ = self.context.inputs.send(DriverInput::PeerDied(peer));
                     }
                     was_connected = false;
                 }
@@ -140,8 +151,13 @@ impl PeerConnection {
                 }
                 Err(_elapsed) => was_connected = false,
             }
-            self.drop_messages_for(pause).await;
-            pause = (pause * 2).min(MAX_RECONNECT_PAUSE);
+            if vote.is_some() {
+                self.context.report_dropped(self.id.node, false);
+            }
+            vote = self.drop_messages_for(pause).await;
+            if vote.is_none() {
+                pause = (pause * 2).min(MAX_RECONNECT_PAUSE);
+            }
             use_discovered = !use_discovered;
         }
     }
@@ -158,7 +174,8 @@ impl PeerConnection {
     }
 
     /// Waits until the next attempt to connect, and drops the messages that arrive meanwhile.
-    async fn drop_messages_for(&mut self, pause: Duration) {
+    /// Returns early with a request for a vote, or an answer to one.
+    async fn drop_messages_for(&mut self, pause: Duration) -> Option<Message> {
         // The random part keeps nodes from reconnecting all at once.
         let jitter = self.context.rng.below(pause.as_millis() as u64 / 2 + 1);
         let end = tokio::time::sleep(pause + Duration::from_millis(jitter));
@@ -166,8 +183,11 @@ impl PeerConnection {
         loop {
             tokio::select! {
                 biased;
-                () = &mut end => return,
+                () = &mut end => return None,
                 Some(message) = self.messages.recv() => {
+                    if is_of_election(&message) {
+                        return Some(message);
+                    }
                     let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
                     self.context.report_dropped(self.id.node, is_snapshot);
                 }
@@ -183,8 +203,12 @@ impl PeerConnection {
         }
     }
 
-    /// Sends messages until the connection ends.
-    async fn send_messages(&mut self, channel: Channel) -> ConnectionEnd {
+    /// Sends `first`, and then the messages of the queue until the connection ends.
+    async fn send_messages(
+        &mut self,
+        channel: Channel,
+        mut first: Option<Message>,
+    ) -> ConnectionEnd {
         let mut client = PeersClient::new(channel.clone());
         let (frames, outgoing) = mpsc::channel(MAX_QUEUED_FRAMES);
         let _ = frames
@@ -193,10 +217,13 @@ impl PeerConnection {
         let call = client.raft(ReceiverStream::new(outgoing));
         tokio::pin!(call);
         loop {
-            let message = tokio::select! {
-                biased;
-                end = &mut call => return ConnectionEnd::new(end.map(|_| ())),
-                Some(message) = self.messages.recv() => message,
+            let message = match first.take() {
+                Some(message) => message,
+                None => tokio::select! {
+                    biased;
+                    end = &mut call => return ConnectionEnd::new(end.map(|_| ())),
+                    Some(message) = self.messages.recv() => message,
+                },
             };
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 self.send_snapshot(channel.clone(), &message);
@@ -241,6 +268,16 @@ impl PeerConnection {
             });
         });
     }
+}
+
+fn is_of_election(message: &Message) -> bool {
+    matches!(
+        message.get_msg_type(),
+        MessageType::MsgRequestPreVote
+            | MessageType::MsgRequestPreVoteResponse
+            | MessageType::MsgRequestVote
+            | MessageType::MsgRequestVoteResponse
+    )
 }
 
 /// Why a connection accepts no more messages.

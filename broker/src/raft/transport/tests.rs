@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chronik_base::io::grpc;
 use chronik_base::io::net::{Connection, Listener, NetworkFuture};
+use tokio::io::AsyncReadExt as _;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
@@ -177,5 +178,57 @@ async fn a_snapshot_on_its_way_to_a_peer_that_moves_is_reported_lost() {
         )
     };
     assert!(std::iter::from_fn(|| received.try_recv().ok()).any(lost));
+    transport.stop();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vote_does_not_wait_for_the_next_attempt_to_connect() {
+    let (network, peer) = (
+        Arc::new(CountingNetwork::default()),
+        TestCluster::node(1, 101),
+    );
+    let (transport, _received) = transport(network.clone());
+    transport.set_members(&list_of(&peer));
+    assert_dialled_with_pauses(&network).await;
+    let mut listener = network.listen(&peer.address).await.expect("a free address");
+    let (marker, sent_at) = (b"a vote", tokio::time::Instant::now());
+    transport.send(Message {
+        msg_type: MessageType::MsgRequestPreVote,
+        to: 2,
+        from: 1,
+        context: marker[..].into(),
+        ..Message::default()
+    });
+    let arrival = async {
+        let mut stream = listener.accept().await.expect("it is dialled").stream;
+        let mut bytes = Vec::new();
+        while !bytes.ends_with(marker) {
+            bytes.push(stream.read_u8().await.expect("it stays connected"));
+        }
+    };
+    let arrived = tokio::time::timeout(Duration::from_secs(5), arrival).await;
+    assert!(arrived.is_ok(), "the vote was dropped");
+    assert_eq!(sent_at.elapsed(), Duration::ZERO, "the clock is paused");
+    transport.stop();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_death_is_reported_again_for_the_case_that_a_last_message_arrives_late() {
+    let (network, peer) = (
+        Arc::new(CountingNetwork::default()),
+        TestCluster::node(1, 101),
+    );
+    let mut listener = network.listen(&peer.address).await.expect("a free address");
+    let (transport, mut received) = transport(network.clone());
+    let mut lost = transport.subscribe_to_lost_peers();
+    transport.set_members(&list_of(&peer));
+    drop(listener.accept().await.expect("it is dialled"));
+    drop(listener);
+    assert_dialled_with_pauses(&network).await;
+    let reports = std::iter::from_fn(|| received.try_recv().ok())
+        .filter(|it| matches!(it, DriverInput::PeerDied(_)))
+        .count();
+    assert!((2..=4).contains(&reports), "{reports} reports");
+    assert_eq!((lost.try_recv(), lost.len()), (Ok(peer.node), 0));
     transport.stop();
 }

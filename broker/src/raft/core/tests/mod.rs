@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::raft::storage::RaftLimits;
 
 mod changing_members;
+mod failover;
 mod group;
 mod leadership;
 mod single_node;
