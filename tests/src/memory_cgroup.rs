@@ -2,8 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::NodeBuilder;
+
+/// Tells apart the cgroups of tests that run at the same time.
+static CREATED: AtomicUsize = AtomicUsize::new(0);
 
 /// The names that differ between the two versions of cgroups.
 struct Version {
@@ -73,16 +77,23 @@ impl MemoryCgroup {
             .ancestors()
             .map(|cgroup| Path::new(version.root).join(cgroup))
             .find(can_be_parent)?;
-        let path = parent.join(format!("chronik-test-{}", std::process::id()));
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
+        let path = parent.join(format!("chronik-test-{}-{number}", std::process::id()));
         fs::create_dir(&path).ok()?;
         Some(Self { path, version })
     }
 
     /// A node that runs in this cgroup.
     pub fn node(&self) -> NodeBuilder {
+        self.node_with(&[])
+    }
+
+    /// The same with these environment variables, each as `NAME=VALUE`.
+    pub fn node_with(&self, variables: &[&str]) -> NodeBuilder {
         let processes = self.path.join("cgroup.procs");
         let enter = r#"echo $$ > "$0" && exec "$@""#;
-        NodeBuilder::default().command_prefix(&["sh", "-c", enter, &processes.to_string_lossy()])
+        let shell = ["sh", "-c", enter, &processes.to_string_lossy(), "env"];
+        NodeBuilder::default().command_prefix(&[&shell, variables].concat())
     }
 
     /// Asserts that the kernel has killed no process for lack of memory.

@@ -17,6 +17,7 @@ pub mod api_key {
     pub const DESCRIBE_GROUPS: i16 = 15;
     pub const API_VERSIONS: i16 = 18;
     pub const DESCRIBE_CONFIGS: i16 = 32;
+    pub const INCREMENTAL_ALTER_CONFIGS: i16 = 44;
 }
 
 /// The correlation id of every request.
@@ -118,4 +119,56 @@ pub fn encode_string(text: &str) -> Vec<u8> {
 pub fn encode_bytes(bytes: &[u8]) -> Vec<u8> {
     let len = i32::try_from(bytes.len()).expect("the bytes are few");
     [&len.to_be_bytes()[..], bytes].concat()
+}
+
+/// Reads the protocol's type INT16.
+pub fn read_i16(bytes: &[u8], at: usize) -> i16 {
+    i16::from_be_bytes(bytes[at..at + 2].try_into().expect("two bytes"))
+}
+
+/// The fields of a Produce request before its topics: no transactional id, acks=1, a timeout.
+pub fn produce_header() -> Vec<u8> {
+    let (no_transaction, acks, timeout_ms) = (-1_i16, 1_i16, 5000_i32);
+    [
+        &no_transaction.to_be_bytes()[..],
+        &acks.to_be_bytes(),
+        &timeout_ms.to_be_bytes(),
+    ]
+    .concat()
+}
+
+/// Produces a record batch to partition 0 of a topic, and returns the error code.
+pub fn produce(client: &mut RawConnection, topic: &str, batch: &[u8]) -> i16 {
+    let body = [
+        &produce_header()[..],
+        &1_i32.to_be_bytes(),
+        &encode_string(topic),
+        &1_i32.to_be_bytes(),
+        &0_i32.to_be_bytes(),
+        &encode_bytes(batch),
+    ]
+    .concat();
+    let response = client.request(api_key::PRODUCE, 3, &body);
+    // Before it are the topic count, the topic, the partition count and the partition.
+    read_i16(&response, 4 + (2 + topic.len()) + 4 + 4)
+}
+
+/// The body of a Fetch request for up to 100 MiB of partition 0 of a topic.
+pub fn fetch_body(topic: &str) -> Vec<u8> {
+    const MAX_BYTES: i32 = 100 << 20;
+    let (replica_id, max_wait_ms, min_bytes) = (-1_i32, 500, 1);
+    let limits = [replica_id, max_wait_ms, min_bytes, MAX_BYTES].map(i32::to_be_bytes);
+    let isolation_level = [0];
+    let (partition, offset) = (0_i32, 0_i64);
+    [
+        &limits.concat()[..],
+        &isolation_level,
+        &1_i32.to_be_bytes(),
+        &encode_string(topic),
+        &1_i32.to_be_bytes(),
+        &partition.to_be_bytes(),
+        &offset.to_be_bytes(),
+        &MAX_BYTES.to_be_bytes(),
+    ]
+    .concat()
 }

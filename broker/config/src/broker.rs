@@ -162,7 +162,7 @@ settings! {
         log_cleaner_backoff_ms: i64 = Long "log.cleaner.backoff.ms", Some("15000"), AtLeast(0), ClusterWide,
             "Time that the log cleaner sleeps when there are no logs to compact, in ms.";
         log_cleaner_dedupe_buffer_size: i64 = Long "log.cleaner.dedupe.buffer.size", Some("134217728"), Any, ClusterWide,
-            "Memory that all threads of the log cleaner together use to find duplicate keys, in bytes: 30 for each key. An eighth is for the internal topics. At most a quarter of the node's memory limit is used.";
+            "Memory that all threads of the log cleaner together use to find duplicate keys, in bytes: 30 for each key. An eighth is for the internal topics. At most a quarter of the node's memory is used, or an eighth if it is not set.";
         log_cleaner_delete_retention_ms: i64 = Long "log.cleaner.delete.retention.ms", Some("86400000"), AtLeast(0), ClusterWide,
             "Time for which a compacted topic keeps tombstones, in ms. Default of `delete.retention.ms`.";
         log_cleaner_io_max_bytes_per_second: f64 = Double "log.cleaner.io.max.bytes.per.second", Some("1.7976931348623157E308"), Any, ClusterWide,
@@ -229,8 +229,14 @@ settings! {
             "Minimum number of in-sync replicas for a write with acks=all.";
         node_id: Option<i32> = Int "node.id", None, AtLeast(0), ReadOnly,
             "Id of this broker. The same as `node_id`.";
+        num_io_threads: i32 = Int "num.io.threads", Some("8"), AtLeast(1), ClusterWide,
+            "Number of reads for consumers that can wait for the disk at the same time. More than 128 count as 128. If it is not set, the default does not apply: the number follows the machine, from 8 to 32.";
+        num_network_threads: i32 = Int "num.network.threads", Some("3"), AtLeast(1), ClusterWide,
+            "Number of threads that serve the client connections of all listeners. Unlike Kafka's, they also handle the requests. More than 64 count as 64. A change applies to new connections. If it is not set, the default does not apply: there is one for each core, up to 16.";
         num_partitions: i32 = Int "num.partitions", Some("1"), AtLeast(1), ReadOnly,
             "Number of partitions of topics that are created automatically or without a number of partitions.";
+        num_recovery_threads_per_data_dir: i32 = Int "num.recovery.threads.per.data.dir", Some("2"), AtLeast(1), ClusterWide,
+            "Number of threads that open and recover the logs of a data directory at the start. More than 64 count as 64. If it is not set, the default does not apply: the number follows the machine, from 8 to 32.";
         offset_metadata_max_bytes: i32 = Int "offset.metadata.max.bytes", Some("4096"), Any, ReadOnly,
             "Maximum size of the metadata of a committed offset, in bytes.";
         offsets_commit_timeout_ms: i32 = Int "offsets.commit.timeout.ms", Some("5000"), AtLeast(1), ReadOnly,
@@ -247,6 +253,8 @@ settings! {
             "Segment size of `__consumer_offsets`, used when the topic is created, in bytes. Less than 1 MiB counts as 1 MiB.";
         producer_id_expiration_ms: i32 = Int "producer.id.expiration.ms", Some("86400000"), AtLeast(1), ClusterWide,
             "Time after which a partition forgets the state of an inactive idempotent producer, in ms.";
+        queued_max_request_bytes: i64 = Long "queued.max.request.bytes", Some("-1"), Any, ReadOnly,
+            "Memory for the requests that are being received or handled, in bytes, from 1 MiB to 4 GiB. Requests above 4 MiB have their own. With 0 or less it follows the machine, from 8 to 512 MiB.";
         quota_window_num: i32 = Int "quota.window.num", Some("11"), AtLeast(1), ReadOnly,
             "Number of samples over which the rates of client quotas are measured.";
         quota_window_size_seconds: i32 = Int "quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly,

@@ -78,9 +78,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Int "metrics.num.samples", Some("2"), AtLeast(1), ReadOnly;
     String "metrics.recording.level", Some("INFO"), Any, ReadOnly;
     Long "metrics.sample.window.ms", Some("30000"), AtLeast(1), ReadOnly;
-    Int "num.io.threads", Some("8"), AtLeast(1), ClusterWide;
-    Int "num.network.threads", Some("3"), AtLeast(1), ClusterWide;
-    Int "num.recovery.threads.per.data.dir", Some("2"), AtLeast(1), ClusterWide;
     Int "num.replica.alter.log.dirs.threads", None, Any, ReadOnly;
     Int "num.replica.fetchers", Some("1"), AtLeast(1), ClusterWide;
     Int "offsets.load.buffer.size", Some("5242880"), AtLeast(1), ReadOnly;
@@ -88,7 +85,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Class "principal.builder.class", Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"), Any, PerBroker;
     List "process.roles", None, OneOf(&["broker", "controller"]), ReadOnly;
     Int "producer.purgatory.purge.interval.requests", Some("1000"), Any, ReadOnly;
-    Long "queued.max.request.bytes", Some("-1"), Any, ReadOnly;
     Int "queued.max.requests", Some("500"), AtLeast(1), ReadOnly;
     Int "remote.fetch.max.wait.ms", Some("500"), AtLeast(1), ClusterWide;
     Long "remote.list.offsets.request.timeout.ms", Some("30000"), AtLeast(1), ClusterWide;

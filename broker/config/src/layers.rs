@@ -137,6 +137,11 @@ impl ConfigLayers {
         .filter_map(|(source, value)| Some((source, value?.as_str())))
     }
 
+    /// Whether a layer above the default has a value for this setting.
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        self.set_values(name).next().is_some()
+    }
+
     /// Returns the effective value of a setting. `None` is Kafka's null. Ignores values that this
     /// version does not accept: a newer version may have stored them.
     pub fn value(&self, definition: &ConfigDefinition) -> Option<ConfigValue> {

@@ -9,7 +9,7 @@
 //! `node` defines Chronik's own settings, and `broker`, `topic` and `group` those of Kafka.
 //! `listeners` describes the ports for clients, with `security_settings` and `tls`. `check`
 //! validates dynamic changes, and `describe` lists settings with their sources, both for the admin
-//! APIs.
+//! APIs. `pools` computes the sizes of all pools of threads and memory.
 
 mod broker;
 mod broker_without_effect;
@@ -29,6 +29,7 @@ mod machine;
 mod node;
 mod offset_reset;
 mod origin;
+mod pools;
 pub mod reference;
 mod sasl;
 mod security_settings;
@@ -54,6 +55,7 @@ pub use load::{canonical_name, check_file, load, load_on, node_id_in_environment
 pub use machine::{DirContent, Machine};
 pub use node::{HostPort, NODE_SETTINGS, NodeConfig, NodeSetting};
 pub use offset_reset::OffsetReset;
+pub use pools::{COORDINATOR_LOAD_BYTES, MAX_BLOCKING_THREADS, PoolSettings, PoolSizes, Resources};
 pub use sasl::{EnabledMechanism, JwksConfig, JwksEndpoint, JwksTrust, SaslConfig};
 pub use security_settings::{ListenerSettings, SecuritySettings};
 pub use settings::Settings;

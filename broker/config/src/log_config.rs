@@ -4,10 +4,10 @@ use chronik_base::record::{Compression, CompressionLevels, TimestampType};
 use chronik_core::log::{CleanupPolicy, LogConfig, LogManagerOptions, TopicCompression};
 use chronik_core::metadata::topic_names;
 
-use super::{BrokerConfig, TopicConfig};
+use super::{BrokerConfig, PoolSizes, TopicConfig};
 
 /// More would take the threads that reads from the disk need.
-const MAX_CLEANER_THREADS: usize = 64;
+pub(super) const MAX_CLEANER_THREADS: usize = 64;
 
 impl TopicConfig {
     /// Returns the settings of the topic's logs. The conversions are safe because the values were
@@ -49,13 +49,14 @@ impl TopicConfig {
 
 impl BrokerConfig {
     /// Returns the settings that all logs of the node share.
-    pub fn log_manager_options(&self) -> LogManagerOptions {
+    pub fn log_manager_options(&self, pools: &PoolSizes) -> LogManagerOptions {
         let limit = self.log_cleaner_io_max_bytes_per_second;
         LogManagerOptions {
             retention_check_interval_ms: self.log_retention_check_interval_ms as u64,
             cleaner_backoff_ms: self.log_cleaner_backoff_ms as u64,
-            cleaner_dedupe_bytes: self.log_cleaner_dedupe_buffer_size.max(0) as u64,
+            cleaner_dedupe_bytes: pools.compaction_bytes as u64,
             cleaner_threads: (self.log_cleaner_threads as usize).clamp(1, MAX_CLEANER_THREADS),
+            recovery_threads: pools.recovery_threads,
             is_internal_topic: topic_names::is_internal,
             cleaner_io_bytes_per_second: (limit < u64::MAX as f64).then_some(limit.max(1.0) as u64),
             producer_id_expiration_ms: self.producer_id_expiration_ms as u64,
@@ -99,9 +100,10 @@ mod tests {
         );
         assert_eq!(config.compression, TopicCompression::Producer);
         assert_eq!(config.max_message_bytes, 1_048_588);
+        let pools = crate::load(None, [], []).expect("valid").pool_sizes();
         let options = ConfigLayers::default()
             .broker_config()
-            .log_manager_options();
+            .log_manager_options(&pools);
         assert_eq!(options.cleaner_io_bytes_per_second, None);
         assert_eq!(options.retention_check_interval_ms, 300_000);
     }

@@ -1,7 +1,10 @@
 //! What the configuration must know of the machine, where the variables of Kafka's images leave
-//! something open: where the data is, and which of the controllers this node is.
+//! something open: where the data is, and which of the controllers this node is. Also its size,
+//! which the pools of threads and memory follow.
 
 use std::path::Path;
+
+use super::Resources;
 
 /// What a directory holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +26,16 @@ pub enum DirContent {
 
 /// The machine or container of a node. The defaults describe one without any files.
 pub trait Machine {
+    /// The number of cores that the node can keep busy, at least 1.
+    fn cores(&self) -> usize {
+        Resources::default().cores
+    }
+
+    /// The memory that the node can use. `None` if it is not known.
+    fn memory_bytes(&self) -> Option<u64> {
+        None
+    }
+
     fn content(&self, _dir: &Path) -> DirContent {
         DirContent::Missing
     }

@@ -14,6 +14,7 @@ use chronik_core::wal::Durability;
 
 use super::cluster::ClusterConfig;
 use super::listeners::{ListenerConfig, SecurityProtocol};
+use super::{ConfigLayers, PoolSettings, PoolSizes, Resources};
 
 /// An address to listen on or to connect to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,8 +104,10 @@ pub struct NodeConfig {
     pub disk_stall_timeout: Duration,
     /// Size limit of a produced batch's records after decompression.
     pub max_decompressed_batch_bytes: u32,
-    /// The memory for the records in unsent responses.
-    pub response_memory_bytes: usize,
+    /// The cores and the memory of the machine, or those that the settings give.
+    pub resources: Resources,
+    /// The memory for the records in unsent responses, if it is set. See [`PoolSizes`].
+    pub response_memory_bytes: Option<usize>,
     /// The values of Kafka's broker settings that were given, by name. They are valid.
     pub broker: BTreeMap<&'static str, String>,
     /// The given settings and variables that have no effect on this node.
@@ -116,6 +119,17 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Returns the sizes of the pools without dynamic settings. Those change only the pools that
+    /// Kafka has a dynamic setting for.
+    pub fn pool_sizes(&self) -> PoolSizes {
+        self.pool_sizes_with(&ConfigLayers::from_static(self))
+    }
+
+    pub(super) fn pool_sizes_with(&self, layers: &ConfigLayers) -> PoolSizes {
+        let settings = PoolSettings::new(layers, self.response_memory_bytes);
+        PoolSizes::new(self.resources, &settings)
+    }
+
     /// Whether a client without any settings can use the first listener.
     pub fn is_open(&self) -> bool {
         self.authorizer.is_none() && self.listeners[0].protocol == SecurityProtocol::Plaintext
@@ -304,6 +318,13 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         synonyms: &[],
     },
     NodeSetting {
+        name: "chronik.cores",
+        default: "",
+        documentation: "Number of cores that the node [sizes its pools](../operate/sizing.md) for. The default is the \
+                        number that its CPU affinity and the CPU limits of its cgroups allow.",
+        synonyms: &[],
+    },
+    NodeSetting {
         name: "chronik.disk.stall.timeout.ms",
         default: "5000",
         documentation: "How long an operation may wait for the disk, 1000 at least. After that the node is not ready, \
@@ -325,11 +346,18 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         synonyms: &[],
     },
     NodeSetting {
+        name: "chronik.memory.bytes",
+        default: "",
+        documentation: "Memory that the node [sizes its pools](../operate/sizing.md) for, in bytes, if that is less than \
+                        the memory of the machine and the limits of its cgroups.",
+        synonyms: &[],
+    },
+    NodeSetting {
         name: "chronik.response.memory.bytes",
-        default: "134217728",
+        default: "",
         documentation: "Memory for the records in Fetch and ShareFetch responses that are not sent yet, in bytes, at \
                         least 8 MiB. When it runs low, responses get shorter. Records that are sent from their files \
-                        take none of it.",
+                        take none of it. The default follows the machine, from 8 to 512 MiB.",
         synonyms: &[],
     },
 ];

@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use chronik_base::ids::NodeId;
-use chronik_core::log::LogConfig;
+use chronik_core::log::{LogConfig, LogManagerOptions};
 use chronik_core::metadata::{ConfigResource, Image};
 use chronik_core::stream::TopicSettings;
 use parking_lot::Mutex;
 
-use super::{BrokerConfig, ConfigLayers, GroupConfig, NodeConfig, TopicConfig};
+use super::{BrokerConfig, ConfigLayers, GroupConfig, NodeConfig, PoolSizes, TopicConfig};
 
 /// The effective settings of a node. Broker and topic settings depend on the metadata image, so
 /// their methods take the image that the caller works with.
@@ -68,6 +68,17 @@ impl Settings {
     /// Returns the broker settings in all their layers.
     pub fn layers(&self, image: &Image) -> Arc<ConfigLayers> {
         self.with_cache(image, |cache| Arc::clone(&cache.layers))
+    }
+
+    /// Returns the effective sizes of the pools of threads and memory.
+    pub fn pool_sizes(&self, image: &Image) -> PoolSizes {
+        self.config.pool_sizes_with(&self.layers(image))
+    }
+
+    /// Returns the effective settings that all logs of the node share.
+    pub fn log_manager_options(&self, image: &Image) -> LogManagerOptions {
+        self.broker(image)
+            .log_manager_options(&self.pool_sizes(image))
     }
 
     /// Returns the effective settings of a topic.

@@ -9,6 +9,7 @@ use chronik_config::Settings;
 use chronik_core::metadata::MetadataPlane;
 use chronik_core::stream::ReplicaManager;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
@@ -26,6 +27,9 @@ pub struct CoordinatorContext {
     pub tasks: CoordinatorTasks,
     /// The runtimes that share the shards of the transaction coordinator. At least one.
     pub transaction_runtimes: Vec<Handle>,
+    /// One permit for each shard that may read its log at the same time. After a failover, a node
+    /// loads dozens of shards, whose buffers would not fit a small memory limit together.
+    pub load_buffers: Arc<Semaphore>,
 }
 
 impl CoordinatorContext {

@@ -22,8 +22,10 @@ pub fn context(
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let config = load(None, [], given).expect("the test's settings are valid");
+    let load_buffers = config.pool_sizes().coordinator_load_threads;
     CoordinatorContext {
         node: NODE,
+        load_buffers: Arc::new(tokio::sync::Semaphore::new(load_buffers)),
         clock: Arc::new(SystemClock::start()),
         rng: Rng::seeded(0),
         peers: Peers::new(Arc::new(RealNetwork), Arc::clone(&metadata)),

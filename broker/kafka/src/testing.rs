@@ -67,7 +67,7 @@ impl TestBroker {
             &settings.static_broker_config(),
             Arc::clone(&clock),
         );
-        let response_memory = ResponseMemory::new(settings.config().response_memory_bytes);
+        let sizes = settings.config().pool_sizes();
         let broker = Broker {
             node: NODE,
             groups: Arc::clone(&coordinators.groups),
@@ -84,8 +84,8 @@ impl TestBroker {
             withdrawn: tokio::sync::watch::channel(false).1,
             audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(10)),
-            offload: OffloadPools::default(),
-            response_memory,
+            offload: OffloadPools::new(&sizes),
+            response_memory: ResponseMemory::new(sizes.response_bytes),
             fenced_brokers: FencedBrokers::probing_as(ProbeResult::Refused),
             throttler,
             clock,

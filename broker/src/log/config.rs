@@ -106,6 +106,8 @@ pub struct LogManagerOptions {
     pub cleaner_dedupe_bytes: u64,
     /// `log.cleaner.threads`, at least 1.
     pub cleaner_threads: usize,
+    /// The number of threads that open the logs at the start, at least 1.
+    pub recovery_threads: usize,
     /// Tells the topics that are compacted by a thread of their own.
     pub is_internal_topic: fn(&str) -> bool,
     /// `log.cleaner.io.max.bytes.per.second`; `None` is unlimited.

@@ -52,3 +52,4 @@ pub use types::{
     LogOffsets, LogReadRequest, Offloadable, ProducerState, ReadBatches, TimestampOffset,
     Verification, VerificationGuard,
 };
+pub use validation::MAX_CONCURRENT_DECOMPRESSED_BYTES;

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use chronik_base::io::blocking;
+use chronik_base::io::{blocking, share_blocking_threads};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
@@ -33,45 +33,65 @@ pub struct ThreadAssignment {
 /// A group of event loops. Dropping it cancels their tasks. It does not wait for the threads, because
 /// one may be stuck in a round on a failed disk.
 pub struct EventLoops {
+    name: String,
     threads: Vec<EventLoop>,
+    /// So many of the first threads get new assignments.
+    active: usize,
+    /// The runtime that has started the group. It runs the blocking work of all its threads.
+    parent: Option<Handle>,
     stop: CancellationToken,
 }
 
 impl EventLoops {
-    /// Starts one thread for each core, but `max_threads` at most.
-    pub fn start(name: &str, max_threads: usize) -> io::Result<Self> {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let count = cores.min(max_threads);
-        let mut threads = Self {
-            threads: Vec::with_capacity(count),
+    /// Starts `count` threads, at least one.
+    pub fn start(name: &str, count: usize) -> io::Result<Self> {
+        let mut loops = Self {
+            name: name.to_owned(),
+            threads: Vec::new(),
+            active: 0,
+            parent: Handle::try_current().ok(),
             stop: CancellationToken::new(),
         };
-        for number in 0..count {
+        loops.resize(count)?;
+        Ok(loops)
+    }
+
+    /// Changes the number of threads that get new assignments. Tasks can't move, so surplus threads
+    /// finish theirs, and then sleep until they are needed again. If a thread can't be started, the
+    /// number stays as it was.
+    pub fn resize(&mut self, count: usize) -> io::Result<()> {
+        assert!(count > 0, "a group has at least one thread");
+        for number in self.threads.len()..count {
             let runtime = Arc::new(Builder::new_current_thread().enable_all().build()?);
             let handle = runtime.handle().clone();
-            let stop = threads.stop.clone();
+            let (parent, stop) = (self.parent.clone(), self.stop.clone());
             let thread = std::thread::Builder::new()
-                .name(format!("{name}-{number}"))
+                .name(format!("{}-{number}", self.name))
                 .stack_size(STACK_BYTES)
-                .spawn(move || run_event_loop(&runtime, &stop))?;
-            threads.threads.push(EventLoop {
+                .spawn(move || {
+                    if let Some(parent) = parent {
+                        share_blocking_threads(parent);
+                    }
+                    run_event_loop(&runtime, &stop);
+                })?;
+            self.threads.push(EventLoop {
                 handle,
                 assignments: Arc::new(()),
                 thread,
             });
         }
-        Ok(threads)
+        self.active = count;
+        Ok(())
     }
 
     pub fn runtimes(&self) -> Vec<Handle> {
-        let threads = self.threads.iter();
+        let threads = self.threads[..self.active].iter();
         threads.map(|thread| thread.handle.clone()).collect()
     }
 
     /// The runtime of the thread with the fewest assignments.
     pub fn least_loaded(&self) -> (&Handle, ThreadAssignment) {
-        let thread = self
-            .threads
+        let thread = self.threads[..self.active]
             .iter()
             .min_by_key(|thread| Arc::strong_count(&thread.assignments))
             .expect("there is at least one thread");
@@ -106,8 +126,7 @@ mod tests {
 
     #[test]
     fn tasks_spread_over_the_threads() {
-        let threads =
-            EventLoops::start("kafka", usize::MAX).expect("the test's machine has threads");
+        let threads = EventLoops::start("kafka", 4).expect("the test's machine has threads");
         let count = threads.threads.len();
         let assignments: Vec<_> = (0..3 * count).map(|_| threads.least_loaded().1).collect();
         for thread in &threads.threads {
@@ -120,9 +139,36 @@ mod tests {
     }
 
     #[test]
+    fn only_as_many_threads_as_were_last_asked_for_get_assignments() {
+        let mut loops = EventLoops::start("kafka", 1).expect("the test's machine has threads");
+        let mut assignments = Vec::new();
+        for (count, expected) in [(3, [2, 2, 2]), (1, [8, 2, 2]), (2, [8, 8, 2])] {
+            loops.resize(count).expect("the test's machine has threads");
+            assignments.extend((0..6).map(|_| loops.least_loaded().1));
+            let threads = loops.threads.iter();
+            let loads = threads.map(|thread| Arc::strong_count(&thread.assignments) - 1);
+            assert_eq!(loads.collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn all_threads_share_the_blocking_threads_of_the_runtime_that_started_them() {
+        let mut parent = Builder::new_current_thread();
+        let parent = parent.max_blocking_threads(1).build().expect("built");
+        parent.block_on(async {
+            let loops = EventLoops::start("kafka", 3).expect("the test's machine has threads");
+            let thread_id = || std::thread::current().id();
+            let shared = blocking(thread_id).await;
+            for runtime in loops.runtimes() {
+                let used = runtime.spawn(blocking(thread_id)).await;
+                assert_eq!(used.expect("the task runs"), shared);
+            }
+        });
+    }
+
+    #[test]
     fn a_task_runs_on_its_thread() {
-        let threads =
-            EventLoops::start("kafka", usize::MAX).expect("the test's machine has threads");
+        let threads = EventLoops::start("kafka", 4).expect("the test's machine has threads");
         let (handle, _assignment) = threads.least_loaded();
         let (sender, receiver) = std::sync::mpsc::channel();
         handle.spawn(async move { sender.send(std::thread::current().name().map(str::to_owned)) });

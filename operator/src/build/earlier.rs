@@ -14,21 +14,22 @@ const DEFAULT_ADDRESSES: [&str; 3] = [
     "CHRONIK_WAL_RECEIVER_ADDR",
 ];
 
-/// The dynamic settings that earlier operators wrote into the configuration file, with one list for each
-/// version. When such a value changes, the pods that they have created are replaced once.
-const FORMERLY_STATIC: [&[&str]; 3] = [
+/// The dynamic settings that earlier operators wrote into the configuration file, in the order in which
+/// they have become dynamic. So each operator wrote one of these lists and all after it. When such a value
+/// changes, the pods that they have created are replaced once.
+const FORMERLY_STATIC: [&[&str]; 4] = [
+    &["log.roll.jitter.ms"],
     &[
-        "log.roll.jitter.ms",
-        CREATION_RATE,
-        IP_OVERRIDES,
-        CLEANER_THREADS,
+        "max.connection.creation.rate",
+        "max.connections.per.ip.overrides",
     ],
-    &[CREATION_RATE, IP_OVERRIDES, CLEANER_THREADS],
-    &[CLEANER_THREADS],
+    &["log.cleaner.threads"],
+    &[
+        "num.io.threads",
+        "num.network.threads",
+        "num.recovery.threads.per.data.dir",
+    ],
 ];
-const CLEANER_THREADS: &str = "log.cleaner.threads";
-const CREATION_RATE: &str = "max.connection.creation.rate";
-const IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 /// The templates that earlier operators built in place of `current`.
 pub(super) fn templates(
@@ -37,7 +38,8 @@ pub(super) fn templates(
     pool: &DesiredPool,
 ) -> Vec<Value> {
     let mut templates = vec![with_former_fields(current.clone(), desired, pool)];
-    for formerly_static in FORMERLY_STATIC {
+    for first in 0..FORMERLY_STATIC.len() {
+        let formerly_static = FORMERLY_STATIC[first..].concat();
         let mut settings = desired.spec.config.clone();
         settings.retain(|name, _| formerly_static.contains(&name.as_str()));
         if settings.is_empty() {

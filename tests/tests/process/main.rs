@@ -31,6 +31,7 @@ mod sasl;
 mod secured_commands;
 mod share_groups;
 mod silent_broker;
+mod sizing;
 mod soak;
 mod start;
 mod status;

@@ -1,6 +1,20 @@
 //! Runs blocking work on threads that may block.
 
+use std::cell::RefCell;
+
+use tokio::runtime::Handle;
+
 use super::propagate_panic;
+
+thread_local! {
+    static SHARED_RUNTIME: RefCell<Option<Handle>> = const { RefCell::new(None) };
+}
+
+/// Makes [`blocking`] on this thread use the threads of `runtime`. Otherwise each runtime starts
+/// threads of its own, and keeps them while they are idle.
+pub fn share_blocking_threads(runtime: Handle) {
+    SHARED_RUNTIME.set(Some(runtime));
+}
 
 /// Runs work that may wait for the disk on a thread that may block. A panic in `work` continues in
 /// the caller.
@@ -13,7 +27,8 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         }))
         .await;
     }
-    join(tokio::task::spawn_blocking(work)).await
+    let runtime = SHARED_RUNTIME.with_borrow(Clone::clone);
+    join(runtime.unwrap_or_else(Handle::current).spawn_blocking(work)).await
 }
 
 async fn join<T>(task: tokio::task::JoinHandle<T>) -> T {

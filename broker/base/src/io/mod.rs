@@ -21,6 +21,6 @@ pub mod text;
 
 #[cfg(any(test, feature = "testing"))]
 pub use blocking::simulated;
-pub use blocking::{blocking, threads};
+pub use blocking::{blocking, share_blocking_threads, threads};
 pub use exit::set_exit_deadline;
 pub use tasks::propagate_panic;

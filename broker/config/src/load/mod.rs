@@ -28,7 +28,7 @@ use super::error::ConfigError;
 use super::machine::{BlankMachine, Machine};
 use super::origin::ConfigOrigin;
 use super::{
-    ClusterConfig, ConfigLayers, LinkSecurity, NODE_SETTINGS, NamedAddress, NodeConfig,
+    ClusterConfig, ConfigLayers, LinkSecurity, NODE_SETTINGS, NamedAddress, NodeConfig, Resources,
     broker_definition,
 };
 
@@ -79,7 +79,7 @@ pub fn check_file(
     let mut settings = Vec::new();
     read_yaml(Path::new("chronik.yaml"), text, &mut settings)?;
     read_environment(environment, &mut settings)?;
-    build_config(settings).map(drop)
+    build_config(settings, &BlankMachine).map(drop)
 }
 
 /// Returns the id of the node that this environment configures, or `None` if the environment does
@@ -170,7 +170,10 @@ fn is_same_value(canonical_name: &str, one: &RawSetting, other: &RawSetting) -> 
     }
 }
 
-fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
+fn build_config(
+    settings: Vec<RawSetting>,
+    machine: &dyn Machine,
+) -> Result<NodeConfig, ConfigError> {
     settings.iter().try_for_each(RawSetting::check_path)?;
     let has_prefix = |raw: &RawSetting| raw.name.starts_with(listeners::PREFIX);
     let (prefixed, settings): (Vec<_>, Vec<_>) = settings.into_iter().partition(has_prefix);
@@ -211,7 +214,8 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
             "chronik.max.decompressed.batch.bytes",
             parse::byte_size,
         )?,
-        response_memory_bytes: setting(
+        resources: resources(&settings, machine)?,
+        response_memory_bytes: optional_setting(
             &settings,
             "chronik.response.memory.bytes",
             parse::response_memory,
@@ -231,6 +235,19 @@ fn build_config(settings: Vec<RawSetting>) -> Result<NodeConfig, ConfigError> {
         .check(config.node_id, explicit_ids)
         .map_err(ConfigError::Contradiction)?;
     Ok(config)
+}
+
+fn resources(
+    settings: &EffectiveSettings,
+    machine: &dyn Machine,
+) -> Result<Resources, ConfigError> {
+    let cores = optional_setting(settings, "chronik.cores", parse::cores)?;
+    let memory = optional_setting(settings, "chronik.memory.bytes", parse::memory)?;
+    let memory = memory.into_iter().chain(machine.memory_bytes()).min();
+    Ok(Resources {
+        cores: cores.unwrap_or_else(|| machine.cores()),
+        memory_bytes: memory.unwrap_or(Resources::default().memory_bytes),
+    })
 }
 
 fn cluster_config(settings: &EffectiveSettings) -> Result<ClusterConfig, ConfigError> {

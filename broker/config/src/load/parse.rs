@@ -111,6 +111,18 @@ pub(super) fn byte_size(text: &str) -> Result<u32, String> {
     }
 }
 
+pub(super) fn cores(text: &str) -> Result<usize, String> {
+    match text.parse::<u16>() {
+        Ok(cores @ 1..) => Ok(cores.into()),
+        _ => Err(format!("must be a whole number from 1 to {}", u16::MAX)),
+    }
+}
+
+pub(super) fn memory(text: &str) -> Result<u64, String> {
+    text.parse()
+        .map_err(|_| "must be a number of bytes, without a unit".to_owned())
+}
+
 pub(super) fn response_memory(text: &str) -> Result<usize, String> {
     const MIN_BYTES: u32 = 8 << 20;
     match text.parse() {

@@ -182,12 +182,12 @@ fn the_rack_is_set_in_one_place() {
 #[test]
 fn settings_without_effect_are_accepted_and_reported() {
     let config = load_from(
-        "config: {num.network.threads: 3, num.partitions: 2}",
+        "config: {num.replica.fetchers: 3, num.partitions: 2}",
         &[],
         &[],
     )
     .expect("valid");
-    assert_eq!(config.without_effect, ["num.network.threads"]);
+    assert_eq!(config.without_effect, ["num.replica.fetchers"]);
 }
 
 #[test]
@@ -310,6 +310,18 @@ fn errors_name_the_setting() {
             &[],
             &[],
             &["chronik.response.memory.bytes", "from 8388608 to"],
+        ),
+        (
+            "chronik.cores: 0",
+            &[],
+            &[],
+            &["chronik.cores", "from 1 to"],
+        ),
+        (
+            "chronik.memory.bytes: 1Gi",
+            &[],
+            &[],
+            &["chronik.memory.bytes", "without a unit"],
         ),
         (
             "chronik.durability: maybe",
@@ -471,7 +483,7 @@ proptest::proptest! {
             && read_environment([(variable, value.clone())], &mut settings).is_ok()
         {
             settings.push(RawSetting { name, value, origin: ConfigOrigin::CommandLine });
-            let _: Result<NodeConfig, ConfigError> = build_config(settings);
+            let _: Result<NodeConfig, ConfigError> = build_config(settings, &BlankMachine);
         }
     }
 }

@@ -6,17 +6,16 @@ use std::time::Duration;
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::blocking;
 use chronik_base::io::clock::Clock;
+use chronik_config::COORDINATOR_LOAD_BYTES;
 #[cfg(any(test, feature = "testing"))]
 use chronik_core::planted_bugs::{PlantedBug, is_planted};
 use chronik_core::stream::{DataWaiter, Partition, PartitionError, ReadRequest};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use super::batch::{self, BatchReadError, LogEntry};
 use super::shard::CoordinatorShard;
 use super::timers::CurrentTime;
 
-/// Bytes that are read at once. `offsets.load.buffer.size` in Kafka.
-const LOAD_BUFFER_BYTES: usize = 5 << 20;
 /// How often a wait for the high watermark reads the end of the log again. The end goes back without
 /// a notification if a full disk refuses an append.
 const LOG_END_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,20 +32,23 @@ pub(super) enum LoadError {
 }
 
 /// Replays the whole log once it is committed (rule commit-first). Returns the number of records.
+/// Holds one of `buffers` while it has records in memory.
 pub(super) async fn load<S: CoordinatorShard>(
     shard: &mut S,
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
     clock: &dyn Clock,
+    buffers: &Semaphore,
 ) -> Result<u64, LoadError> {
     let end = committed_log_end(partition, epoch).await?;
     let mut offset = partition.offsets().log_start.get();
     let mut record_count = 0;
     while offset < end.get() {
+        let _buffer = buffers.acquire().await.expect("it is never closed");
         let request = ReadRequest {
             offsets: partition.offsets(),
             from: offset,
-            max_bytes: LOAD_BUFFER_BYTES,
+            max_bytes: COORDINATOR_LOAD_BYTES,
             at_least_one: true,
             read_committed: false,
             may_block: true,

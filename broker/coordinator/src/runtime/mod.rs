@@ -174,6 +174,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             clock: Arc::clone(&self.context.clock),
             metadata: Arc::clone(&self.context.metadata),
             new_shard: Arc::clone(&self.new_shard),
+            load_buffers: Arc::clone(&self.context.load_buffers),
         };
         let (handle, task) = task.start(Arc::clone(&self.load_reporter));
         self.context.tasks.spawn_shard(partition.index(), task);

@@ -19,7 +19,7 @@ use chronik_core::stream::Partition;
 use chronik_protocol::ErrorCode;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::batch::WriteQueue;
@@ -96,6 +96,7 @@ pub(super) struct ShardTask<S> {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metadata: Arc<dyn MetadataPlane>,
     pub(super) new_shard: ShardFactory<S>,
+    pub(super) load_buffers: Arc<Semaphore>,
 }
 
 impl<S: CoordinatorShard> ShardTask<S> {
@@ -142,7 +143,15 @@ impl<S: CoordinatorShard> ShardTask<S> {
     async fn load_with_retries(&self) -> Option<(S, u64)> {
         loop {
             let mut shard = (self.new_shard)(&self.partition, self.epoch);
-            match load(&mut shard, &self.partition, self.epoch, &*self.clock).await {
+            match load(
+                &mut shard,
+                &self.partition,
+                self.epoch,
+                &*self.clock,
+                &self.load_buffers,
+            )
+            .await
+            {
                 Ok(records) => return Some((shard, records)),
                 Err(LoadError::Resigned) => return None,
                 Err(error) => {

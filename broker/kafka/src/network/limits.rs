@@ -28,9 +28,10 @@ pub struct ConnectionLimits {
     pub max_idle: Option<Duration>,
     /// `socket.request.max.bytes`: the longest request.
     pub max_request_bytes: usize,
-    /// The memory for all requests that are being received or handled, as Kafka's
-    /// `queued.max.request.bytes`. Large requests have their own memory (see `RequestMemory`).
+    /// `queued.max.request.bytes`: the memory for all requests that are being received or handled.
     pub max_queued_bytes: usize,
+    /// The same for large requests, which have their own memory (see `RequestMemory`).
+    pub max_queued_large_bytes: usize,
     /// The longest pause within a request. A client may send as slowly as it needs to.
     pub receive_timeout: Duration,
     /// While other requests wait for the memory of a partially received one, it must arrive within
@@ -58,6 +59,7 @@ impl Default for ConnectionLimits {
             max_idle: Some(Duration::from_mins(10)),
             max_request_bytes: 100 << 20,
             max_queued_bytes: 128 << 20,
+            max_queued_large_bytes: 100 << 20,
             receive_timeout: Duration::from_secs(30),
             contended_receive_grace: Duration::from_secs(1),
             min_bytes_per_second: 64 << 10,

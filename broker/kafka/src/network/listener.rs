@@ -91,6 +91,7 @@ struct Accepted {
 
 /// Serves clients until `stop` is cancelled. Running requests then have
 /// `ConnectionLimits::shutdown_grace` to finish. Fails if the network threads cannot be started.
+/// `threads` has their number, which may change.
 ///
 /// As in Kafka, a connection beyond `max.connections` waits until another one is closed, and the
 /// clients after it wait in the backlog. A connection beyond `max.connections.per.ip` is closed.
@@ -99,12 +100,14 @@ pub async fn serve<H: ApiRequestHandler>(
     handler: H,
     limits: ConnectionLimits,
     quotas: Arc<ConnectionQuotas>,
+    mut threads: watch::Receiver<usize>,
     metrics: Arc<ListenerMetrics>,
     stop: CancellationToken,
 ) -> io::Result<()> {
+    let thread_count = *threads.borrow_and_update();
     let mut connections = Connections {
         tasks: JoinSet::new(),
-        threads: EventLoops::start("kafka", usize::MAX)?,
+        threads: EventLoops::start("kafka", thread_count)?,
         pending: PendingConnections::new(limits.max_pending_connections),
         held: Arc::new(Semaphore::new(MAX_HELD_CONNECTIONS)),
         quotas: Arc::clone(&quotas),
@@ -146,6 +149,12 @@ pub async fn serve<H: ApiRequestHandler>(
             Ok(()) = withdrawn.changed() => {
                 if *withdrawn.borrow_and_update() {
                     connections.abandon_all();
+                }
+            }
+            Ok(()) = threads.changed() => {
+                let count = *threads.borrow_and_update();
+                if let Err(error) = connections.threads.resize(count) {
+                    tracing::error!(%error, count, "cannot start more network threads");
                 }
             }
             () = quotas.changed(), if next.is_some() => {}

@@ -12,12 +12,14 @@ pub mod listener;
 pub(crate) mod listener_context;
 mod open_sockets;
 mod pending_connections;
+pub mod pool_sizes;
 pub(crate) mod request_memory;
 
 use std::io;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::connection_quotas::ConnectionQuotas;
@@ -39,8 +41,12 @@ pub fn serve(
     stop: CancellationToken,
 ) -> BoxFuture<'static, io::Result<()>> {
     Box::pin(async move {
+        let sizes = broker.settings.pool_sizes(&broker.metadata.image());
+        let (thread_count, threads) = watch::channel(sizes.network_threads);
         let limits = ConnectionLimits {
             max_descriptors: max_connections,
+            max_queued_bytes: sizes.request_bytes,
+            max_queued_large_bytes: sizes.large_request_bytes,
             ..ConnectionLimits::from_settings(&broker.settings.static_broker_config())
         };
         let quotas = ConnectionQuotas::new(&limits);
@@ -59,12 +65,14 @@ pub fn serve(
             Arc::clone(&broker),
             limits,
             Arc::clone(&quotas),
+            threads,
             Arc::clone(&metrics),
             stop,
         );
         tokio::select! {
             biased;
             never = quotas.follow_settings(&broker, max_connections) => match never {},
+            never = pool_sizes::follow_settings(&broker, sizes, thread_count) => match never {},
             never = broker.fenced_brokers.follow(&*broker.metadata, &*broker.clock) => match never {},
             (never, ..) = futures::future::select_all(reloads) => match never {},
             served = serving => served,

@@ -67,7 +67,7 @@ impl RequestMemory {
     pub(crate) fn new(limits: &ConnectionLimits) -> Self {
         Self {
             normal: MemoryPool::new(limits.max_queued_bytes),
-            large: MemoryPool::new(limits.max_request_bytes),
+            large: MemoryPool::new(limits.max_queued_large_bytes.min(limits.max_request_bytes)),
         }
     }
 

@@ -1,17 +1,20 @@
 //! Settings that can change while the broker runs must also take effect then.
 
-use chronik_config::{ConfigLayers, UpdateMode, broker_definitions};
+use chronik_config::{
+    ConfigLayers, PoolSettings, PoolSizes, Resources, UpdateMode, broker_definitions,
+};
 
 use crate::network::limits::ConnectionLimits;
 
 /// Shows everything that is derived from the settings again after each change.
 fn applied(layers: &ConfigLayers) -> String {
     let broker = layers.broker_config();
+    let pools = PoolSizes::new(Resources::default(), &PoolSettings::new(layers, None));
     format!(
-        "{:?} {:?} {:?} {:?} {}",
+        "{pools:?} {:?} {:?} {:?} {:?} {}",
         layers.topic_config(|_| None),
         layers.group_config(|_| None),
-        broker.log_manager_options(),
+        broker.log_manager_options(&pools),
         ConnectionLimits::from_settings(&broker),
         // Read for each batch that begins a transaction. `transactions.rs` tests its effect.
         broker.transaction_partition_verification_enable,

@@ -292,6 +292,7 @@ impl Server {
             handler.clone(),
             limits,
             Arc::clone(&quotas),
+            tokio::sync::watch::channel(2).1,
             Arc::clone(&metrics),
             stop.clone(),
         ));

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 
 use chronik_base::io::set_exit_deadline;
 use chronik_base::logging::{self, LogFormat};
-use chronik_config::NodeConfig;
-use chronik_config::environment;
+use chronik_config::{MAX_BLOCKING_THREADS, NodeConfig, environment};
 use clap::Args;
 use rustix::process::{Signal, getpid, kill_process};
 
@@ -85,6 +84,7 @@ impl StartArgs {
 
 pub(super) fn run(args: StartArgs) -> Result<(), Failure> {
     let config = load(&args)?;
+    config.resources.check().map_err(Failure::Usage)?;
     let log_level = logging::start(args.log.as_deref(), args.log_format)
         .map_err(|why| Failure::Usage(why.to_string()))?;
     end_on_panic();
@@ -92,6 +92,8 @@ pub(super) fn run(args: StartArgs) -> Result<(), Failure> {
         stop_with_stdin();
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(config.pool_sizes().runtime_threads)
+        .max_blocking_threads(MAX_BLOCKING_THREADS)
         .enable_all()
         .thread_stack_size(STACK_BYTES)
         .build()

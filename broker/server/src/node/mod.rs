@@ -41,7 +41,7 @@ use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::watched::{DiskMonitor, WatchedDisk};
 use chronik_base::io::net::{Listener, Network};
 use chronik_base::io::rng::Rng;
-use chronik_config::{HostPort, Settings};
+use chronik_config::{HostPort, PoolSizes, Settings};
 use chronik_coordinator::peers::Peers;
 use chronik_coordinator::{CoordinatorContext, CoordinatorTasks, Coordinators};
 use chronik_core::log::LogManager;
@@ -65,7 +65,7 @@ use endpoints::EndpointPublisher;
 use grpc::GrpcServer;
 pub use storage::{JOURNAL_DIR, wal_options};
 use tasks::{TaskGroup, TaskResult};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::datadir::DataDir;
@@ -197,8 +197,10 @@ impl Planes {
                 Ok(())
             }
         });
+        // The dynamic settings are those that the node knew when it stopped.
+        let log_options = settings.log_manager_options(&raft.image());
         let (storage, (), rack) = tokio::try_join!(
-            storage::open(&io, wal, &dir, settings.clone(), fatal_sender),
+            storage::open(&io, wal, &dir, settings.clone(), log_options, fatal_sender),
             raft_group::catch_up(&raft, &settings.config().cluster, &io),
             rack::rack(&settings),
         )
@@ -285,6 +287,7 @@ impl Planes {
             metrics: &link_metrics,
         };
         replication.start(wal_listener, &mut link_tasks);
+        let load_buffers = settings.config().pool_sizes().coordinator_load_threads;
         let context = CoordinatorContext {
             node: local_node.node,
             clock: io.clock.clone(),
@@ -295,6 +298,7 @@ impl Planes {
             peers: Peers::new(io.network.clone(), raft.clone()),
             tasks: CoordinatorTasks::on_current_runtime(),
             transaction_runtimes: io.transaction_runtimes.clone(),
+            load_buffers: Arc::new(Semaphore::new(load_buffers)),
         };
         let coordinators = Coordinators::start(&context);
         let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
@@ -326,10 +330,16 @@ impl Planes {
         })
     }
 
+    /// Returns the current sizes of the node's pools of threads and memory.
+    pub fn pool_sizes(&self) -> PoolSizes {
+        self.settings.pool_sizes(&self.raft.image())
+    }
+
     /// Builds the state that the handlers of Kafka requests share.
     pub fn broker(&self) -> Arc<Broker> {
         let config = self.settings.static_broker_config();
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
+        let sizes = self.pool_sizes();
         Arc::new(Broker {
             node: self.node,
             groups: self.coordinators.groups.clone(),
@@ -345,8 +355,8 @@ impl Planes {
             withdrawn: self.disk.withdrawn(),
             audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
-            offload: OffloadPools::default(),
-            response_memory: ResponseMemory::new(self.settings.config().response_memory_bytes),
+            offload: OffloadPools::new(&sizes),
+            response_memory: ResponseMemory::new(sizes.response_bytes),
             fenced_brokers: FencedBrokers::new(self.prober.clone()),
             throttler: Throttler::new(&*self.raft, &config, self.clock.clone()),
             settings: self.settings.clone(),

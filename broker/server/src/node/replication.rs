@@ -67,6 +67,7 @@ impl ReplicationServices<'_> {
             leaders: self.partitions.clone(),
             images,
             override_addresses,
+            live_queue_bytes: self.settings.config().pool_sizes().follower_queue_bytes,
             metrics: self.metrics.clone(),
         });
         let lost_followers = senders.lost_followers();

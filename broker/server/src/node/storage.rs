@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use chronik_base::io::blocking;
 use chronik_base::io::disk::Disk;
-use chronik_base::io::memory::memory_limit_bytes;
 use chronik_config::{NodeConfig, Settings};
 use chronik_core::log::{LogManager, LogManagerOptions};
 use chronik_core::metadata::Image;
@@ -25,10 +24,6 @@ pub const JOURNAL_DIR: &str = "__commit";
 /// own, longer interval.
 const MAINTENANCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Compaction's offset maps get at most the node's memory divided by this, whatever
-/// `log.cleaner.dedupe.buffer.size` says.
-const CLEANER_MEMORY_DIVISOR: u64 = 4;
-
 pub(super) struct Storage {
     pub(super) wal: Arc<GroupCommitWal>,
     pub(super) logs: Arc<LogManager>,
@@ -41,6 +36,7 @@ pub(super) async fn open(
     options: WalOptions,
     dir: &DataDir,
     settings: Arc<Settings>,
+    log_options: LogManagerOptions,
     fatal_errors: mpsc::Sender<String>,
 ) -> Result<Storage, NodeError> {
     let (disk, clock, run_mode) = (io.disk.clone(), io.clock.clone(), io.wal_run_mode.clone());
@@ -66,13 +62,12 @@ pub(super) async fn open(
         };
         let wal = wal.map_err(failed)?;
         let data_dir = settings.config().data_dir.clone();
-        let options = settings.static_broker_config().log_manager_options();
         let logs = LogManager::open(
             disk,
             data_dir,
             wal.clone(),
             clock,
-            options,
+            log_options,
             was_clean_shutdown,
         )
         .map_err(failed)?;
@@ -84,13 +79,14 @@ pub(super) async fn open(
 /// Returns the options of the message WAL. `open_files` is the maximum number of log files that it
 /// keeps open.
 pub fn wal_options(config: &NodeConfig, open_files: usize) -> WalOptions {
+    let sizes = config.pool_sizes();
     WalOptions {
         journal_file_bytes: 64 << 20,
         journal_files: 8,
-        queue_bytes: 64 << 20,
+        queue_bytes: sizes.wal_queue_bytes,
         direct_sync_bytes: 1 << 20,
         writeback_bytes: 1 << 20,
-        deferred_bytes: 16 << 20,
+        deferred_bytes: sizes.wal_deferred_bytes as u64,
         reserve_bytes: 64 << 20,
         open_files,
         durability: config.durability,
@@ -131,14 +127,9 @@ async fn follow_settings(
     mut images: watch::Receiver<Arc<Image>>,
     stop: CancellationToken,
 ) -> TaskResult {
-    let max_dedupe_bytes = memory_limit_bytes() / CLEANER_MEMORY_DIVISOR;
     loop {
         let image = images.borrow_and_update().clone();
-        let options = settings.broker(&image).log_manager_options();
-        logs.set_options(LogManagerOptions {
-            cleaner_dedupe_bytes: options.cleaner_dedupe_bytes.min(max_dedupe_bytes),
-            ..options
-        });
+        logs.set_options(settings.log_manager_options(&image));
         match stop.run_until_cancelled(images.changed()).await {
             None => return Ok(()),
             Some(changed) => changed.map_err(|_| METADATA_PLANE_ENDED)?,

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use chronik_base::io::disk::real::RealDisk;
+use chronik_base::io::memory::memory_limit_bytes;
 use chronik_config::{DirContent, Machine};
 use rustix::fs::{Access, access};
 
@@ -17,6 +18,16 @@ const KAFKA_IDENTITY_FILE: &str = "meta.properties";
 pub struct ThisMachine;
 
 impl Machine for ThisMachine {
+    /// The standard library follows the CPU affinity, and the quotas of the process's cgroup and of
+    /// those above it, in both versions. It rounds a quota down.
+    fn cores(&self) -> usize {
+        std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+    }
+
+    fn memory_bytes(&self) -> Option<u64> {
+        memory_limit_bytes()
+    }
+
     fn content(&self, dir: &Path) -> DirContent {
         match datadir::find_node(&RealDisk, dir) {
             Ok(Some(FoundNode {

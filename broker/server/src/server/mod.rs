@@ -27,6 +27,7 @@ use chronik_core::wal;
 use chronik_kafka::Broker;
 use chronik_kafka::metrics::ListenerMetrics;
 use chronik_kafka::network::listener::Listener;
+use chronik_kafka::network::pool_sizes;
 pub use machine::ThisMachine;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -45,8 +46,6 @@ const CLOSE_SOCKETS_TIME: Duration = Duration::from_secs(1);
 /// be stopping.
 const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(3);
 const DATA_DIR_RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The transaction coordinator does little work for a request, so a few threads are enough.
-const MAX_TRANSACTION_THREADS: usize = 4;
 
 /// Runs a node until it fails or receives SIGTERM or SIGINT. A second signal ends the shutdown at
 /// once.
@@ -61,12 +60,22 @@ pub async fn run(config: NodeConfig, log_level: LogLevelHandle) -> Result<(), No
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    // Before the logs are opened, because a node with too little memory may not get further.
+    let static_warnings = config.pool_sizes().warnings;
+    for warning in &static_warnings {
+        tracing::warn!("{warning}");
+    }
     let mut server = tokio::select! {
         server = Server::start(config, log_level) => server?,
         signal = signals.next() => {
             return Err(failed(format!("received {signal} during the start: stopped without a clean shutdown")));
         }
     };
+    pool_sizes::log(
+        &server.planes.pool_sizes(),
+        &static_warnings,
+        "sized the pools",
+    );
     server.log_ready(start.elapsed());
     tokio::select! {
         signal = signals.next() => tracing::info!(signal, "stopping"),
@@ -184,8 +193,9 @@ impl Server {
         let files = system::FileBudget::for_process();
         let (advertised_addr, endpoints) =
             listeners::advertised_addresses(settings.config(), &kafka_listeners).await;
+        let sizes = settings.config().pool_sizes();
         let transaction_threads =
-            wal::EventLoops::start("txn", MAX_TRANSACTION_THREADS).map_err(failed)?;
+            wal::EventLoops::start("txn", sizes.transaction_threads).map_err(failed)?;
         let planes = Planes::start(PlanesOptions {
             io: Io {
                 disk,

@@ -18,9 +18,6 @@ use crate::log::partition_log::{Log, LogParts, PartitionMetadataFile};
 use crate::log::recovery::{RecoveryMode, recover};
 use crate::log::segment::SegmentListenerCell;
 
-/// Number of threads that open logs. Most of the time they wait for the disk.
-const MAX_LOADING_THREADS: usize = 8;
-
 /// A partition's directory.
 pub(super) struct PartitionFolder {
     topic: String,
@@ -68,12 +65,13 @@ pub(super) fn find_partition_folders(
     Ok(folders)
 }
 
-/// Opens the logs in all directories, on several threads.
+/// Opens the logs in all directories, on up to `threads` threads.
 pub(super) fn open_logs(
     context: &Arc<LogContext>,
     folders: &[PartitionFolder],
     checkpoint: &Checkpoint,
     mode: RecoveryMode,
+    threads: usize,
 ) -> Result<Vec<Arc<Log>>, LogError> {
     let next = AtomicUsize::new(0);
     let open_some = || {
@@ -83,7 +81,7 @@ pub(super) fn open_logs(
         }
         Ok::<_, LogError>(logs)
     };
-    let threads = chronik_base::io::threads(MAX_LOADING_THREADS).min(folders.len());
+    let threads = chronik_base::io::threads(threads).min(folders.len());
     if threads == 1 {
         return open_some();
     }

@@ -141,7 +141,7 @@ impl LogManager {
             is_synced,
         };
         let mut logs = LogTable::default();
-        for log in open_logs(&context, &folders, &loaded, mode)? {
+        for log in open_logs(&context, &folders, &loaded, mode, options.recovery_threads)? {
             logs.insert(log);
         }
         *context.checkpoints.current() = CurrentCheckpoint::loaded(loaded);

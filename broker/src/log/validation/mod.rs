@@ -21,14 +21,14 @@ use super::error::AppendError;
 use super::types::{AppendOrigin, Offloadable};
 
 /// Batches that decompress to more are decompressed one at a time.
-const CONCURRENT_DECOMPRESSED_BYTES: usize = 4 << 20;
+pub const MAX_CONCURRENT_DECOMPRESSED_BYTES: usize = 4 << 20;
 
 // Limits of what a thread that must not block may do: each is about a millisecond of work.
 const NONBLOCKING_COMPRESSED_BYTES: usize = 64 << 10;
 const NONBLOCKING_DECOMPRESSED_BYTES: usize = 512 << 10;
 const NONBLOCKING_RECOMPRESSED_BYTES: usize = 16 << 10;
 
-/// Held while a batch of more than `CONCURRENT_DECOMPRESSED_BYTES` is decompressed and checked.
+/// Held while a batch of more than `MAX_CONCURRENT_DECOMPRESSED_BYTES` is decompressed and checked.
 static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
 thread_local! {
@@ -346,7 +346,7 @@ fn check_compressed(
 ) -> Result<(RecordSummary, Option<BytesMut>), AppendError> {
     let codec = header.compression();
     let limit = rules.config.decompressed_size_limit();
-    let concurrent_limit = limit.min(CONCURRENT_DECOMPRESSED_BYTES);
+    let concurrent_limit = limit.min(MAX_CONCURRENT_DECOMPRESSED_BYTES);
     let _exclusive;
     let mut outcome = decompress(codec, payload, concurrent_limit, buffer);
     if matches!(outcome, Err(DecompressError::TooLarge(_))) && limit > concurrent_limit {

@@ -146,6 +146,7 @@ impl Cluster {
             leaders: leaders.clone(),
             images: self.images.subscribe(),
             override_addresses: to.iter().map(|receiver| receiver.address.clone()).collect(),
+            live_queue_bytes: 32 << 20,
             metrics: LinkMetrics::default(),
         });
         let lost_followers = senders.lost_followers();

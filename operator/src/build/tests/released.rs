@@ -74,14 +74,18 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
         "log.roll.jitter.ms": "60000",
         "max.connection.creation.rate": "100",
         "max.connections.per.ip.overrides": "proxy:10",
+        "num.io.threads": "8",
+        "num.network.threads": "3",
         "num.partitions": "3",
+        "num.recovery.threads.per.data.dir": "2",
     });
     let became_dynamic = [
         "log.roll.jitter.ms",
         "max.connection.creation.rate",
         "max.connections.per.ip.overrides",
+        "log.cleaner.threads",
     ];
-    for known in [0, 1, 3] {
+    for known in [0, 1, 3, 4] {
         let mut desired = upgraded(json!({ "pools": [main_pool()], "config": settings }));
         let mut in_file = desired.spec.config.clone();
         in_file.retain(|name, _| !became_dynamic[..known].contains(&name.as_str()));

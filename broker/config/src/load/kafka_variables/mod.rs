@@ -36,7 +36,7 @@ pub(super) fn configure(
     let has_quorum_variables = quorum::derive(&mut variables, &data_dir, machine, &mut warnings)?;
 
     let used = variables.all().filter(|raw| variables.is_used(raw));
-    let mut config = build_config(used.chain(own).cloned().collect())?;
+    let mut config = build_config(used.chain(own).cloned().collect(), machine)?;
     protection::check(&variables, &config)?;
     config.data_dir = data_dir;
     config.has_quorum_variables = has_quorum_variables;

@@ -6,6 +6,7 @@ mod encode;
 mod format;
 mod groups;
 mod latest_offsets;
+mod pools;
 mod process;
 mod series_encoder;
 mod share_groups;
@@ -68,6 +69,7 @@ impl NodeMetrics {
         registry.register_collector(Box::new(storage::RaftCollector::new(&planes.raft)));
         let transactions = TransactionsCollector::default();
         registry.register_collector(Box::new(transactions.clone()));
+        registry.register_collector(Box::new(pools::PoolsCollector::new(broker)));
         registry.register_collector(Box::new(process::ProcessCollector));
         Self {
             registry,

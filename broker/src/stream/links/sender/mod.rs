@@ -45,6 +45,9 @@ pub struct WalSenderOptions {
     /// `CHRONIK_REPLICATION_FOLLOWERS`: unless empty, these addresses replace those in the metadata
     /// image. Each follower may be at any of them.
     pub override_addresses: Vec<String>,
+    /// Bytes of record batches in the live queue of each follower. A partition that does not fit
+    /// moves to the catch-up lane.
+    pub live_queue_bytes: usize,
     pub metrics: LinkMetrics,
 }
 
@@ -55,6 +58,7 @@ struct SenderContext {
     leaders: Arc<dyn LeaderReplicas>,
     images: watch::Receiver<Arc<Image>>,
     metrics: LinkMetrics,
+    live_queue_bytes: usize,
     throttle: CatchUpThrottle,
     session_numbers: Arc<SessionNumbers>,
     /// Followers that could not be reached right after their link ended. The controller probes
@@ -95,6 +99,7 @@ impl WalSenders {
             leaders: options.leaders,
             images: options.images,
             metrics: options.metrics,
+            live_queue_bytes: options.live_queue_bytes,
             throttle: CatchUpThrottle::new(Instant::now()),
             session_numbers: Arc::default(),
             lost_followers: broadcast::Sender::new(LOST_FOLLOWERS_CAPACITY),

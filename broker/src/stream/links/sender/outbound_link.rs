@@ -22,9 +22,6 @@ use crate::stream::links::liveness::{LINK_TIMEOUT, Liveness};
 use crate::stream::links::metrics::LinkCounters;
 use crate::stream::replication::{LedPartition, LogChunk, NotLeading};
 
-/// Bytes of record batches in the live queue. A partition that does not fit moves to the catch-up
-/// lane.
-const LIVE_QUEUE_BYTES: usize = 32 << 20;
 /// While more than this waits for the socket, nothing is taken from the live queue or the log.
 const MAX_UNSENT_BYTES: usize = 2 << 20;
 
@@ -58,7 +55,7 @@ impl OutboundLink {
             reader,
             writer,
         } = connection;
-        let live_queue = Arc::new(LiveQueue::new(LIVE_QUEUE_BYTES));
+        let live_queue = Arc::new(LiveQueue::new(context.live_queue_bytes));
         let sessions = SessionManager::new(
             lane,
             follower,

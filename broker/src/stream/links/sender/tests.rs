@@ -28,6 +28,7 @@ fn context(leaders: Arc<FakeLeaders>) -> Arc<SenderContext> {
         leaders,
         images: watch::Sender::new(Arc::new(Image::empty(CLUSTER))).subscribe(),
         override_addresses: vec![],
+        live_queue_bytes: 32 << 20,
         metrics: LinkMetrics::default(),
     });
     senders.context
