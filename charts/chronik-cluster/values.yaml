@@ -10,6 +10,8 @@ pools:
     firstNodeId: 0
     storage:
       size: 10Gi
+      # Further volumes of each node. They can be added later, but not removed.
+      # additionalVolumes: [{name: disk2, size: 10Gi}]
     # For a private registry: Secrets in the cluster's namespace.
     # template:
     #   imagePullSecrets: [registry]

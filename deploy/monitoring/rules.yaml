@@ -80,7 +80,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The disk of {{ $labels.namespace }}/{{ $labels.pod }} is full'
-          description: The node rejects writes until there is free space. Enlarge the volume (spec.pools[].storage.size), or shorten the retention.
+          description: The node rejects writes until there is free space. Enlarge the volume (in spec.pools[].storage), or shorten the retention.
       - alert: ChronikDiskStalled
         expr: max by (namespace, chronik_cluster, pod) (chronik_disk_stalled) > 0
         labels: {severity: critical}

@@ -15,6 +15,8 @@ spec:
         size: 500Gi
         # Without storageClassName, volumes have the default storage class. It can't be changed once there are volumes. Prefer a class with
         # allowVolumeExpansion, so that the volumes can be enlarged.
+        # Further volumes add their throughput and their space to each node. They can be added later, but not removed.
+        # additionalVolumes: [{name: disk2, size: 500Gi}]
       resources:
         requests:
           cpu: "2"

@@ -62,6 +62,9 @@ pub const ACCEPT_DATA_LOSS: &str = "chronik.io/accept-data-loss";
 /// Annotation of a volume claim: it was marked as lost while its node served the only copy of partitions. A
 /// node that is down can't tell that, so a restart would otherwise end the protection.
 pub const HELD: &str = "chronik.io/held";
+/// Annotation of a volume claim: the cluster's version allows several data directories. A cluster that is
+/// restored from its claims has no status, and its nodes need all their directories when they start.
+pub const LOG_DIRS: &str = "chronik.io/log-dirs";
 /// Label of a Secret, set by a person: a `ChronikUser` may take its password from it.
 pub const PASSWORD_SOURCE: &str = "chronik.io/password-source";
 
@@ -77,8 +80,10 @@ pub const ARGO_CD: [(&str, &str); 2] = [
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
 ];
 
-/// The name of the data volume in a StatefulSet's claim template.
+/// The name of a node's first volume, in pods and in a StatefulSet's claim templates.
 pub const DATA_VOLUME: &str = "data";
+/// What the names of its other volumes begin with.
+const ADDITIONAL_VOLUME: &str = "volume-";
 /// The name of the broker's container.
 pub const BROKER_CONTAINER: &str = "chronik";
 
@@ -137,9 +142,28 @@ pub fn pod(cluster: &str, pool: &str, ordinal: i32) -> String {
     format!("{cluster}-{pool}-{ordinal}")
 }
 
-/// The volume claim with a pod's data.
-pub fn claim(pod: &str) -> String {
-    format!("{DATA_VOLUME}-{pod}")
+/// The volume of pods for an entry of `storage.additionalVolumes`.
+pub fn additional_volume(entry: &str) -> String {
+    format!("{ADDITIONAL_VOLUME}{entry}")
+}
+
+/// The name of the entry of `storage.additionalVolumes` that a volume of pods is for.
+pub fn entry_of_volume(volume: &str) -> Option<&str> {
+    volume.strip_prefix(ADDITIONAL_VOLUME)
+}
+
+/// The claim of one of a pod's volumes.
+pub fn claim(volume: &str, pod: &str) -> String {
+    format!("{volume}-{pod}")
+}
+
+/// The volume and the pod that a claim was created for. The names of entries have no `-`.
+pub fn split_claim(claim: &str) -> Option<(&str, &str)> {
+    let Some(rest) = claim.strip_prefix(ADDITIONAL_VOLUME) else {
+        return claim.split_once('-').filter(|it| it.0 == DATA_VOLUME);
+    };
+    let (_, pod) = rest.split_once('-')?;
+    Some((&claim[..claim.len() - pod.len() - 1], pod))
 }
 
 /// The ConfigMap with the brokers' settings.
@@ -244,6 +268,18 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn the_name_of_a_claim_tells_its_volume_and_its_pod() {
+        for volume in [DATA_VOLUME, "volume-b", "volume-data", "volume-volume"] {
+            for pod in ["events-main-0", "data-volume-b-1", "volume-b-main-2"] {
+                assert_eq!(split_claim(&claim(volume, pod)), Some((volume, pod)));
+            }
+        }
+        for other in ["data", "volume-b", "database-main-0"] {
+            assert_eq!(split_claim(other), None);
+        }
+    }
 
     #[test]
     fn no_two_secrets_of_a_cluster_have_the_same_name() {

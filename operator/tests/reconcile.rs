@@ -167,6 +167,48 @@ async fn what_cel_can_see_is_refused_with_a_sentence_that_says_what_to_do() {
 }
 
 #[tokio::test]
+async fn additional_volumes_need_usable_names_and_sizes() {
+    let Some(namespace) = test_namespace().await else {
+        return;
+    };
+    let clusters = namespace.api::<ChronikCluster>();
+    let volume = |name: &str, size: &str| json!({ "name": name, "size": size });
+    for (volumes, refusal) in [
+        (json!([volume("b", "1Gi"), volume("disk2", "1Ti")]), None),
+        (
+            json!([volume("disk-2", "1Gi")]),
+            Some("lower-case letters and digits"),
+        ),
+        (json!([volume("b", "10")]), Some("at least 16Mi")),
+        (
+            json!([volume("b", "1Gi"), volume("b", "2Gi")]),
+            Some("uplicate"),
+        ),
+        (
+            json!([volume("own", "1Gi")]),
+            Some("template.volumes has a volume of that name"),
+        ),
+    ] {
+        let mut spec = serde_json::to_value(cluster("volumes", json!({}))).expect("JSON");
+        let pool = &mut spec["spec"]["pools"][0];
+        pool["storage"]["additionalVolumes"] = volumes;
+        pool["template"] = json!({ "volumes": [{ "name": "volume-own", "emptyDir": {} }] });
+        let params = PatchParams::apply("test").dry_run();
+        let applied = clusters
+            .patch("volumes", &params, &Patch::Apply(&spec))
+            .await;
+        match refusal {
+            None => drop(applied.expect("a valid spec is accepted")),
+            Some(sentence) => {
+                let refused = applied.expect_err(sentence).to_string();
+                assert!(refused.contains(sentence), "{refused}");
+            }
+        }
+    }
+    namespace.delete().await;
+}
+
+#[tokio::test]
 async fn a_cluster_is_made_kept_and_then_left_alone() {
     let Some(namespace) = test_namespace().await else {
         return;

@@ -555,8 +555,51 @@ spec:
                       - message: A request can't be above its limit. Lower the request, or raise the limit.
                         rule: '!has(self.requests) || !has(self.limits) || self.requests.all(key, !(key in self.limits) || (type(self.requests[key]) == int && type(self.limits[key]) == int ? self.requests[key] <= self.limits[key] : quantity(string(self.requests[key])).compareTo(quantity(string(self.limits[key]))) <= 0))'
                     storage:
-                      description: Volume of each node.
+                      description: Volumes of each node.
                       properties:
+                        additionalVolumes:
+                          description: |-
+                            Further volumes of each node. Each one is a data directory, as in Kafka's `log.dirs`. They
+                            need cluster version 4. Adding one restarts the nodes one after the other. One that may hold
+                            data can't be removed or renamed: add a pool without it, and remove this pool.
+                          items:
+                            description: Further volume of a node.
+                            properties:
+                              name:
+                                description: |-
+                                  Name of the volume, of lower-case letters and digits. Its claims are called
+                                  `volume-NAME-POD`, and its data directory is `/var/lib/chronik-volumes/NAME/data`.
+                                maxLength: 20
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: The name of a volume must consist of lower-case letters and digits, such as disk2. It can't have '-', which separates it from the pod's name in the names of its claims.
+                                  rule: self.matches('^[a-z0-9]+$')
+                              size:
+                                description: Size of the volume, such as `100Gi`. It changes in the same way as `storage.size`.
+                                maxLength: 32
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: The size must be a quantity of at least 16Mi, such as 100Gi.
+                                  rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0
+                              storageClassName:
+                                description: |-
+                                  Name of the volume's storage class. Defaults to the default storage class of the Kubernetes
+                                  cluster, not to that of the first volume. It can be changed only while no node has this volume.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - name
+                            - size
+                            type: object
+                          maxItems: 15
+                          type: array
+                          x-kubernetes-list-map-keys:
+                          - name
+                          x-kubernetes-list-type: map
                         size:
                           description: |-
                             Size of the volume, such as `100Gi`. It can be raised if the storage class allows volume
@@ -3148,6 +3191,9 @@ spec:
                   - name
                   - storage
                   type: object
+                  x-kubernetes-validations:
+                  - message: An entry NAME of storage.additionalVolumes is called volume-NAME in the pods, and template.volumes has a volume of that name. Rename the one in template.volumes.
+                    rule: '!has(self.storage.additionalVolumes) || !has(self.template) || !has(self.template.volumes) || self.storage.additionalVolumes.all(v, self.template.volumes.all(t, t.name != ''volume-'' + v.name))'
                 maxItems: 16
                 minItems: 1
                 type: array
@@ -3380,7 +3426,7 @@ spec:
                     default: ''
                     description: |-
                       Kind of the operation: `Form`, `Recover`, `Roll`, `ScaleUp`, `ScaleDown`, `VoterChange`,
-                      `VolumeGrowth`, `VolumeReplacement`, `Upgrade`, `Configure`, `Suspend` or `Resume`.
+                      `VolumeGrowth`, `VolumeChange`, `VolumeReplacement`, `Upgrade`, `Configure`, `Suspend` or `Resume`.
                     type: string
                   progress:
                     description: Number of nodes that are done, and of all nodes that the operation concerns, such as `2/5`.

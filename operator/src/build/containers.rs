@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::listener_settings::{self, CERTIFICATES_PATH};
 use super::{DesiredCluster, DesiredPool, config};
-use crate::crd::PoolTemplate;
+use crate::crd::{DataVolume, PoolTemplate};
 use crate::names;
 
 pub(super) const CERTIFICATE_CONTAINER: &str = "certificate";
@@ -29,6 +29,8 @@ pub(super) const ANY_IPV4: &str = "0.0.0.0";
 /// Where the data volume is mounted. The brokers' data directory is a subdirectory, because file systems
 /// create entries such as `lost+found` in their root.
 const VOLUME_PATH: &str = "/var/lib/chronik";
+/// The directory with the mount points of further volumes.
+const ADDITIONAL_VOLUMES_PATH: &str = "/var/lib/chronik-volumes";
 const POD_INFO_PATH: &str = "/etc/chronik/pod";
 const TLS_PATH: &str = "/etc/chronik/tls";
 const POOL_TLS_PATH: &str = "/etc/chronik/pool-tls";
@@ -98,6 +100,10 @@ pub(super) fn broker(
         json!({ "name": TLS_VOLUME, "mountPath": TLS_PATH, "readOnly": true }),
         json!({ "name": POD_INFO_VOLUME, "mountPath": POD_INFO_PATH, "readOnly": true }),
     ];
+    for volume in &pool.pool.storage.additional_volumes {
+        let name = names::additional_volume(&volume.name);
+        mounts.push(json!({ "name": name, "mountPath": mount_path(volume) }));
+    }
     let listeners = desired.listeners();
     if listeners.has_tls() {
         mounts.push(
@@ -137,6 +143,23 @@ pub(super) fn broker(
         "readinessProbe": probe("/readyz", 2, 3),
         "volumeMounts": mounts,
     })
+}
+
+fn mount_path(volume: &DataVolume) -> String {
+    format!("{ADDITIONAL_VOLUMES_PATH}/{}", volume.name)
+}
+
+/// The variable with the broker's data directories. Brokers up to 0.2 don't start with a list, so further
+/// volumes stay empty until the cluster's version shows that all nodes are newer.
+fn data_directories(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
+    let first = format!("{VOLUME_PATH}/data");
+    let others = &pool.pool.storage.additional_volumes;
+    if others.is_empty() || !desired.allows_log_dirs {
+        return json!({ "name": "CHRONIK_DATA_DIR", "value": first });
+    }
+    let mut all = vec![first];
+    all.extend(others.iter().map(|it| format!("{}/data", mount_path(it))));
+    json!({ "name": "CHRONIK_LOG_DIRS", "value": all.join(",") })
 }
 
 fn probe(path: &str, period_seconds: i32, failures: i32) -> Value {
@@ -184,7 +207,7 @@ fn environment(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
         ),
         value("CHRONIK_BROKER_RACK_FILE", format!("{POD_INFO_PATH}/rack")),
         value("CHRONIK_TLS_DIR", TLS_PATH.to_owned()),
-        value("CHRONIK_DATA_DIR", format!("{VOLUME_PATH}/data")),
+        data_directories(desired, pool),
         listen("CHRONIK_GRPC_ADDR", names::GRPC_PORT),
         listen("CHRONIK_HTTP_ADDR", names::HTTP_PORT),
         listen("CHRONIK_WAL_RECEIVER_ADDR", names::WAL_PORT),

@@ -50,6 +50,8 @@ pub struct DesiredCluster {
     pub cluster_id: String,
     /// The last known cluster version. `None` until the cluster has had a Raft leader.
     pub cluster_version: Option<i32>,
+    /// Whether the cluster's version is known to allow several data directories.
+    pub allows_log_dirs: bool,
     /// The nodes that form the cluster.
     pub initial_voters: Vec<InitialVoter>,
     /// The pools in the spec, and those that were removed from it and are still being drained.
@@ -85,9 +87,9 @@ pub struct DesiredPool {
     pub surplus_from: Option<i32>,
     /// The added nodes that partitions are moved to.
     pub fill: Option<Fill>,
-    /// The volume size in the StatefulSet's claim template. The template of an existing StatefulSet
-    /// can't be changed, so this may differ from the size in the spec.
-    pub claim_size: String,
+    /// The sizes in the claim templates of the existing StatefulSet, by volume. They can't be changed, so
+    /// they may differ from those in the spec.
+    pub claim_sizes: BTreeMap<String, String>,
 }
 
 impl DesiredCluster {

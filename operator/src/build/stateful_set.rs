@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::{DesiredCluster, DesiredPool, Kind, Object, pod, template_hash};
-use crate::crd::Pool;
+use crate::crd::{ClaimTemplate, Pool};
 use crate::names;
 
 pub(super) fn stateful_set(desired: &DesiredCluster, pool: &DesiredPool) -> Object {
@@ -31,6 +31,8 @@ pub(super) fn stateful_set(desired: &DesiredCluster, pool: &DesiredPool) -> Obje
         labels,
         annotations,
     );
+    let volumes = pool.pool.storage.claim_templates();
+    let claims = volumes.iter().map(|it| claim_template(desired, pool, it));
     let value = json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
@@ -45,7 +47,7 @@ pub(super) fn stateful_set(desired: &DesiredCluster, pool: &DesiredPool) -> Obje
             "revisionHistoryLimit": 2,
             "selector": { "matchLabels": names::pool_selector(&desired.name, name) },
             "template": template,
-            "volumeClaimTemplates": [claim_template(desired, pool)],
+            "volumeClaimTemplates": claims.collect::<Vec<_>>(),
         },
     });
     Object::new(Kind::StatefulSet, value)
@@ -58,12 +60,13 @@ pub fn pool_spec(pool: &Pool) -> String {
 
 /// Kubernetes does not allow changes to the claim template of a StatefulSet. So the template has only
 /// fields that never change, apart from the size.
-fn claim_template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
+fn claim_template(desired: &DesiredCluster, pool: &DesiredPool, volume: &ClaimTemplate) -> Value {
+    let size = pool.claim_sizes.get(&volume.name).unwrap_or(&volume.size);
     let mut claim = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": {
-            "name": names::DATA_VOLUME,
+            "name": volume.name,
             "labels": names::pool_labels(&desired.name, &pool.pool.name),
             "annotations": {
                 names::CLUSTER_ID: desired.cluster_id,
@@ -72,10 +75,10 @@ fn claim_template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
         },
         "spec": {
             "accessModes": ["ReadWriteOnce"],
-            "resources": { "requests": { "storage": pool.claim_size } },
+            "resources": { "requests": { "storage": size } },
         },
     });
-    if let Some(class) = &pool.pool.storage.storage_class_name {
+    if let Some(class) = &volume.storage_class {
         claim["spec"]["storageClassName"] = Value::String(class.clone());
     }
     claim

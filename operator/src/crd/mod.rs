@@ -29,7 +29,7 @@ pub use listener::{
 };
 pub use metadata::InheritedMetadata;
 pub use object::{ClusterObject, UnreadableCluster};
-pub use pool::{Pool, Storage};
+pub use pool::{ClaimTemplate, DataVolume, Pool, Storage};
 pub use status::{
     ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, ListenerStatus, MetadataStatus, NodeStatus,
     OperationStatus, READY, RECONCILING, STALLED,

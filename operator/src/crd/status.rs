@@ -134,7 +134,7 @@ pub struct NodeStatus {
 #[serde(rename_all = "camelCase", default)]
 pub struct OperationStatus {
     /// Kind of the operation: `Form`, `Recover`, `Roll`, `ScaleUp`, `ScaleDown`, `VoterChange`,
-    /// `VolumeGrowth`, `VolumeReplacement`, `Upgrade`, `Configure`, `Suspend` or `Resume`.
+    /// `VolumeGrowth`, `VolumeChange`, `VolumeReplacement`, `Upgrade`, `Configure`, `Suspend` or `Resume`.
     pub kind: String,
     /// The current step and the node that it concerns, in words.
     pub step: String,

@@ -32,17 +32,20 @@ pub struct Decision {
 /// that the decision was based on, and fail if it has changed since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Changes the requested size of a pool's volume claims.
+    /// Changes the requested size of a pool's claims for one volume.
     GrowClaims {
         pool: String,
+        volume: String,
         claims: Vec<ClaimRef>,
         size: String,
     },
     /// Deletes a pool's StatefulSet and leaves its pods running. The StatefulSet is created again
-    /// with a new claim template, because that field is immutable.
+    /// with new claim templates, because that field is immutable.
     RecreateStatefulSet { pool: String },
     /// Deletes the StatefulSet of a removed pool, which has no pods.
     DeleteStatefulSet { pool: String },
+    /// Creates a missing pod and its claims from the StatefulSet, whose controller does not get to it.
+    CreatePod { pool: String, ordinal: i32 },
     /// Evicts pods whose brokers are not running.
     ReplaceDead(Vec<PodRef>),
     /// Asks the cluster for a stop grant for a node.

@@ -12,14 +12,14 @@ use crate::text::{count, first_names};
 pub(super) const VOLUME_REPLACEMENT: &str = "VolumeReplacement";
 const VOLUME_NEEDED: &str = "VolumeNeeded";
 
-/// Keeps the note on each claim that says whether its marked volume has only copies. Otherwise the next
-/// restart of the node would make the volume look lost.
+/// Keeps the note on the first claim of each marked node that says whether it has only copies. Otherwise the
+/// next restart of the node would make the volume look lost.
 pub(super) fn hold_claims(state: &ClusterState) -> Recommendation {
     for (&id, node) in &state.nodes {
         let Some(claim) = node.claim.as_ref().filter(|claim| !claim.terminating) else {
             continue;
         };
-        let held = (node.is_marked() || claim.replace_volume) && state.has_only_copies(id);
+        let held = (node.is_marked() || node.has_marked_claim()) && state.has_only_copies(id);
         if held != claim.held {
             let message = format!("Noting whether the volume of node {id} is needed");
             let claim = claim.into();
@@ -112,7 +112,7 @@ pub(super) fn mark_claims(state: &ClusterState) -> Recommendation {
     }
 }
 
-/// Deletes a node's volume claim, if a person has marked the volume as lost. The claim goes before
+/// Deletes one of a node's volume claims, if a person has marked the volume as lost. The claim goes before
 /// the pod, because the mark may be on the pod.
 pub(super) fn delete_lost_volume(
     state: &ClusterState,
@@ -120,8 +120,8 @@ pub(super) fn delete_lost_volume(
     id: i32,
     lost_volumes: &BTreeSet<i32>,
 ) -> Option<Recommendation> {
-    let claim = state.nodes[&id].claim.as_ref();
-    let claim = claim.filter(|claim| lost_volumes.contains(&id) && !claim.terminating)?;
+    let claim = state.nodes[&id].next_lost_claim();
+    let claim = claim.filter(|_| lost_volumes.contains(&id))?;
     Some(Recommendation::step(
         kind,
         format!("Deleting the lost volume of node {id}"),

@@ -5,6 +5,7 @@
 //! at most one step at a time. Reading order: [`state`], [`decide`], then the parts in the order in
 //! which [`decide`] asks them.
 
+mod additional_volumes;
 mod decision;
 mod fill;
 mod lost_volumes;
@@ -23,15 +24,16 @@ mod version;
 mod voters;
 mod wait;
 
+pub use additional_volumes::LOG_DIRS_VERSION;
 pub use decision::{ClaimRef, Decision, Operation, PodRef, Problem, Step};
 pub use problems::volumes_cannot_grow;
 pub use state::{
     BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata, ClusterState,
     ConfigChanges, Fill, LeaderlessPartition, NodeState, OnlyCopies, PodState, PoolState,
-    StopGrant,
+    StopGrant, VolumeObstacle, VolumeState,
 };
 
-use recommendation::Activity;
+use recommendation::{Activity, Recommendation};
 
 /// Decides the sizes of the StatefulSets, the one step to take now, and what to report.
 pub fn decide(state: &ClusterState) -> Decision {
@@ -50,12 +52,14 @@ pub fn decide(state: &ClusterState) -> Decision {
     // Growing a volume disturbs no broker, so it is allowed even if a pod runs the wrong node.
     let mut next = suspension::resume(state)
         .or_else(|| storage::change_storage_classes(state))
-        .or_else(|| storage::grow_volumes(state));
+        .or_else(|| storage::grow_volumes(state))
+        .or_else(|| additional_volumes::change_templates(state));
     if identities_match {
         next = next
             .or_else(|| lost_volumes::hold_claims(state))
             .or_else(|| lost_volumes::mark_claims(state))
             .or_else(|| storage::replace_pending_claims(state))
+            .or_else(|| additional_volumes::create_missing_pods(state))
             .or_else(|| roll::replace_dead_pods(state))
             .or_else(|| roll::restore_raft_leader(state))
             .or_else(|| lost_volumes::replace_lost_volumes(state))
@@ -74,6 +78,10 @@ pub fn decide(state: &ClusterState) -> Decision {
             .or_else(|| fill::fill_new_nodes(state, &decision.fill))
             .or_else(|| roll::cancel_unneeded_stop(state))
             .or_else(|| lost_volumes::await_other_copies(state));
+        // Any other operation may be the upgrade that the volumes wait for.
+        if next == Recommendation::Nothing {
+            next = additional_volumes::await_version(state);
+        }
     }
     if let Some(Activity {
         operation,
@@ -93,6 +101,9 @@ pub fn decide(state: &ClusterState) -> Decision {
     decision
         .problems
         .extend(lost_volumes::needed_volumes(state));
+    decision
+        .problems
+        .extend(additional_volumes::volumes_in_use(state));
     decision.problems.extend(problems::refused_templates(state));
     decision.problems.extend(problems::pod_cannot_start(state));
     decision.problems.extend(sizes.problems);

@@ -1,7 +1,8 @@
 //! Problems that only a person can solve, and that no single operation reports.
 
 use super::decision::Problem;
-use super::state::{ClusterState, LeaderlessPartition, PoolState};
+use super::state::{ClaimState, ClusterState, LeaderlessPartition, PoolState, VolumeState};
+use crate::names;
 use crate::text::first_names;
 
 /// Pods whose broker has another node id or cluster id than the pod should have. Somebody has mixed
@@ -84,8 +85,8 @@ pub(super) fn full_disks(state: &ClusterState) -> Option<Problem> {
     Some(Problem {
         reason: "DiskFull",
         message: format!(
-            "{which} no records until there is space. Raise storage.size of the pool, shorten the retention of topics, or \
-             delete topics."
+            "{which} no records until there is space. Raise storage.size of the pool or the size of the additional \
+             volume, shorten the retention of topics, or delete topics."
         ),
     })
 }
@@ -139,36 +140,52 @@ pub(super) fn lost_voter(state: &ClusterState) -> Option<Problem> {
     })
 }
 
+/// Names one of a pool's volumes, after words such as "the volumes of".
+pub(super) fn pool_volume(pool: &str, volume: &str) -> String {
+    match names::entry_of_volume(volume) {
+        Some(entry) => format!("pool {pool} (additional volume {entry})"),
+        None => format!("pool {pool}"),
+    }
+}
+
 /// The volumes of a pool can't have the size that the spec asks for. `why` is what the API server says,
 /// or what the storage class does not allow.
-pub fn volumes_cannot_grow(pool: &str, size: &str, why: &str) -> Problem {
+pub fn volumes_cannot_grow(pool: &str, volume: &str, size: &str, why: &str) -> Problem {
+    let pool = pool_volume(pool, volume);
     let why = why.trim_end_matches('.');
     Problem {
         reason: "VolumeCannotGrow",
         message: format!(
-            "The volumes of pool {pool} can't get the size {size}: {why}. Allow it, restore the former size, or add a pool \
+            "The volumes of {pool} can't get the size {size}: {why}. Allow it, restore the former size, or add a pool \
              with other volumes and remove this one: the operator drains it first."
         ),
     }
 }
 
 /// The spec asks for smaller volumes than `claim` already has.
-pub(super) fn volumes_cannot_shrink(pool: &str, size: &str, claim: &str, present: &str) -> Problem {
+pub(super) fn volumes_cannot_shrink(
+    pool: &str,
+    volume: &VolumeState,
+    claim: &ClaimState,
+) -> Problem {
+    let (pool, size) = (pool_volume(pool, &volume.name), &volume.size);
+    let (claim, present) = (&claim.name, &claim.size);
     Problem {
         reason: "VolumeCannotShrink",
         message: format!(
-            "The volumes of pool {pool} can't shrink to {size}: volume claim {claim} has {present}. Set the size to {present}, \
+            "The volumes of {pool} can't shrink to {size}: volume claim {claim} has {present}. Set the size to {present}, \
              or add a pool with smaller volumes and remove this one: the operator drains it first."
         ),
     }
 }
 
 /// The spec asks for another storage class, and `claim` already has a volume.
-pub(super) fn storage_class_fixed(pool: &str, claim: &str) -> Problem {
+pub(super) fn storage_class_fixed(pool: &str, volume: &str, claim: &str) -> Problem {
+    let pool = pool_volume(pool, volume);
     Problem {
         reason: "StorageClassCannotChange",
         message: format!(
-            "The storage class of pool {pool} can't change, because volume claim {claim} has a volume. Restore the former \
+            "The storage class of {pool} can't change, because volume claim {claim} has a volume. Restore the former \
              class, or add a pool with the new class and remove this one: the operator drains it first."
         ),
     }

@@ -117,7 +117,7 @@ fn node_id_owner<'a>(
         let is_retained = |claim: &&ClaimState| {
             is_gone && !claim.terminating && state.deletion_policy == DeletionPolicy::Retain
         };
-        let claim = other.claim.as_ref().filter(is_retained);
+        let claim = other.claims().map(|(_, it)| it).filter(is_retained).last();
         return Some(claim.map_or(NodeIdOwner::Leaving, |claim| {
             NodeIdOwner::RetainedClaim(&claim.name)
         }));

@@ -119,7 +119,7 @@ pub(super) fn delete_empty_pools(state: &ClusterState) -> Recommendation {
     // A claim that is to be deleted is only found as long as its pool is known.
     let has_objects = |node: &NodeState| {
         node.pod.is_some()
-            || (node.claim.is_some() && state.deletion_policy == DeletionPolicy::Delete)
+            || (node.claims().next().is_some() && state.deletion_policy == DeletionPolicy::Delete)
     };
     let is_empty = |pool: &&PoolState| {
         let mut own = state.nodes.values().filter(|node| node.pool == pool.name);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::decision::{Problem, Step};
 use crate::crd::DeletionPolicy;
+use crate::names;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClusterState {
@@ -64,17 +65,12 @@ pub struct PoolState {
     pub fill: Option<Fill>,
     /// The hash of the template that pods should have.
     pub template_hash: String,
-    /// The size that volumes should have.
-    pub volume_size: String,
-    /// The volume size in the StatefulSet's claim template.
-    pub template_size: Option<String>,
-    /// Why its volumes can't grow, if that is known.
-    pub growth_obstacle: Option<String>,
-    /// The storage class in the spec; `None` for the default class.
-    pub storage_class: Option<String>,
-    /// The storage class in the StatefulSet's claim template, or the one in the spec without a
-    /// StatefulSet.
-    pub template_storage_class: Option<String>,
+    /// The volumes that its nodes should have now, beginning with the first one.
+    pub volumes: Vec<VolumeState>,
+    /// The names of the StatefulSet's claim templates, or those of `volumes` without a StatefulSet.
+    pub template_volumes: BTreeSet<String>,
+    /// Why its nodes can't use the volumes of the spec.
+    pub volume_obstacle: Option<VolumeObstacle>,
     /// Why brokers would not start from the pod template, if that is known before a pod is replaced.
     pub template_obstacle: Option<String>,
 }
@@ -83,6 +79,32 @@ impl PoolState {
     pub fn node_id(&self, ordinal: i32) -> i32 {
         self.first_node_id + ordinal
     }
+}
+
+/// One of the volumes that each node of a pool has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeState {
+    /// Its name in pods and claim templates.
+    pub name: String,
+    /// The size that it should have.
+    pub size: String,
+    /// The size in the StatefulSet's claim template, if there is one.
+    pub template_size: Option<String>,
+    /// Why it can't grow, if that is known.
+    pub growth_obstacle: Option<String>,
+    /// The storage class in the spec; `None` for the default class.
+    pub storage_class: Option<String>,
+    /// The storage class in the StatefulSet's claim template, or the one in the spec if there is none.
+    pub template_storage_class: Option<String>,
+}
+
+/// Why the nodes of a pool can't use the volumes of the spec.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VolumeObstacle {
+    /// The spec lacks this entry of `storage.additionalVolumes`, and the claim may hold data.
+    InUse { entry: String, claim: String },
+    /// The cluster's version is not known to allow several data directories.
+    ClusterVersion,
 }
 
 /// New nodes of a pool that get a share of the existing partitions.
@@ -121,19 +143,47 @@ pub struct NodeState {
     pub pool: String,
     pub ordinal: i32,
     pub pod: Option<PodState>,
+    /// The claim of its first volume, which has the metadata. A node can't return without it.
     pub claim: Option<ClaimState>,
+    /// The claims of its other volumes, by volume.
+    pub additional_claims: BTreeMap<String, ClaimState>,
 }
 
 impl NodeState {
-    /// Whether a person has marked the volume as lost, and the pod that uses it still exists.
+    /// All its claims, each with the name of its volume. That of the first volume comes last, so that it is
+    /// deleted last.
+    pub fn claims(&self) -> impl Iterator<Item = (&str, &ClaimState)> {
+        let others = self.additional_claims.iter();
+        let first = self.claim.iter().map(|it| (names::DATA_VOLUME, it));
+        others.map(|(name, it)| (name.as_str(), it)).chain(first)
+    }
+
+    pub fn claim_of(&self, volume: &str) -> Option<&ClaimState> {
+        let found = self.claims().find(|(name, _)| *name == volume);
+        found.map(|(_, claim)| claim)
+    }
+
+    /// Whether a person has marked one of its claims as lost.
+    pub fn has_marked_claim(&self) -> bool {
+        self.claims().any(|(_, claim)| claim.replace_volume)
+    }
+
+    /// Whether a person has marked a volume as lost, and the pod that uses it still exists.
     pub fn is_marked(&self) -> bool {
-        let claim_is_marked = self
-            .claim
-            .as_ref()
-            .is_some_and(|claim| claim.replace_volume);
         self.pod
             .as_ref()
-            .is_some_and(|pod| pod.replace_volume || claim_is_marked)
+            .is_some_and(|pod| pod.replace_volume || self.has_marked_claim())
+    }
+
+    /// The next claim to delete of those that are marked as lost. A mark on the pod or on the first volume
+    /// counts for all volumes, because the others are of no use without the metadata. That ends when the
+    /// first claim is being deleted: the others may be new ones by then.
+    pub fn next_lost_claim(&self) -> Option<&ClaimState> {
+        let is_pod_marked = self.pod.as_ref().is_some_and(|pod| pod.replace_volume);
+        let first = self.claim.as_ref().filter(|claim| !claim.terminating);
+        let are_all_lost = first.is_some_and(|claim| claim.replace_volume || is_pod_marked);
+        let mut claims = self.claims().map(|(_, claim)| claim);
+        claims.find(|claim| !claim.terminating && (are_all_lost || claim.replace_volume))
     }
 }
 
@@ -151,6 +201,10 @@ pub struct PodState {
     /// Whether the broker's container is running.
     pub running: bool,
     pub ready: bool,
+    /// Whether its containers have ended for good.
+    pub ended: bool,
+    /// The names of its volumes that have a claim of their own.
+    pub volumes: BTreeSet<String>,
     /// Whether all replicas of the cluster were in sync after the pod had started, as the operator has
     /// noted.
     pub in_sync: bool,
@@ -370,17 +424,12 @@ impl ClusterState {
 
     /// Whether a marked volume is kept, because it may have the only copy of partitions.
     pub fn is_volume_needed(&self, id: i32) -> bool {
-        let Some(
-            node @ NodeState {
-                pod: Some(pod),
-                claim: Some(claim),
-                ..
-            },
-        ) = self.nodes.get(&id)
-        else {
+        let Some(node @ NodeState { pod: Some(pod), .. }) = self.nodes.get(&id) else {
             return false;
         };
-        let is_given_up = claim.terminating || claim.accepts_data_loss || pod.accepts_data_loss;
+        let is_given_up = node.next_lost_claim().is_none()
+            || pod.accepts_data_loss
+            || node.claims().any(|(_, claim)| claim.accepts_data_loss);
         node.is_marked() && !is_given_up && self.has_only_copies(id)
     }
 
@@ -396,7 +445,7 @@ impl ClusterState {
     /// left to delete, because Kubernetes removes the pod.
     pub fn lost_volumes(&self) -> BTreeSet<i32> {
         let is_lost = |id: i32, node: &NodeState| {
-            let has_claim = node.claim.as_ref().is_some_and(|claim| !claim.terminating);
+            let has_claim = node.next_lost_claim().is_some();
             let can_be_replaced =
                 |pod: &PodState| !pod.terminating || (pod.machine_lost && has_claim);
             self.has_lost_volume(id) && node.pod.as_ref().is_some_and(can_be_replaced)

@@ -3,6 +3,7 @@
 mod listeners;
 mod overrides;
 mod released;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::decode::decode;
 fn pool(spec: Value, replicas: i32) -> DesiredPool {
     let pool: Pool = decode(&spec).expect("a pool");
     DesiredPool {
-        claim_size: pool.storage.size.clone(),
+        claim_sizes: BTreeMap::new(),
         replicas,
         former_size: None,
         surplus_from: None,
@@ -37,6 +38,7 @@ fn desired(spec: Value) -> DesiredCluster {
         image: "chronik:1".to_owned(),
         cluster_id: "c1".to_owned(),
         cluster_version: None,
+        allows_log_dirs: false,
         initial_voters: (0..3)
             .map(|id| InitialVoter {
                 node_id: id,
@@ -148,7 +150,7 @@ fn what_only_a_first_start_needs_makes_no_pod_outdated() {
     later.initial_voters.truncate(1);
     later.max_unavailable = 0;
     later.pools[0].replicas = 7;
-    later.pools[0].claim_size = "1Ti".to_owned();
+    later.pools[0].claim_sizes = [("data".to_owned(), "1Ti".to_owned())].into();
     assert_eq!(hash_of(&later), hash_of(&small()));
 }
 

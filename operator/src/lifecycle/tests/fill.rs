@@ -251,7 +251,7 @@ fn a_pool_that_is_added_is_filled() {
 #[test]
 fn a_stateful_set_with_a_note_is_not_made_anew() {
     let mut state = grown();
-    state.pools[0].template_size = Some("512Mi".to_owned());
+    state.pools[0].volumes[0].template_size = Some("512Mi".to_owned());
     assert_eq!(step(&state), Some(Step::Fill(vec![3, 4])));
     state.pools[0].fill = None;
     assert_eq!(

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::crd::DeletionPolicy;
 use crate::lifecycle::{
     BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata, ClusterState, Decision,
-    NodeState, PodState, PoolState, Step, StopGrant, decide,
+    NodeState, PodState, PoolState, Step, StopGrant, VolumeState, decide,
 };
+use crate::names::{self, DATA_VOLUME};
 
 /// The template hash of outdated pods.
 pub(super) const OLD: &str = "old";
@@ -25,11 +26,9 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         surplus_from: None,
         fill: None,
         template_hash: NEW.to_owned(),
-        volume_size: "1Gi".to_owned(),
-        template_size: Some("1Gi".to_owned()),
-        growth_obstacle: None,
-        storage_class: None,
-        template_storage_class: None,
+        volumes: vec![volume(DATA_VOLUME)],
+        template_volumes: [DATA_VOLUME.to_owned()].into(),
+        volume_obstacle: None,
         template_obstacle: None,
     };
     let metadata = ClusterMetadata {
@@ -61,6 +60,18 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
     }
 }
 
+/// A volume that is as its claim template says.
+pub(super) fn volume(name: &str) -> VolumeState {
+    VolumeState {
+        name: name.to_owned(),
+        size: "1Gi".to_owned(),
+        template_size: Some("1Gi".to_owned()),
+        growth_obstacle: None,
+        storage_class: None,
+        template_storage_class: None,
+    }
+}
+
 pub(super) fn member(votes: bool) -> ClusterMember {
     ClusterMember {
         registered: true,
@@ -84,6 +95,8 @@ pub(super) fn node(pool: &str, ordinal: i32, id: i32) -> NodeState {
         template_hash: Some(NEW.to_owned()),
         running: true,
         ready: true,
+        ended: false,
+        volumes: [DATA_VOLUME.to_owned()].into(),
         in_sync: true,
         terminating: false,
         unschedulable: false,
@@ -100,10 +113,22 @@ pub(super) fn node(pool: &str, ordinal: i32, id: i32) -> NodeState {
         }),
         name: name.clone(),
     };
-    let claim = ClaimState {
+    NodeState {
+        pool: pool.to_owned(),
+        ordinal,
+        pod: Some(pod),
+        claim: Some(claim(DATA_VOLUME, &name)),
+        additional_claims: BTreeMap::new(),
+    }
+}
+
+/// The bound claim for a volume of a pod.
+pub(super) fn claim(volume: &str, pod: &str) -> ClaimState {
+    let name = names::claim(volume, pod);
+    ClaimState {
         storage_class: None,
-        name: format!("data-{name}"),
-        uid: format!("uid-data-{name}"),
+        uid: format!("uid-{name}"),
+        name,
         resource_version: "1".to_owned(),
         size: "1Gi".to_owned(),
         capacity: Some("1Gi".to_owned()),
@@ -113,12 +138,6 @@ pub(super) fn node(pool: &str, ordinal: i32, id: i32) -> NodeState {
         replace_volume: false,
         accepts_data_loss: false,
         held: false,
-    };
-    NodeState {
-        pool: pool.to_owned(),
-        ordinal,
-        pod: Some(pod),
-        claim: Some(claim),
     }
 }
 

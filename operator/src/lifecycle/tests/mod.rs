@@ -1,6 +1,7 @@
 //! Decisions for given states, then invariants of decisions for random states
 //! and random sequences.
 
+mod additional_volumes;
 mod fill;
 mod fixture;
 mod only_copies;

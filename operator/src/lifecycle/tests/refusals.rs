@@ -113,7 +113,7 @@ fn a_refused_drain_of_a_dead_node_holds_up_no_other() {
 #[test]
 fn refused_growth_holds_up_no_other_step() {
     let mut state = settled(5);
-    state.pools[0].volume_size = "2Gi".to_owned();
+    state.pools[0].volumes[0].size = "2Gi".to_owned();
     state.pools[0].desired_replicas = 4;
     let decision = refuse(&mut state, "VolumeCannotGrow");
     assert_eq!(decision.step, Some(Step::Drain(4)));

@@ -25,10 +25,12 @@ fn any_event() -> impl Strategy<Value = Event> {
         2 => (0..4_i32).prop_map(|replicas| Event::Scale { pool: 100, replicas }),
         3 => prop::bool::weighted(0.7).prop_map(|works| Event::Template { works }),
         1 => Just(Event::Grow),
+        2 => Just(Event::AddVolume),
         2 => (0..6_usize).prop_map(Event::MachineDies),
         1 => Just(Event::MachinesReturn),
         1 => Just(Event::MachinesDeleted),
         1 => (0..6_usize).prop_map(Event::MarkVolume),
+        1 => (0..9_usize).prop_map(Event::MarkClaim),
         2 => any::<bool>().prop_map(Event::Suspend),
     ]
 }
@@ -96,6 +98,13 @@ fn a_drain_is_cancelled_though_its_note_is_seen_late() {
         (Event::Template { works: true }, vec![]),
         (scale(3), vec![late]),
     ]);
+    assert!(settles(&mut simulation), "{:?}", simulation.differences());
+}
+
+/// The roll begins with the last node, whose pod the StatefulSet controller does not create again.
+#[test]
+fn a_volume_is_added_though_the_controller_gives_up_at_the_first_pod() {
+    let mut simulation = play(&vec![(Event::AddVolume, vec![])]);
     assert!(settles(&mut simulation), "{:?}", simulation.differences());
 }
 

@@ -97,7 +97,7 @@ fn nodes_that_were_added_while_all_were_stopped_get_their_share_of_partitions() 
 fn a_stateful_set_is_not_recreated_before_its_last_pod_is_there() {
     let mut state = stopped(3);
     state.pools[0].stopped = false;
-    state.pools[0].template_size = Some("512Mi".to_owned());
+    state.pools[0].volumes[0].template_size = Some("512Mi".to_owned());
     assert_eq!(step(&state), None);
     state.nodes.insert(2, node("main", 2, 2));
     let pool = "main".to_owned();

@@ -1,13 +1,13 @@
 //! Volumes grow, and lost volumes are replaced when a person asks for it.
 
 use super::fixture::*;
-use crate::lifecycle::{ClaimPhase, ClusterState, PodState, PoolState, Step, decide};
+use crate::lifecycle::{ClaimPhase, ClusterState, PodState, PoolState, Step, VolumeState, decide};
 
 #[test]
 fn volumes_grow_first_whatever_the_health_and_the_template_follows() {
     let mut state = settled(3).outdated_all();
     state.metadata = None;
-    state.pools[0].volume_size = "2Gi".to_owned();
+    state.pools[0].volumes[0].size = "2Gi".to_owned();
     let Some(Step::GrowClaims { claims, size, .. }) = step(&state) else {
         panic!("the claims grow")
     };
@@ -21,15 +21,15 @@ fn volumes_grow_first_whatever_the_health_and_the_template_follows() {
             pool: "main".to_owned()
         })
     );
-    state.pools[0].template_size = Some("2Gi".to_owned());
+    state.pools[0].volumes[0].template_size = Some("2Gi".to_owned());
     assert_eq!(step(&state), None);
 }
 
 #[test]
 fn volumes_that_cannot_grow_are_a_problem_and_hold_nothing_else_up() {
     let mut state = settled(3).outdated_all();
-    state.pools[0].volume_size = "2Gi".to_owned();
-    state.pools[0].growth_obstacle = Some("exceeded quota: storage.".to_owned());
+    state.pools[0].volumes[0].size = "2Gi".to_owned();
+    state.pools[0].volumes[0].growth_obstacle = Some("exceeded quota: storage.".to_owned());
     let decision = decide(&state);
     let problem = &decision.problems[0];
     assert_eq!(problem.reason, "VolumeCannotGrow");
@@ -46,7 +46,10 @@ fn a_removed_pool_is_drained_and_does_not_grow() {
         desired_replicas: 0,
         first_node_id: 100,
         current_replicas: Some(1),
-        volume_size: "2Gi".to_owned(),
+        volumes: vec![VolumeState {
+            size: "2Gi".to_owned(),
+            ..volume("data")
+        }],
         ..state.pools[0].clone()
     };
     state.pools.push(old);
@@ -58,7 +61,7 @@ fn a_removed_pool_is_drained_and_does_not_grow() {
 #[test]
 fn the_retained_volume_of_a_removed_node_does_not_grow() {
     let mut state = settled(3);
-    state.pools[0].volume_size = "2Gi".to_owned();
+    state.pools[0].volumes[0].size = "2Gi".to_owned();
     let mut removed = node("main", 3, 3);
     removed.pod = None;
     state.nodes.insert(3, removed);
@@ -72,8 +75,8 @@ fn the_retained_volume_of_a_removed_node_does_not_grow() {
 #[test]
 fn a_claim_grows_once_it_has_a_volume() {
     let mut state = settled(3);
-    state.pools[0].volume_size = "2Gi".to_owned();
-    state.pools[0].template_size = Some("2Gi".to_owned());
+    state.pools[0].volumes[0].size = "2Gi".to_owned();
+    state.pools[0].volumes[0].template_size = Some("2Gi".to_owned());
     for id in 0..2 {
         state.claim_mut(id).size = "2Gi".to_owned();
     }
@@ -86,7 +89,7 @@ fn a_claim_grows_once_it_has_a_volume() {
 #[test]
 fn a_stateful_set_is_not_created_again_before_its_drains_are_cancelled() {
     let mut state = settled(5);
-    state.pools[0].template_size = Some("512Mi".to_owned());
+    state.pools[0].volumes[0].template_size = Some("512Mi".to_owned());
     state.pools[0].surplus_from = Some(3);
     state.member_mut(4).draining = true;
     assert_eq!(
@@ -204,16 +207,16 @@ fn full_disks_are_reported() {
 #[test]
 fn a_size_that_was_raised_by_mistake_can_be_taken_back_until_a_volume_has_grown() {
     let mut state = settled(3);
-    state.pools[0].volume_size = "100Gi".to_owned();
-    state.pools[0].growth_obstacle = Some("exceeded quota".to_owned());
+    state.pools[0].volumes[0].size = "100Gi".to_owned();
+    state.pools[0].volumes[0].growth_obstacle = Some("exceeded quota".to_owned());
     assert_eq!(decide(&state).problems[0].reason, "VolumeCannotGrow");
-    state.pools[0].volume_size = "1Gi".to_owned();
+    state.pools[0].volumes[0].size = "1Gi".to_owned();
     assert_eq!(decide(&state).problems, []);
 
     // The storage can't enlarge the volumes. Kubernetes accepts a lower request as long as they are smaller.
-    state.pools[0].growth_obstacle = None;
-    state.pools[0].template_size = Some("100Gi".to_owned());
-    state.pools[0].volume_size = "2Gi".to_owned();
+    state.pools[0].volumes[0].growth_obstacle = None;
+    state.pools[0].volumes[0].template_size = Some("100Gi".to_owned());
+    state.pools[0].volumes[0].size = "2Gi".to_owned();
     for id in 0..3 {
         state.claim_mut(id).size = "100Gi".to_owned();
     }
@@ -233,15 +236,15 @@ fn a_size_that_was_raised_by_mistake_can_be_taken_back_until_a_volume_has_grown(
         "{problem:?}"
     );
     // A person has enlarged one claim, and the spec has never changed.
-    state.pools[0].template_size = Some("2Gi".to_owned());
+    state.pools[0].volumes[0].template_size = Some("2Gi".to_owned());
     assert_eq!(decide(&state).problems, []);
 }
 
 #[test]
 fn volumes_have_grown_when_their_capacity_says_so() {
     let mut state = settled(3);
-    state.pools[0].volume_size = "2Gi".to_owned();
-    state.pools[0].template_size = Some("2Gi".to_owned());
+    state.pools[0].volumes[0].size = "2Gi".to_owned();
+    state.pools[0].volumes[0].template_size = Some("2Gi".to_owned());
     for id in 0..3 {
         state.claim_mut(id).size = "2Gi".to_owned();
     }
@@ -346,12 +349,12 @@ fn without_volumes() -> ClusterState {
 fn claims_that_never_had_a_volume_get_another_storage_class() {
     let mut state = without_volumes();
     assert_eq!(step(&state), None);
-    state.pools[0].template_storage_class = Some("missing".to_owned());
+    state.pools[0].volumes[0].template_storage_class = Some("missing".to_owned());
     let recreated = Step::RecreateStatefulSet {
         pool: "main".to_owned(),
     };
     assert_eq!(step(&state), Some(recreated));
-    state.pools[0].template_storage_class = None;
+    state.pools[0].volumes[0].template_storage_class = None;
     for id in 0..3 {
         state.claim_mut(id).outdated = true;
     }
@@ -368,7 +371,7 @@ fn claims_that_never_had_a_volume_get_another_storage_class() {
 fn a_storage_class_is_fixed_once_there_is_a_volume() {
     for phase in [ClaimPhase::Bound, ClaimPhase::Other] {
         let mut state = without_volumes();
-        state.pools[0].storage_class = Some("fast".to_owned());
+        state.pools[0].volumes[0].storage_class = Some("fast".to_owned());
         state.claim_mut(2).phase = phase;
         let decision = decide(&state);
         assert_eq!(decision.step, None);

@@ -63,8 +63,8 @@ pub(crate) async fn label(
     update(context, claims, missing_metadata).await
 }
 
-/// Records on all claims of the cluster which settings the operator has set or is about to set, and which
-/// nodes vote.
+/// Records on all claims of the cluster which settings the operator has set or is about to set, which
+/// nodes vote, and whether nodes use their additional volumes.
 ///
 /// This must happen before the settings are set, and before the ConfigMap is applied, which deletes
 /// the record of earlier versions.
@@ -77,6 +77,9 @@ pub(crate) async fn record_notes(
     let status = observed.cluster.status.as_ref();
     let voters = status.and_then(|status| status.metadata.as_ref());
     let voters = voters.map_or_else(String::new, |metadata| list(&metadata.voters));
+    let mut pools = desired.pools.iter();
+    let uses_log_dirs =
+        desired.allows_log_dirs && pools.any(|it| !it.pool.storage.additional_volumes.is_empty());
     let outdated = |claim: &PersistentVolumeClaim| {
         let recorded = |name: &str| claim.annotations().get(name).map_or("", String::as_str);
         let mut changes = Map::new();
@@ -87,6 +90,9 @@ pub(crate) async fn record_notes(
         }
         if recorded(VOTERS) != voters && !voters.is_empty() {
             changes.insert(VOTERS.to_owned(), json!(voters));
+        }
+        if uses_log_dirs && recorded(names::LOG_DIRS).is_empty() {
+            changes.insert(names::LOG_DIRS.to_owned(), json!("true"));
         }
         (!changes.is_empty() && is_of(claim, &desired.cluster_id))
             .then(|| json!({ "annotations": changes }))

@@ -10,20 +10,22 @@ use super::nodes::{PoolNodes, assign_nodes};
 use super::settings;
 use crate::admin::{self, AdminResponses};
 use crate::build::{broker_container, config};
-use crate::crd::Rebalance;
-use crate::lifecycle::{ClusterState, OnlyCopies, PoolState};
+use crate::crd::{Pool, Rebalance};
+use crate::lifecycle::{ClusterState, OnlyCopies, PoolState, VolumeObstacle, VolumeState};
 use crate::names;
 use crate::reconcile::common::memory::ClusterMemory;
+use crate::reconcile::observe::claims::PoolVolume;
 use crate::reconcile::observe::dereference::{ObservedObjects, all_pools};
+use crate::reconcile::observe::volumes::desired_storage;
 use crate::reconcile::validate::identity::ClusterIdentity;
 
-/// `template_hashes` and `growth_obstacles` are by pool.
+/// `template_hashes` are by pool.
 pub(crate) fn cluster_state(
     observed: &ObservedObjects,
     identity: &ClusterIdentity,
     responses: &AdminResponses,
     template_hashes: &BTreeMap<String, String>,
-    growth_obstacles: &BTreeMap<String, String>,
+    growth_obstacles: &BTreeMap<PoolVolume, String>,
     memory: &ClusterMemory,
 ) -> ClusterState {
     let spec = &observed.cluster.spec;
@@ -47,26 +49,24 @@ pub(crate) fn cluster_state(
         .flatten();
     let pools: Vec<PoolState> = all_pools(observed)
         .into_iter()
-        .map(|(pool, desired_replicas)| PoolState {
-            desired_replicas,
-            current_replicas: observed.replicas(&pool.name),
-            stopped: observed.former_size(&pool.name).is_some(),
-            first_node_id: pool.first_node_id,
-            surplus_from: annotation(&pool.name, names::SURPLUS_FROM)
-                .and_then(|from| from.parse().ok()),
-            fill: annotation(&pool.name, names::FILL_FROM).and_then(|fill| fill.parse().ok()),
-            template_hash: template_hashes.get(&pool.name).cloned().unwrap_or_default(),
-            volume_size: pool.storage.size.clone(),
-            template_size: observed.template_size(&pool.name),
-            growth_obstacle: growth_obstacles.get(&pool.name).cloned(),
-            storage_class: spec
-                .pools
-                .iter()
-                .find(|it| it.name == pool.name)
-                .and_then(|it| it.storage.storage_class_name.clone()),
-            template_storage_class: pool.storage.storage_class_name,
-            template_obstacle: template_obstacle.clone(),
-            name: pool.name,
+        .map(|(pool, desired_replicas)| {
+            let (volumes, volume_obstacle) = volume_states(observed, &pool, growth_obstacles);
+            let templates = pool.storage.claim_templates().into_iter();
+            PoolState {
+                desired_replicas,
+                current_replicas: observed.replicas(&pool.name),
+                stopped: observed.former_size(&pool.name).is_some(),
+                first_node_id: pool.first_node_id,
+                surplus_from: annotation(&pool.name, names::SURPLUS_FROM)
+                    .and_then(|from| from.parse().ok()),
+                fill: annotation(&pool.name, names::FILL_FROM).and_then(|fill| fill.parse().ok()),
+                template_hash: template_hashes.get(&pool.name).cloned().unwrap_or_default(),
+                volumes,
+                template_volumes: templates.map(|it| it.name).collect(),
+                volume_obstacle,
+                template_obstacle: template_obstacle.clone(),
+                name: pool.name,
+            }
         })
         .collect();
     let metadata = responses
@@ -97,6 +97,33 @@ pub(crate) fn cluster_state(
             .is_some_and(|status| status.metadata.is_some()),
         suspended: spec.suspend,
     }
+}
+
+/// The volumes that the nodes of a pool should have. A pool that was removed from the spec keeps its own.
+fn volume_states(
+    observed: &ObservedObjects,
+    pool: &Pool,
+    growth_obstacles: &BTreeMap<PoolVolume, String>,
+) -> (Vec<VolumeState>, Option<VolumeObstacle>) {
+    let mut in_spec = observed.cluster.spec.pools.iter();
+    let (storage, obstacle) = match in_spec.find(|it| it.name == pool.name) {
+        Some(spec) => desired_storage(observed, spec),
+        None => (pool.storage.clone(), None),
+    };
+    let templates = observed.claim_templates(&pool.name);
+    let volumes = storage.claim_templates().into_iter().map(|volume| {
+        let template = templates.get(&volume.name);
+        let key = (pool.name.clone(), volume.name.clone());
+        VolumeState {
+            template_size: template.map(|it| it.size.clone()),
+            template_storage_class: template.unwrap_or(&volume).storage_class.clone(),
+            growth_obstacle: growth_obstacles.get(&key).cloned(),
+            name: volume.name,
+            size: volume.size,
+            storage_class: volume.storage_class,
+        }
+    });
+    (volumes.collect(), obstacle)
 }
 
 /// Asks the brokers which partitions would be lost with the volumes that a person has marked.

@@ -6,6 +6,7 @@ use crate::build::{self, DesiredCluster, DesiredPool, ExistingObjects};
 use crate::lifecycle::Decision;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::observe::dereference::{ObservedObjects, all_pools, is_owned};
+use crate::reconcile::observe::volumes;
 use crate::reconcile::validate::identity::{self, ClusterIdentity};
 
 pub(crate) fn desired_cluster(
@@ -27,9 +28,11 @@ pub(crate) fn desired_cluster(
             former_size: decision.former_sizes.get(&pool.name).copied(),
             surplus_from: decision.surplus_from.get(&pool.name).copied(),
             fill: decision.fill.get(&pool.name).copied(),
-            claim_size: observed
-                .template_size(&pool.name)
-                .unwrap_or_else(|| pool.storage.size.clone()),
+            claim_sizes: observed
+                .claim_templates(&pool.name)
+                .into_values()
+                .map(|it| (it.name, it.size))
+                .collect(),
             pool,
         });
     let status = observed.cluster.status.as_ref();
@@ -39,6 +42,7 @@ pub(crate) fn desired_cluster(
     });
     DesiredCluster {
         cluster_version: status.and_then(|it| Some(it.metadata.as_ref()?.cluster_version)),
+        allows_log_dirs: volumes::allows_log_dirs(observed),
         pools: pools.collect(),
         name: observed.name.clone(),
         namespace: observed.namespace.clone(),

@@ -1,4 +1,4 @@
-//! Assigns nodes to pools, each with its pod and its volume claim.
+//! Assigns nodes to pools, each with its pod and its volume claims.
 //!
 //! A node id alone does not identify the pool: 100 may be the 101st node of one pool, or the first
 //! node of a removed one. So the pool is taken from the pod, the StatefulSet, the address in the
@@ -98,7 +98,9 @@ pub(crate) fn assign_nodes(
         let pool = claim.labels().get(names::POOL);
         nodes.get(&id).is_some_and(|node| Some(&node.pool) == pool)
     };
+    // Of a node's claims, the one of its first volume has the lowest name, and is to be named.
     let other_claims: BTreeMap<i32, String> = cluster_claims
+        .rev()
         .filter_map(|claim| Some((node_id_of_claim(observed, claim)?, claim)))
         .filter(|(id, claim)| !is_of_node(*id, claim))
         .map(|(id, claim)| (id, claim.name_any()))
@@ -127,8 +129,16 @@ pub(crate) fn assign_nodes(
             .filter(|node| node.pool == claim.pool.name)
         {
             let stateful_set = observed.stateful_sets.get(&claim.pool.name);
-            node.claim = Some(claim_state(claim.object, stateful_set, now));
-            claims_by_node.insert(id, claim.object);
+            let state = claim_state(claim.object, stateful_set, now);
+            match names::split_claim(&state.name) {
+                Some((volume, _)) if volume != names::DATA_VOLUME => {
+                    node.additional_claims.insert(volume.to_owned(), state);
+                }
+                _ => {
+                    node.claim = Some(state);
+                    claims_by_node.insert(id, claim.object);
+                }
+            }
         }
     }
     for pod in pods {
@@ -160,6 +170,7 @@ fn empty_node(pool: &PoolState, ordinal: i32) -> NodeState {
         ordinal,
         pod: None,
         claim: None,
+        additional_claims: BTreeMap::new(),
     }
 }
 

@@ -49,7 +49,12 @@ pub(crate) fn as_owners(
 
 /// The name of the pod that a volume claim was created for.
 pub(crate) fn pod_of_claim(claim: &str) -> Option<&str> {
-    claim.strip_prefix(names::DATA_VOLUME)?.strip_prefix('-')
+    names::split_claim(claim).map(|(_, pod)| pod)
+}
+
+/// Whether a claim is for the volume with this name.
+pub(crate) fn is_for(claim: &PersistentVolumeClaim, volume: &str) -> bool {
+    names::split_claim(&claim.name_any()).is_some_and(|(it, _)| it == volume)
 }
 
 /// The id of the node whose data a claim holds. Its pool need not exist any more.
@@ -70,27 +75,41 @@ pub(crate) fn node_id_of_claim(
 /// How long it is remembered whether volumes can grow.
 const CACHE_TTL: SignedDuration = SignedDuration::from_mins(5);
 
-/// Why the volumes of pools can't grow, by pool. Pools whose volumes have the desired size are left out.
+/// The name of a pool, and of one of its volumes.
+pub(crate) type PoolVolume = (String, String);
+
+/// Why volumes can't grow. Those that have the desired size are left out.
 pub(crate) async fn growth_obstacles(
     context: &Context,
     observed: &ObservedObjects,
     memory: &mut ClusterMemory,
     now: Timestamp,
-) -> BTreeMap<String, String> {
+) -> BTreeMap<PoolVolume, String> {
     let mut obstacles = BTreeMap::new();
     let is_recent = |read_at: &Timestamp| now.duration_since(*read_at) < CACHE_TTL;
+    let mut volumes = Vec::new();
     for pool in &observed.cluster.spec.pools {
+        volumes.extend(
+            pool.storage
+                .claim_templates()
+                .into_iter()
+                .map(|it| (pool, it)),
+        );
+    }
+    for (pool, volume) in volumes {
+        let key = (pool.name.clone(), volume.name.clone());
         let differs = |claim: &&Arc<PersistentVolumeClaim>| {
             claim.labels().get(names::POOL) == Some(&pool.name)
-                && claim_size(claim).is_some_and(|size| !quantity::same(&size, &pool.storage.size))
+                && is_for(claim, &volume.name)
+                && claim_size(claim).is_some_and(|size| !quantity::same(&size, &volume.size))
         };
         let Some(claim) = observed.claims.iter().find(differs) else {
             continue;
         };
-        if let Some((refused_at, why)) = memory.refused_growth.get(&pool.name)
+        if let Some((refused_at, why)) = memory.refused_growth.get(&key)
             && is_recent(refused_at)
         {
-            obstacles.insert(pool.name.clone(), why.clone());
+            obstacles.insert(key, why.clone());
             continue;
         }
         // The claim also names the class if it got the default one.
@@ -128,7 +147,7 @@ pub(crate) async fn growth_obstacles(
         };
         if !can_grow {
             let why = "their storage class does not allow it (allowVolumeExpansion)";
-            obstacles.insert(pool.name.clone(), why.to_owned());
+            obstacles.insert(key, why.to_owned());
         }
     }
     obstacles

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use kube::api::{Api, DynamicObject, ListParams};
 
+use super::volumes;
 use crate::build::Kind;
-use crate::crd::{ChronikCluster, Pool};
+use crate::crd::{ChronikCluster, ClaimTemplate, Pool};
 use crate::decode::decode;
 use crate::names;
 use crate::reconcile::common::context::Context;
@@ -32,7 +33,7 @@ pub(crate) struct ObservedObjects {
     /// The StatefulSets among the objects, by pool.
     pub(crate) stateful_sets: BTreeMap<String, StatefulSet>,
     pub(crate) pods: Vec<Arc<Pod>>,
-    /// The volume claims that are labelled as this cluster's.
+    /// The volume claims that are labelled as this cluster's, by name.
     pub(crate) claims: Vec<Arc<PersistentVolumeClaim>>,
     /// All volume claims in the namespace that belong to a cluster of this operator, by name.
     pub(crate) all_claims: BTreeMap<String, Arc<PersistentVolumeClaim>>,
@@ -142,7 +143,8 @@ pub(crate) async fn dereference(
     pods.retain(|pod| is_own_pod(pod, &uids));
     // The cache has them in any order, and messages name the first one.
     pods.sort_by_key(|pod| pod.metadata.name.clone());
-    let own_claims = claims.iter().filter(is_own).cloned().collect();
+    let mut own_claims: Vec<_> = claims.iter().filter(is_own).cloned().collect();
+    own_claims.sort_by_key(|claim| claim.metadata.name.clone());
     Ok(ObservedObjects {
         name,
         namespace,
@@ -264,31 +266,17 @@ impl ObservedObjects {
         set.annotations().get(names::FORMER_SIZE)?.parse().ok()
     }
 
-    /// The claim template of a pool's StatefulSet.
-    pub(crate) fn claim_template(&self, pool: &str) -> Option<&PersistentVolumeClaimSpec> {
-        claim_template(self.stateful_sets.get(pool)?)
+    /// The claim templates of a pool's StatefulSet, by name. Empty if there is no StatefulSet.
+    pub(crate) fn claim_templates(&self, pool: &str) -> BTreeMap<String, ClaimTemplate> {
+        let set = self.stateful_sets.get(pool);
+        set.map(volumes::claim_templates).unwrap_or_default()
     }
-
-    /// The volume size in the claim template of a pool's StatefulSet.
-    pub(crate) fn template_size(&self, pool: &str) -> Option<String> {
-        requested_size(self.claim_template(pool)?)
-    }
-}
-
-/// The claim template of a StatefulSet.
-pub(crate) fn claim_template(stateful_set: &StatefulSet) -> Option<&PersistentVolumeClaimSpec> {
-    let templates = &stateful_set.spec.as_ref()?.volume_claim_templates;
-    templates.as_ref()?.first()?.spec.as_ref()
-}
-
-fn requested_size(spec: &PersistentVolumeClaimSpec) -> Option<String> {
-    let requests = spec.resources.as_ref()?.requests.as_ref()?;
-    requests.get("storage").map(|size| size.0.clone())
 }
 
 /// The requested size of a volume claim.
 pub(crate) fn claim_size(claim: &PersistentVolumeClaim) -> Option<String> {
-    requested_size(claim.spec.as_ref()?)
+    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    requests.get("storage").map(|size| size.0.clone())
 }
 
 /// The pool of a pod; `None` if its name is not that of a node.
@@ -310,15 +298,11 @@ pub(crate) fn ordinal(cluster: &str, pool: &str, pod: &str) -> Option<i32> {
 
 /// The pools of the spec with their replicas, then removed pools that still have a StatefulSet.
 ///
-/// A pool has the storage class of its StatefulSet, whose claim template can't be changed. The lifecycle
-/// decides whether the StatefulSet is created again with the class in the spec.
+/// A pool has the volumes and storage classes of its StatefulSet: see [`volumes::present_storage`].
 pub(crate) fn all_pools(observed: &ObservedObjects) -> Vec<(Pool, i32)> {
     let in_spec = observed.cluster.spec.pools.iter().map(|pool| {
         let mut pool = pool.clone();
-        if let Some(template) = observed.claim_template(&pool.name) {
-            let class = &template.storage_class_name;
-            pool.storage.storage_class_name.clone_from(class);
-        }
+        pool.storage = volumes::present_storage(observed, &pool);
         let replicas = observed.cluster.spec.replicas_of(&pool);
         // The former spec of a removed pool stands alone.
         pool.replicas = Some(replicas);

@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use kube::api::Api;
 
 use super::dereference::ObservedObjects;
-use super::pods::has_lost_volume;
+use super::pods::{has_lost_volume, pod_volumes};
 use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::memory::ClusterMemory;
@@ -23,9 +23,13 @@ pub(crate) async fn find_lost(
     memory: &mut ClusterMemory,
 ) {
     let is_marked = |pod: &Pod| {
-        let claim = observed.all_claims.get(&names::claim(&pod.name_any()));
-        has_lost_volume(pod.annotations())
-            || claim.is_some_and(|claim| has_lost_volume(claim.annotations()))
+        let has_marked_claim = |volume: &String| {
+            let claim = observed
+                .all_claims
+                .get(&names::claim(volume, &pod.name_any()));
+            claim.is_some_and(|claim| has_lost_volume(claim.annotations()))
+        };
+        has_lost_volume(pod.annotations()) || pod_volumes(pod).iter().any(has_marked_claim)
     };
     let terminating = observed
         .pods

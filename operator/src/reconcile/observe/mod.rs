@@ -3,6 +3,7 @@
 //! Reading order:
 //! - [`dereference`]: the objects of the cluster, read once from the caches
 //! - [`claims`]: what volume claims say
+//! - [`volumes`]: which volumes the nodes of a pool have, and should have
 //! - [`racks`]: the zones of Kubernetes nodes
 //! - [`addresses`]: the addresses of external listeners
 //! - [`pods`]: pods and volume claims in the terms of the lifecycle
@@ -16,3 +17,4 @@ pub(super) mod dereference;
 pub(super) mod machines;
 pub(super) mod pods;
 pub(super) mod racks;
+pub(super) mod volumes;

@@ -1,6 +1,6 @@
 //! Translates pods and volume claims into the terms of the lifecycle.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -8,8 +8,9 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
 use super::addresses::awaits_addresses;
-use super::dereference::{claim_size, claim_template};
+use super::dereference::claim_size;
 use super::racks::annotated_rack;
+use super::volumes::{as_template, claim_templates};
 use crate::lifecycle::{BrokerReport, ClaimPhase, ClaimState, PodState};
 use crate::names;
 
@@ -25,6 +26,7 @@ fn is_true(annotations: &BTreeMap<String, String>, name: &str) -> bool {
 /// `machine_lost` says whether the pod's machine is gone for good. The pod's status is then outdated.
 pub(crate) fn pod_state(pod: &Pod, report: Option<BrokerReport>, machine_lost: bool) -> PodState {
     let status = pod.status.as_ref();
+    let phase = status.and_then(|status| status.phase.as_deref());
     let has_condition = |kind: &str, value: &str| {
         let conditions = status.and_then(|status| status.conditions.as_ref());
         conditions.is_some_and(|all| all.iter().any(|it| it.type_ == kind && it.status == value))
@@ -36,6 +38,8 @@ pub(crate) fn pod_state(pod: &Pod, report: Option<BrokerReport>, machine_lost: b
         template_hash: pod.annotations().get(names::TEMPLATE_HASH).cloned(),
         running: is_running(pod) && !machine_lost,
         ready: has_condition("Ready", "True") && !machine_lost,
+        ended: matches!(phase, Some("Failed" | "Succeeded")),
+        volumes: pod_volumes(pod),
         in_sync: pod.labels().contains_key(names::IN_SYNC),
         terminating: pod.metadata.deletion_timestamp.is_some(),
         unschedulable: has_condition("PodScheduled", "False"),
@@ -47,6 +51,19 @@ pub(crate) fn pod_state(pod: &Pod, report: Option<BrokerReport>, machine_lost: b
         start_error: start_error(pod),
         report,
     }
+}
+
+/// The names of a pod's volumes that come from claim templates.
+pub(crate) fn pod_volumes(pod: &Pod) -> BTreeSet<String> {
+    let volumes = pod.spec.iter().flat_map(|it| it.volumes.iter().flatten());
+    let own = volumes.filter(|volume| {
+        let source = volume.persistent_volume_claim.as_ref();
+        source.is_some_and(|it| it.claim_name == names::claim(&volume.name, &pod.name_any()))
+    });
+    let additional = own.filter(|it| names::entry_of_volume(&it.name).is_some());
+    let mut volumes: BTreeSet<String> = additional.map(|it| it.name.clone()).collect();
+    volumes.insert(names::DATA_VOLUME.to_owned());
+    volumes
 }
 
 /// Reasons of a waiting container that don't go away by themselves.
@@ -157,15 +174,16 @@ pub(crate) fn claim_state(
 /// A younger claim may just be getting its volume.
 const BINDING_GRACE: SignedDuration = SignedDuration::from_mins(1);
 
-/// Whether a claim is older than the StatefulSet, and has another storage class or size than its template.
-/// If the template names no class, it is not known which one a new claim would get.
+/// Whether a claim is older than the StatefulSet, and has no template there, or one with another storage class
+/// or size. If the template names no class, it is not known which one a new claim would get.
 fn is_outdated(claim: &PersistentVolumeClaim, stateful_set: &StatefulSet, now: Timestamp) -> bool {
-    let (Some(spec), Some(template)) = (&claim.spec, claim_template(stateful_set)) else {
+    let name = claim.name_any();
+    let Some((volume, _)) = names::split_claim(&name) else {
         return false;
     };
-    let is_same = template.storage_class_name.is_some()
-        && template.storage_class_name == spec.storage_class_name
-        && template.resources == spec.resources;
+    let is_same = claim_templates(stateful_set)
+        .get(volume)
+        .is_some_and(|it| it.storage_class.is_some() && *it == as_template(volume, claim));
     let created = claim.creation_timestamp();
     let is_young = created.is_none_or(|it| now.duration_since(it.0) < BINDING_GRACE);
     !is_same && !is_young && is_newer(stateful_set, claim)

@@ -9,6 +9,7 @@ use kube::api::{Api, DeleteParams, PostParams, Preconditions};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
+use super::create_pod::create_pod;
 use crate::admin::{proto, root_cause, write};
 use crate::lifecycle::{ClaimRef, PodRef, Problem, Step, volumes_cannot_grow};
 use crate::names;
@@ -37,9 +38,13 @@ pub(crate) async fn execute(
     );
     context.metrics.record_step(metric_name(step));
     match step {
-        Step::GrowClaims { pool, claims, size } => {
-            grow_claims(context, observed, memory, pool, claims, size).await
-        }
+        Step::GrowClaims {
+            pool,
+            volume,
+            claims,
+            size,
+        } => grow_claims(context, observed, memory, pool, volume, claims, size).await,
+        Step::CreatePod { pool, ordinal } => create_pod(context, observed, pool, *ordinal).await,
         Step::RecreateStatefulSet { pool } | Step::DeleteStatefulSet { pool } => {
             delete_stateful_set(context, observed, pool).await
         }
@@ -77,6 +82,7 @@ fn metric_name(step: &Step) -> &'static str {
         Step::GrowClaims { .. } => "grow_claims",
         Step::RecreateStatefulSet { .. } => "recreate_stateful_set",
         Step::DeleteStatefulSet { .. } => "delete_stateful_set",
+        Step::CreatePod { .. } => "create_pod",
         Step::ReplaceDead(_) => "replace_dead",
         Step::PrepareStop(_) => "prepare_stop",
         Step::CancelStop(_) => "cancel_stop",
@@ -103,6 +109,7 @@ async fn grow_claims(
     observed: &ObservedObjects,
     memory: &mut ClusterMemory,
     pool: &str,
+    volume: &str,
     claims: &[ClaimRef],
     size: &str,
 ) -> Result<StepOutcome, ReconcileError> {
@@ -120,9 +127,11 @@ async fn grow_claims(
             }
             Err(error) if is_refusal(&error) => {
                 let why = explanation(&error);
-                let problem = volumes_cannot_grow(pool, size, &why);
+                let problem = volumes_cannot_grow(pool, volume, size, &why);
                 let refused = (Timestamp::now(), why);
-                memory.refused_growth.insert(pool.to_owned(), refused);
+                memory
+                    .refused_growth
+                    .insert((pool.to_owned(), volume.to_owned()), refused);
                 return Ok(StepOutcome::Refused(problem));
             }
             Err(why) => return Err(why).attempt(|| format!("grow the claim {}", claim.name)),
@@ -372,6 +381,7 @@ async fn send(
         Step::GrowClaims { .. }
         | Step::RecreateStatefulSet { .. }
         | Step::DeleteStatefulSet { .. }
+        | Step::CreatePod { .. }
         | Step::ReplaceDead(_)
         | Step::Evict(_)
         | Step::DeletePod(_)

@@ -84,8 +84,11 @@ fn allowed_step(decision: &mut Decision, problems: &[Problem]) -> Option<Step> {
 /// Whether a step may be taken in spite of a problem.
 fn is_allowed(step: &Step, problem: &Problem) -> bool {
     match problem.reason {
-        // An object that the cluster needs is missing. Growing a volume disturbs no broker.
-        FOREIGN_OBJECT | OBJECT_REFUSED => matches!(step, Step::GrowClaims { .. }),
+        // An object that the cluster needs is missing. Growing a volume disturbs no broker, and a missing pod
+        // would be created anyway if the StatefulSet controller got to it.
+        FOREIGN_OBJECT | OBJECT_REFUSED => {
+            matches!(step, Step::GrowClaims { .. } | Step::CreatePod { .. })
+        }
         // The certificate may lack the names of the new nodes, so clients could not reach leaders there.
         CERTIFICATE_UNUSABLE => !matches!(step, Step::Fill(_)),
         _ => true,

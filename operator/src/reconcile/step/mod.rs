@@ -2,7 +2,9 @@
 //!
 //! Reading order:
 //! - [`execute`]: the requests of each step, to Kubernetes or to the brokers
+//! - [`create_pod`]: the pods that the StatefulSet controller does not get to
 //! - [`gate`]: whether a step may be taken, and what follows from a refusal
 
+mod create_pod;
 mod execute;
 pub(super) mod gate;

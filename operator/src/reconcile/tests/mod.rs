@@ -24,6 +24,7 @@ mod settled;
 mod status;
 mod suspension;
 mod unreadable;
+mod volumes;
 
 use std::sync::Arc;
 
@@ -131,20 +132,28 @@ fn create_pods(server: &ApiServer, set: &str) {
     );
     for ordinal in 0..spec["replicas"].as_i64().expect("replicas") {
         let pod = format!("{name}-{ordinal}");
-        let mut claim = spec["volumeClaimTemplates"][0].clone();
-        let template_name = claim["metadata"]["name"].as_str().expect("a name");
-        let claim_name = format!("{template_name}-{pod}");
-        claim["metadata"]["name"] = json!(claim_name);
-        for (label, value) in spec["selector"]["matchLabels"].as_object().expect("labels") {
-            claim["metadata"]["labels"][label] = value.clone();
-        }
-        claim["status"]["phase"] = json!("Bound");
-        if server.get("persistentvolumeclaims", &claim_name).is_none() {
-            server.put("persistentvolumeclaims", claim);
+        let mut volumes = spec["template"]["spec"]["volumes"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        for template in spec["volumeClaimTemplates"].as_array().expect("templates") {
+            let mut claim = template.clone();
+            let template_name = template["metadata"]["name"].as_str().expect("a name");
+            let claim_name = format!("{template_name}-{pod}");
+            volumes.push(json!({ "name": template_name, "persistentVolumeClaim": { "claimName": claim_name } }));
+            claim["metadata"]["name"] = json!(claim_name);
+            for (label, value) in spec["selector"]["matchLabels"].as_object().expect("labels") {
+                claim["metadata"]["labels"][label] = value.clone();
+            }
+            claim["status"]["phase"] = json!("Bound");
+            if server.get("persistentvolumeclaims", &claim_name).is_none() {
+                server.put("persistentvolumeclaims", claim);
+            }
         }
         if server.get("pods", &pod).is_none() {
             let mut object = spec["template"].clone();
             object["metadata"]["name"] = json!(pod);
+            object["spec"]["volumes"] = json!(volumes);
             object["metadata"]["ownerReferences"] = json!([{
                 "apiVersion": "apps/v1", "kind": "StatefulSet", "controller": true,
                 "name": name, "uid": set["metadata"]["uid"],

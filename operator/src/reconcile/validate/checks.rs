@@ -1,6 +1,8 @@
 //! Checks that the rules in the resource's schema can't make, because they depend on other objects
 //! or on earlier specs. While there is a problem, the operator changes nothing.
 
+use std::ops::Range;
+
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use kube::api::Api;
@@ -14,6 +16,7 @@ use crate::reconcile::common::error::{Attempt, ReconcileError};
 use crate::reconcile::common::reasons::FORMER_OBJECT;
 use crate::reconcile::observe::claims;
 use crate::reconcile::observe::dereference::ObservedObjects;
+use crate::reconcile::observe::volumes::desired_storage;
 
 /// Checks the cached objects.
 pub(crate) fn problems(observed: &ObservedObjects, identity: &ClusterIdentity) -> Vec<Problem> {
@@ -119,8 +122,11 @@ fn foreign_volumes(observed: &ObservedObjects, identity: &ClusterIdentity) -> Ve
             .replicas(&pool.name)
             .unwrap_or(0)
             .max(observed.cluster.spec.replicas_of(pool));
-        for ordinal in 0..replicas {
-            let name = names::claim(&names::pod(&observed.name, &pool.name, ordinal));
+        let volumes = pool.storage.claim_templates();
+        for name in volumes
+            .iter()
+            .flat_map(|it| claim_names(observed, pool, &it.name, 0..replicas))
+        {
             let Some(claim) = observed.all_claims.get(&name) else {
                 continue;
             };
@@ -144,6 +150,17 @@ fn foreign_volumes(observed: &ObservedObjects, identity: &ClusterIdentity) -> Ve
         }
     }
     problems
+}
+
+/// The names of the claims for a volume of the pods with these ordinals.
+fn claim_names(
+    observed: &ObservedObjects,
+    pool: &Pool,
+    volume: &str,
+    ordinals: Range<i32>,
+) -> Vec<String> {
+    let pods = ordinals.map(|it| names::pod(&observed.name, &pool.name, it));
+    pods.map(|pod| names::claim(volume, &pod)).collect()
 }
 
 fn foreign_volume(name: &str) -> Problem {
@@ -189,8 +206,8 @@ fn volumes_of_other_pools(observed: &ObservedObjects) -> Option<Problem> {
     })
 }
 
-/// Checks the volume claims of pods that don't exist yet. The caches lack claims without the
-/// operator's label, so the API server is asked.
+/// Checks the volume claims of pods and volumes that don't exist yet. The caches lack claims without
+/// the operator's label, so the API server is asked.
 pub(crate) async fn unlabelled_volumes(
     context: &Context,
     observed: &ObservedObjects,
@@ -200,8 +217,18 @@ pub(crate) async fn unlabelled_volumes(
     let mut problems = Vec::new();
     for pool in &observed.cluster.spec.pools {
         let desired = observed.cluster.spec.replicas_of(pool);
-        for ordinal in observed.replicas(&pool.name).unwrap_or(0)..desired {
-            let name = names::claim(&names::pod(&observed.name, &pool.name, ordinal));
+        let present = observed.replicas(&pool.name).unwrap_or(0);
+        let templates = observed.claim_templates(&pool.name);
+        let mut new_claims = Vec::new();
+        for volume in desired_storage(observed, pool).0.claim_templates() {
+            let ordinals = if templates.contains_key(&volume.name) {
+                present..desired
+            } else {
+                0..present.max(desired)
+            };
+            new_claims.extend(claim_names(observed, pool, &volume.name, ordinals));
+        }
+        for name in new_claims {
             if observed.all_claims.contains_key(&name) {
                 continue;
             }

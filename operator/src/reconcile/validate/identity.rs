@@ -11,7 +11,7 @@ use crate::build::{self, InitialVoter};
 use crate::crd::{ChronikClusterSpec, Pool};
 use crate::lifecycle::{ClaimPhase, Problem};
 use crate::names;
-use crate::reconcile::observe::claims::{node_id_of_claim, recorded_voters};
+use crate::reconcile::observe::claims::{is_for, node_id_of_claim, recorded_voters};
 use crate::reconcile::observe::dereference::ObservedObjects;
 use crate::reconcile::observe::pods::claim_phase;
 use crate::reconcile::observe::racks::ZONE_LABEL;
@@ -146,8 +146,10 @@ fn restorable_voters(
         pool_of(claim)
             .is_some_and(|pool| (0..spec.replicas_of(pool)).any(|it| pool.node_id(it) == id))
     };
+    // Only a node's first volume has the metadata.
     let nodes_with_data: BTreeSet<i32> = claims
         .iter()
+        .filter(|claim| is_for(claim, names::DATA_VOLUME))
         .filter_map(|claim| Some((node_id_of_claim(observed, claim)?, claim)))
         .filter(|(id, claim)| is_in_spec(*id, claim))
         .map(|(id, _)| id)

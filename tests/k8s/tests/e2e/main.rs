@@ -12,3 +12,4 @@ mod mistakes;
 mod security;
 mod suspend;
 mod upgrade;
+mod volumes;

@@ -2,7 +2,10 @@ name: events
 pools:
   - name: main
     firstNodeId: 10
-    storage: {size: 1Ti, storageClassName: fast}
+    storage:
+      size: 1Ti
+      storageClassName: fast
+      additionalVolumes: [{name: disk2, size: 2Ti, storageClassName: fast}]
     resources: {requests: {cpu: "2"}}
     template:
       labels: {team: platform}

@@ -1,8 +1,9 @@
 //! The StatefulSet controller and the brokers.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
-use super::{Claim, GRANT_TIMEOUT, POOL_DISTANCE, Pod, Simulation};
+use super::{Claim, GRANT_TIMEOUT, POOL_DISTANCE, Pod, Simulation, StatefulSet};
 use crate::lifecycle::ClusterMember;
 use crate::lifecycle::tests::fixture;
 
@@ -11,6 +12,9 @@ impl Simulation {
     pub(super) fn run_stateful_sets(&mut self) {
         for (first, set) in self.live.stateful_sets.clone() {
             let end = first + set.replicas;
+            if !self.create_pods(first..end, &set) {
+                continue;
+            }
             let surplus: Vec<i32> = self
                 .live
                 .pods
@@ -27,32 +31,64 @@ impl Simulation {
                 );
                 self.delete_pod(id);
             }
-            for id in first..end {
-                if !self.live.claims.contains_key(&id) {
-                    let claim = Claim {
-                        uid: self.new_uid(),
-                        size: set.volume_size,
-                        terminating: false,
-                        marked: false,
-                    };
-                    self.live.claims.insert(id, claim);
-                }
-                if !self.live.pods.contains_key(&id) && !self.live.claims[&id].terminating {
-                    let pod = Pod {
-                        uid: self.new_uid(),
-                        template: set.template,
-                        terminating: false,
-                        dead: false,
-                        marked: false,
-                    };
-                    self.live.pods.insert(id, pod);
-                }
-            }
         }
         let pods = &self.live.pods;
+        let is_used =
+            |(id, volume): &(i32, u32)| pods.get(id).is_some_and(|it| *volume < it.volumes);
         self.live
             .claims
-            .retain(|id, claim| !claim.terminating || pods.contains_key(id));
+            .retain(|key, claim| !claim.terminating || is_used(key));
+    }
+
+    /// Creates the missing pods. Returns false if the controller gives up, which it does at the first pod that
+    /// lacks a volume.
+    fn create_pods(&mut self, ids: Range<i32>, set: &StatefulSet) -> bool {
+        for id in ids {
+            self.create_pod(id, set);
+            if self
+                .live
+                .pods
+                .get(&id)
+                .is_some_and(|it| it.volumes < set.volumes)
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Creates the missing claims of a node, and its pod if that is missing.
+    pub(super) fn create_pod(&mut self, id: i32, set: &StatefulSet) {
+        let mut has_claims = true;
+        for volume in 0..set.volumes {
+            let claim = Claim {
+                uid: self.new_uid(),
+                size: set.volume_size,
+                terminating: false,
+                marked: false,
+            };
+            has_claims &= !self
+                .live
+                .claims
+                .entry((id, volume))
+                .or_insert(claim)
+                .terminating;
+        }
+        if has_claims && !self.live.pods.contains_key(&id) {
+            assert!(
+                !self.live.claims.contains_key(&(id, set.volumes)),
+                "node {id} starts without one of its volumes"
+            );
+            let pod = Pod {
+                uid: self.new_uid(),
+                template: set.template,
+                volumes: set.volumes,
+                terminating: false,
+                dead: false,
+                marked: false,
+            };
+            self.live.pods.insert(id, pod);
+        }
     }
 
     pub(super) fn delete_pod(&mut self, id: i32) {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fixture;
 use crate::lifecycle::{ClusterMember, Decision};
+use crate::names;
 
 /// The distance between the first node ids of two pools.
 const POOL_DISTANCE: i32 = 100;
@@ -22,8 +23,10 @@ struct StatefulSet {
     former_size: Option<i32>,
     surplus_from: Option<i32>,
     template: u32,
-    /// In Gi.
+    /// In Gi, for all volumes.
     volume_size: u32,
+    /// The number of claim templates.
+    volumes: u32,
 }
 
 impl StatefulSet {
@@ -37,6 +40,8 @@ impl StatefulSet {
 struct Pod {
     uid: u32,
     template: u32,
+    /// The number of its volumes.
+    volumes: u32,
     terminating: bool,
     /// Whether its machine has died. Kubernetes keeps the pod until the machine is back or deleted.
     dead: bool,
@@ -51,12 +56,13 @@ struct Claim {
     marked: bool,
 }
 
-/// Kubernetes objects. StatefulSets are listed by their first node id, the others by node id.
+/// Kubernetes objects. StatefulSets are listed by their first node id, the others by node id, and claims
+/// also by the number of their volume.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Objects {
     stateful_sets: BTreeMap<i32, StatefulSet>,
     pods: BTreeMap<i32, Pod>,
-    claims: BTreeMap<i32, Claim>,
+    claims: BTreeMap<(i32, u32), Claim>,
 }
 
 /// How one reconciliation goes.
@@ -85,11 +91,14 @@ pub(super) enum Event {
         works: bool,
     },
     Grow,
+    AddVolume,
     MachineDies(usize),
     MachinesReturn,
     /// A person deletes the dead machines, and Kubernetes deletes their pods.
     MachinesDeleted,
+    /// Marks a pod, which stands for all its volumes.
     MarkVolume(usize),
+    MarkClaim(usize),
     /// `spec.suspend`.
     Suspend(bool),
 }
@@ -101,6 +110,7 @@ pub(super) struct Simulation {
     suspended: bool,
     template: u32,
     volume_size: u32,
+    volumes: u32,
     broken_templates: BTreeSet<u32>,
     live: Objects,
     cached: Objects,
@@ -121,6 +131,13 @@ fn pool_name(first_node_id: i32) -> String {
     format!("pool-{first_node_id}")
 }
 
+fn volume_name(number: u32) -> String {
+    match number {
+        0 => names::DATA_VOLUME.to_owned(),
+        _ => names::additional_volume(&number.to_string()),
+    }
+}
+
 fn first_node_id(pool: &str) -> i32 {
     let id = pool
         .strip_prefix("pool-")
@@ -136,6 +153,7 @@ impl Simulation {
             suspended: false,
             template: 0,
             volume_size: 1,
+            volumes: 1,
             broken_templates: BTreeSet::new(),
             live: Objects::default(),
             cached: Objects::default(),
@@ -151,6 +169,7 @@ impl Simulation {
             surplus_from: None,
             template: 0,
             volume_size: 1,
+            volumes: 1,
         };
         simulation.live.stateful_sets.insert(0, set);
         simulation.run_stateful_sets();
@@ -180,6 +199,12 @@ impl Simulation {
                 }
             }
             Event::Grow => self.volume_size += 1,
+            Event::AddVolume => self.volumes += 1,
+            Event::MarkClaim(index) => {
+                if let Some(claim) = self.live.claims.values_mut().nth(index) {
+                    claim.marked = true;
+                }
+            }
             Event::MachineDies(index) => {
                 if let Some(pod) = self.live.pods.values_mut().nth(index) {
                     pod.dead = true;
@@ -210,9 +235,8 @@ impl Simulation {
         self.reconcile(round)
     }
 
-    /// What must not change while the cluster is suspended: the cluster's metadata, and the nodes that have a
-    /// volume.
-    pub(super) fn kept(&self) -> (BTreeMap<i32, ClusterMember>, Vec<i32>) {
+    /// What must not change while the cluster is suspended: the cluster's metadata, and the volumes.
+    pub(super) fn kept(&self) -> (BTreeMap<i32, ClusterMember>, Vec<(i32, u32)>) {
         let volumes = self.live.claims.keys().copied();
         (self.members.clone(), volumes.collect())
     }
@@ -241,12 +265,15 @@ impl Simulation {
             if !self.runs(*id) || pod.terminating || pod.template != self.template {
                 differences.push(format!("pod {id} does not run as it should"));
             }
+            if pod.volumes != self.volumes {
+                differences.push(format!("pod {id} has {} volumes", pod.volumes));
+            }
         }
         if !self.live.stateful_sets.keys().eq(self.spec.keys()) {
             differences.push("there are StatefulSets of removed pools".to_owned());
         }
-        let mut claims = desired.iter().filter_map(|id| self.live.claims.get(id));
-        if claims.any(|claim| claim.size != self.volume_size) {
+        let mut claims = self.live.claims.iter();
+        if claims.any(|((id, _), claim)| desired.contains(id) && claim.size != self.volume_size) {
             differences.push("volumes have another size".to_owned());
         }
         let voters = self.members.values().filter(|it| it.votes).count();

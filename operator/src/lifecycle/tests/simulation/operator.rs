@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{
     Crash, Objects, POOL_DISTANCE, Pod, Round, Simulation, StatefulSet, first_node_id, pool_name,
-    pool_of,
+    pool_of, volume_name,
 };
 use crate::lifecycle::tests::fixture::{self, settled};
 use crate::lifecycle::{
-    ClusterMember, ClusterMetadata, ClusterState, Decision, PodRef, PodState, PoolState, Step,
-    StopGrant, decide,
+    ClaimState, ClusterMember, ClusterMetadata, ClusterState, Decision, NodeState, PodRef,
+    PodState, PoolState, Step, StopGrant, VolumeState, decide,
 };
 
 impl Simulation {
@@ -62,29 +62,15 @@ impl Simulation {
         } = &self.cached;
         let pools = self.pools();
         let desired = |pool: &i32| self.spec.get(pool).copied().unwrap_or(0);
-        let mut ids: BTreeSet<i32> = pods.keys().chain(claims.keys()).copied().collect();
+        let mut ids: BTreeSet<i32> = pods.keys().copied().collect();
+        ids.extend(claims.keys().map(|(id, _)| *id));
         ids.extend(self.members.keys().filter(|_| self.leader.is_some()));
         for pool in &pools {
             let current = stateful_sets.get(pool).map_or(0, StatefulSet::size);
             ids.extend(*pool..*pool + current.max(desired(pool)));
         }
         ids.retain(|id| pools.contains(&pool_of(*id)));
-        let nodes = ids.into_iter().map(|id| {
-            let mut node = fixture::node(&pool_name(pool_of(id)), id - pool_of(id), id);
-            node.pod = node
-                .pod
-                .and_then(|it| Some(self.pod_state(id, pods.get(&id)?, it)));
-            node.claim = node.claim.and_then(|mut it| {
-                let claim = claims.get(&id)?;
-                it.uid = claim.uid.to_string();
-                it.size = format!("{}Gi", claim.size);
-                it.capacity = Some(it.size.clone());
-                it.terminating = claim.terminating;
-                it.replace_volume = claim.marked;
-                Some(it)
-            });
-            (id, node)
-        });
+        let nodes = ids.into_iter().map(|id| (id, self.node_state(id)));
         let metadata = self.leader.map(|leader| ClusterMetadata {
             leader,
             cluster_version: 1,
@@ -102,6 +88,14 @@ impl Simulation {
         let template = settled(1).pools.remove(0);
         let pools = pools.iter().map(|pool| {
             let set = stateful_sets.get(pool);
+            let templates = set.map_or(self.volumes, |set| set.volumes);
+            let volume = |number: u32| VolumeState {
+                size: format!("{}Gi", self.volume_size),
+                template_size: set
+                    .filter(|_| number < templates)
+                    .map(|set| format!("{}Gi", set.volume_size)),
+                ..fixture::volume(&volume_name(number))
+            };
             PoolState {
                 name: pool_name(*pool),
                 first_node_id: *pool,
@@ -109,9 +103,9 @@ impl Simulation {
                 current_replicas: set.map(StatefulSet::size),
                 stopped: set.is_some_and(|set| set.former_size.is_some()),
                 surplus_from: set.and_then(|set| set.surplus_from),
-                template_hash: self.template.to_string(),
-                volume_size: format!("{}Gi", self.volume_size),
-                template_size: set.map(|set| format!("{}Gi", set.volume_size)),
+                template_hash: format!("{}/{templates}", self.template),
+                volumes: (0..self.volumes).map(volume).collect(),
+                template_volumes: (0..templates).map(volume_name).collect(),
                 ..template.clone()
             }
         });
@@ -125,6 +119,31 @@ impl Simulation {
         }
     }
 
+    fn node_state(&self, id: i32) -> NodeState {
+        let Objects { pods, claims, .. } = &self.cached;
+        let mut node = fixture::node(&pool_name(pool_of(id)), id - pool_of(id), id);
+        node.pod = node
+            .pod
+            .and_then(|it| Some(self.pod_state(id, pods.get(&id)?, it)));
+        let claim_state = |volume: u32| {
+            let claim = claims.get(&(id, volume))?;
+            let size = format!("{}Gi", claim.size);
+            Some(ClaimState {
+                uid: claim.uid.to_string(),
+                capacity: Some(size.clone()),
+                size,
+                terminating: claim.terminating,
+                replace_volume: claim.marked,
+                ..fixture::claim(&volume_name(volume), &id.to_string())
+            })
+        };
+        node.claim = claim_state(0);
+        node.additional_claims = (1..self.volumes)
+            .filter_map(|it| Some((volume_name(it), claim_state(it)?)))
+            .collect();
+        node
+    }
+
     fn pod_state(&self, id: i32, pod: &Pod, template: PodState) -> PodState {
         let starts = !self.broken_templates.contains(&pod.template);
         let has_joined = self.members.contains_key(&id);
@@ -132,7 +151,8 @@ impl Simulation {
             uid: pod.uid.to_string(),
             // The version changes when the broker starts, and when its machine dies.
             resource_version: format!("{}{}", pod.dead, pod.terminating),
-            template_hash: Some(pod.template.to_string()),
+            template_hash: Some(format!("{}/{}", pod.template, pod.volumes)),
+            volumes: (0..pod.volumes).map(volume_name).collect(),
             running: starts,
             ready: starts && !pod.dead && has_joined,
             terminating: pod.terminating,
@@ -154,6 +174,7 @@ impl Simulation {
                 surplus_from: decision.surplus_from.get(&pool.name).copied(),
                 template: self.template,
                 volume_size: cached.map_or(self.volume_size, |set| set.volume_size),
+                volumes: cached.map_or(self.volumes, |set| set.volumes),
             };
             if cached == Some(&desired) {
                 continue;
@@ -200,6 +221,13 @@ impl Simulation {
                     self.live.stateful_sets.remove(&first);
                 }
             }
+            Step::CreatePod { pool, ordinal } => {
+                let first = first_node_id(pool);
+                let set = self.live.stateful_sets.get(&first).cloned();
+                if let Some(set) = set.filter(|set| *ordinal < set.replicas) {
+                    self.create_pod(first + ordinal, &set);
+                }
+            }
             Step::ReplaceDead(pods) => {
                 for pod in pods {
                     self.evict(pod);
@@ -213,10 +241,12 @@ impl Simulation {
             }
             Step::DeleteClaim(claim) => {
                 if let Some(id) = self.claim(&claim.uid) {
+                    let first = self.live.claims.get(&(id.0, 0));
+                    let are_all_lost = first.is_some_and(|it| it.marked);
                     let claim = self.live.claims.get_mut(&id).expect("found");
                     assert!(
-                        claim.marked,
-                        "claim {id} was deleted, but its volume was not marked as lost"
+                        claim.marked || are_all_lost,
+                        "claim {id:?} was deleted, but its volume was not marked as lost"
                     );
                     claim.terminating = true;
                 }
@@ -251,7 +281,7 @@ impl Simulation {
         }
     }
 
-    fn claim(&self, uid: &str) -> Option<i32> {
+    fn claim(&self, uid: &str) -> Option<(i32, u32)> {
         let mut claims = self.live.claims.iter();
         let found = claims.find(|(_, claim)| claim.uid.to_string() == uid);
         found.map(|(id, _)| *id)

@@ -49,6 +49,6 @@ pub(crate) struct ClusterMemory {
     pub(crate) lost_machines: BTreeSet<String>,
     /// Whether the volumes of a storage class can grow, and when that was read.
     pub(crate) expandable: HashMap<String, (Timestamp, bool)>,
-    /// Why the API server refused larger volumes, and when, by pool.
-    pub(crate) refused_growth: HashMap<String, (Timestamp, String)>,
+    /// Why the API server refused larger volumes, and when, by pool and volume.
+    pub(crate) refused_growth: HashMap<(String, String), (Timestamp, String)>,
 }
