@@ -18,8 +18,8 @@ const VERSION: u32 = 1;
 /// Adds `SegmentCheckpoint::aborted`. Only written if a segment has aborted transactions, so that
 /// until then a release without transactions can read the file.
 const TRANSACTIONS_VERSION: u32 = 2;
-/// Adds `LogCheckpoint::purged_end`. Only written from cluster version 4 on.
-const PURGE_VERSION: u32 = 3;
+/// Adds `LogCheckpoint::purged_end` and `replay_from`. Only written from cluster version 4 on.
+const FORMAT_4_VERSION: u32 = 3;
 /// No checkpoint is larger than this: 10,000 partitions take a few MiB.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 /// Encoded size of a log without epochs and segments.
@@ -61,9 +61,12 @@ pub struct LogCheckpoint {
     pub cleaned_end: Offset,
     /// See [`super::PurgeState::end`]. `None` if it is not recorded.
     pub purged_end: Option<Offset>,
-    /// Offset of the producer snapshot for the recovery point; `None` if there was no producer
-    /// state.
+    /// Offset of the snapshot that has the producer state at `replay_from`; `None` if there was no
+    /// producer state.
     pub producer_snapshot: Option<Offset>,
+    /// The batches from here on are not in that snapshot, so retention and compaction must keep
+    /// them. At most the recovery point, and before cluster version 4 equal to it.
+    pub replay_from: Offset,
     /// The leader epochs that begin below the recovery point.
     pub epochs: LeaderEpochCache,
     /// The segments; the last one as far as the recovery point.
@@ -78,8 +81,10 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
     let mut segments = checkpoint.values().flat_map(|log| &log.segments);
     let has_aborted =
         segments.any(|segment| segment.aborted != TransactionIndexCheckpoint::default());
-    let version = if checkpoint.values().any(|log| log.purged_end.is_some()) {
-        PURGE_VERSION
+    let needs_format_4 =
+        |log: &LogCheckpoint| log.purged_end.is_some() || log.replay_from < log.recovery_point;
+    let version = if checkpoint.values().any(needs_format_4) {
+        FORMAT_4_VERSION
     } else if has_aborted {
         TRANSACTIONS_VERSION
     } else {
@@ -96,8 +101,9 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
         writer.i64(log.high_watermark.get());
         writer.i64(log.recovery_point.get());
         writer.i64(log.cleaned_end.get());
-        if version >= PURGE_VERSION {
+        if version >= FORMAT_4_VERSION {
             writer.i64(log.purged_end.map_or(-1, Offset::get));
+            writer.i64(log.replay_from.get());
         }
         writer.i64(log.producer_snapshot.map_or(-1, Offset::get));
         writer.u32(log.epochs.entries().len() as u32);
@@ -123,7 +129,7 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
 
 /// Decodes the checkpoint file; `None` if it is damaged.
 pub fn decode(file: &[u8]) -> Option<Checkpoint> {
-    let (mut reader, version) = Reader::new(file, PURGE_VERSION)?;
+    let (mut reader, version) = Reader::new(file, FORMAT_4_VERSION)?;
     let mut checkpoint = Checkpoint::new();
     for _ in 0..reader.count(LOG_BYTES)? {
         let topic = TopicId::from_bytes(reader.raw()?)?;
@@ -141,10 +147,13 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
     let high_watermark = Offset::try_from(reader.i64()?).ok()?;
     let recovery_point = Offset::try_from(reader.i64()?).ok()?;
     let cleaned_end = Offset::try_from(reader.i64()?).ok()?;
-    let purged_end = if version >= PURGE_VERSION {
-        Offset::try_from(reader.i64()?).ok()
+    let (purged_end, replay_from) = if version >= FORMAT_4_VERSION {
+        (
+            Offset::try_from(reader.i64()?).ok(),
+            Offset::try_from(reader.i64()?).ok()?,
+        )
     } else {
-        None
+        (None, recovery_point)
     };
     let producer_snapshot = Offset::try_from(reader.i64()?).ok();
     let mut epochs = Vec::new();
@@ -184,6 +193,7 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
         cleaned_end,
         purged_end,
         producer_snapshot,
+        replay_from,
         epochs,
         segments,
     })
@@ -257,6 +267,16 @@ impl CurrentCheckpoint {
             *recorded = end;
             self.changes += 1;
         }
+    }
+
+    /// About the size of the file.
+    pub fn encoded_bytes(&self) -> u64 {
+        let bytes = |log: &LogCheckpoint| {
+            LOG_BYTES
+                + log.epochs.entries().len() * EPOCH_BYTES
+                + log.segments.len() * SEGMENT_BYTES
+        };
+        self.logs.values().map(bytes).sum::<usize>() as u64
     }
 
     /// Whether the file on disk lacks a change.
@@ -354,6 +374,7 @@ impl CheckpointFile {
             cleaned_end: start,
             purged_end: None,
             producer_snapshot: None,
+            replay_from: start,
             epochs: LeaderEpochCache::default(),
             segments: Vec::new(),
         };
@@ -378,6 +399,7 @@ impl CheckpointFile {
         log.segments.retain(|segment| !is_invalid(segment));
         if let Some(end) = end {
             log.recovery_point = log.recovery_point.min(end);
+            log.replay_from = log.replay_from.min(end);
             log.high_watermark = log.high_watermark.min(end);
             log.cleaned_end = log.cleaned_end.min(end);
             log.epochs.truncate_from_end(end);
@@ -420,6 +442,7 @@ mod tests {
             cleaned_end: Offset::new(4),
             purged_end: None,
             producer_snapshot: Some(Offset::new(9)),
+            replay_from: Offset::new(9),
             epochs,
             segments: vec![segment],
         };
@@ -434,6 +457,11 @@ mod tests {
             log.purged_end = Some(Offset::new(6));
         }
         assert_eq!(decode(&encode(&purged)), Some(purged));
+        let mut lagging = example();
+        for log in lagging.values_mut() {
+            log.replay_from = Offset::new(5);
+        }
+        assert_eq!(decode(&encode(&lagging)), Some(lagging));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::broker_topic_stats::BrokerTopicStats;
 use super::checkpoint::CheckpointFile;
 use super::error::LogError;
+use super::read_ahead::ReadAheadPool;
 use super::shutdown::ShutdownSignal;
 use crate::wal::{GroupCommitWal, WalError};
 
@@ -31,6 +32,7 @@ pub(super) struct LogContext {
     pub running_compactions: AtomicU64,
     /// Whether checkpoints and producer snapshots may have the versions of data format 4.
     pub writes_format_4: AtomicBool,
+    pub read_ahead: Arc<ReadAheadPool>,
 }
 
 /// A renamed file or directory that will be deleted.

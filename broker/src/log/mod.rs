@@ -6,9 +6,11 @@
 //!
 //! - `config`, `error`, `types`, `files`: settings, errors, requests and answers, file names
 //! - `broker_topic_stats`: the traffic of clients by topic
+//! - `read_ahead`: which readers are sequential, and how far the disk is read ahead of them
 //! - `shutdown`, `context`: the signal that ends background work, and what all logs of a node share
 //! - `codec`: the encoding of checkpoints and producer snapshots
 //! - `leader_epochs`, `checkpoint`: what the next start needs to know of a log
+//! - `checkpoint_policy`: when checkpoints and producer snapshots are written
 //! - `segment`: a file of batches and its sparse index
 //! - `producer_state`: idempotent and transactional producers
 //! - `state`: a log in memory, and the rules for its offsets and segments
@@ -20,6 +22,7 @@
 
 mod broker_topic_stats;
 pub mod checkpoint;
+mod checkpoint_policy;
 mod codec;
 mod compaction;
 mod config;
@@ -30,6 +33,7 @@ mod leader_epochs;
 mod manager;
 mod partition_log;
 pub mod producer_state;
+mod read_ahead;
 mod recovery;
 pub mod segment;
 mod shutdown;

@@ -60,9 +60,10 @@ pub(crate) fn dirtiness(log: &Log, now_ms: i64) -> Option<Dirtiness> {
     .map(|due| due.dirtiness)
 }
 
+/// Recovery needs no batch below this offset: not for the log's end, and not for its producers.
 fn recovery_point(log: &Log) -> Option<Offset> {
     let checkpoints = log.context().checkpoints.current();
-    checkpoints.get(&log.id()).map(|it| it.recovery_point)
+    checkpoints.get(&log.id()).map(|it| it.replay_from)
 }
 
 /// Makes one pass over a log if enough of it is dirty. Returns whether the pass has left dirty

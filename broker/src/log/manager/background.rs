@@ -9,15 +9,13 @@ use chronik_base::io::disk::{Disk, remove_if_there};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::LogManager;
+use crate::log::checkpoint_policy;
 use crate::log::config::LogManagerOptions;
 use crate::log::context::DelayedDeletion;
 use crate::log::error::LogError;
 
 /// Limits the log lines about postponed work.
 static POSTPONED: RateLimitedLog = RateLimitedLog::new("postponed background work");
-
-/// Recovery after a crash reads what was appended since the last checkpoint.
-const CHECKPOINT_INTERVAL_MS: u64 = 5_000;
 
 /// When each kind of work was done last, ms of the monotonic clock.
 #[derive(Debug, Default)]
@@ -81,7 +79,7 @@ impl LogManager {
         let monotonic_ms = self.monotonic_ms();
         let now_ms = self.context.clock.wall_ms();
         let options = self.options();
-        let (retention_is_due, checkpoint_is_due) = {
+        let (retention_is_due, may_checkpoint) = {
             let mut schedule = self.schedule.lock();
             let interval_ms = options.retention_check_interval_ms;
             (
@@ -89,7 +87,7 @@ impl LogManager {
                 take_turn(
                     &mut schedule.checkpoint,
                     monotonic_ms,
-                    CHECKPOINT_INTERVAL_MS,
+                    checkpoint_policy::MIN_INTERVAL_MS,
                 ),
             )
         };
@@ -99,6 +97,7 @@ impl LogManager {
         for log in &logs {
             log.remove_orphans()?;
             log.resume_after_full_disk();
+            log.forget_idle_readers(monotonic_ms);
         }
         let mut logs_with_old_segments = Vec::new();
         if retention_is_due {
@@ -110,31 +109,13 @@ impl LogManager {
                 }
             }
         }
-        if checkpoint_is_due || !logs_with_old_segments.is_empty() {
+        if (may_checkpoint && self.is_checkpoint_due()) || !logs_with_old_segments.is_empty() {
             self.checkpoint(false)?;
         }
         for log in logs_with_old_segments {
             log.remove_old_segments()?;
         }
         Ok(())
-    }
-
-    /// Writes a checkpoint of all logs, if one has changed.
-    pub(in crate::log) fn checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
-        let _checkpointing = self.checkpointing.lock();
-        let captures: Vec<_> = self
-            .logs()
-            .into_iter()
-            .filter_map(|log| log.capture_checkpoint().map(|capture| (log, capture)))
-            .collect();
-        if captures.is_empty() && !self.context.checkpoints.current().is_unsaved() {
-            return Ok(());
-        }
-        self.context.wal.sync_all()?;
-        for (log, capture) in captures {
-            log.store_capture(capture, is_closing)?;
-        }
-        self.context.checkpoints.store(&*self.context.disk)
     }
 
     /// Deletes the files and directories whose delay has passed. If the disk is full, deletes all.

@@ -1,6 +1,7 @@
 //! All logs of a node: opening, creating and deleting them, and their background work.
 
 mod background;
+mod checkpoints;
 mod cleaner;
 mod loading;
 mod stray;
@@ -51,8 +52,9 @@ pub struct LogManager {
     logs: RwLock<LogTable>,
     /// Held while logs are created or deleted.
     changing: Mutex<()>,
-    /// Held while a checkpoint is made, so that an older capture never replaces a newer one.
-    checkpointing: Mutex<()>,
+    /// When the last checkpoint was made, ms of the monotonic clock. Held while one is made, so that
+    /// an older capture never replaces a newer one.
+    checkpointed_ms: Mutex<Option<u64>>,
     schedule: Mutex<Schedule>,
     cleaner: Mutex<Cleaner>,
 }
@@ -125,6 +127,7 @@ impl LogManager {
             compaction_bytes_per_second: AtomicU64::default(),
             running_compactions: AtomicU64::default(),
             writes_format_4: AtomicBool::default(),
+            read_ahead: Arc::default(),
         });
         context.set_compaction_rate(options.cleaner_io_bytes_per_second);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;
@@ -152,7 +155,7 @@ impl LogManager {
             ignores_case,
             logs: RwLock::new(logs),
             changing: Mutex::default(),
-            checkpointing: Mutex::default(),
+            checkpointed_ms: Mutex::default(),
             schedule: Mutex::default(),
             cleaner: Mutex::default(),
         });

@@ -3,18 +3,20 @@
 //!
 //! A checkpoint is made in three steps. First each log's state is captured. Then the WAL syncs all
 //! files. Finally the captures are stored, except those of logs that have changed otherwise than by
-//! appends.
+//! appends. Most captures have no producer snapshot: recovery replays the batches after the last one.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use chronik_base::ids::Offset;
 
 use super::Log;
 use crate::log::checkpoint::LogCheckpoint;
+use crate::log::checkpoint_policy::{SnapshotLag, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::files;
-use crate::log::producer_state::ProducerStateManager;
+use crate::log::producer_state::{ProducerSnapshots, ProducerStateManager};
 use crate::log::segment::Segment;
 use crate::log::state::LogState;
 
@@ -22,17 +24,34 @@ use crate::log::state::LogState;
 pub(crate) struct CheckpointCapture {
     checkpoint: LogCheckpoint,
     segments_version: u64,
-    /// The producer state and its version, if there is no snapshot of it.
+    appended_bytes: u64,
+    /// The producer state and its version, if a snapshot of it is due.
     unsaved_producers: Option<(u64, ProducerStateManager)>,
 }
 
 impl Log {
+    /// The bytes that were appended since the last checkpoint; 0 while the log's files are being
+    /// changed, because it gets no checkpoint then.
+    pub(crate) fn bytes_since_checkpoint(&self) -> u64 {
+        self.maintenance.try_lock().map_or(0, |maintenance| {
+            self.state.lock().appended_bytes() - maintenance.checkpointed_bytes
+        })
+    }
+
     /// Captures the log's state. `None` if the checkpoint has the same already, or while the log's
-    /// files are being changed.
-    pub(crate) fn capture_checkpoint(&self) -> Option<CheckpointCapture> {
+    /// files are being changed. Without a `policy`, every change of the producers gets a snapshot.
+    pub(in crate::log) fn capture_checkpoint(
+        &self,
+        policy: Option<&mut SnapshotPolicy>,
+    ) -> Option<CheckpointCapture> {
         let maintenance = self.maintenance.try_lock()?;
         let state = self.state.lock();
         let records_purged_end = self.context.writes_format_4.load(Ordering::Acquire);
+        let producers_version = state.producers_version();
+        let is_saved = producers_version == maintenance.snapshots.latest_version();
+        let replay_from = policy
+            .filter(|_| !is_saved)
+            .and_then(|policy| self.postpone_snapshot(&state, &maintenance.snapshots, policy));
         let checkpoint = LogCheckpoint {
             log_start: state.log_start(),
             high_watermark: state.high_watermark(),
@@ -40,15 +59,16 @@ impl Log {
             cleaned_end: maintenance.cleaned_end,
             purged_end: records_purged_end.then(|| state.purge().end()),
             producer_snapshot: maintenance.snapshots.latest(),
+            replay_from: replay_from.unwrap_or(state.log_end()),
             epochs: state.epochs().below(state.log_end()),
             segments: state.segments().iter().map(Segment::checkpoint).collect(),
         };
-        let producers_version = state.producers_version();
-        let unsaved_producers = (producers_version != maintenance.snapshots.latest_version())
+        let unsaved_producers = (!is_saved && replay_from.is_none())
             .then(|| (producers_version, state.producers().clone()));
         let capture = CheckpointCapture {
             checkpoint,
             segments_version: state.segments_version(),
+            appended_bytes: state.appended_bytes(),
             unsaved_producers,
         };
         // An index that was rebuilt is the same as in the checkpoint, but has no file yet.
@@ -60,15 +80,42 @@ impl Log {
         (!is_unchanged).then_some(capture)
     }
 
+    /// Where recovery has to replay batches from, if the changed producer state gets no snapshot
+    /// yet. `None` if it gets one.
+    fn postpone_snapshot(
+        &self,
+        state: &LogState,
+        snapshots: &ProducerSnapshots,
+        policy: &mut SnapshotPolicy,
+    ) -> Option<Offset> {
+        let coverage = snapshots.coverage()?;
+        let first_kept = state.segments_from(state.log_start())[0].base();
+        // A snapshot from before the first segment cannot be used, so retention needs a new one.
+        // Compaction waits for one after the sealed segments. An empty state needs no file.
+        if snapshots.latest().unwrap_or(coverage.end) < first_kept
+            || coverage.end < state.active().base()
+            || state.producers().is_empty()
+        {
+            return None;
+        }
+        let now_ms = self.context.monotonic_ms();
+        let lag = SnapshotLag {
+            snapshot_bytes: state.producers().snapshot_bytes(),
+            appended_bytes: state.appended_bytes() - coverage.appended_bytes,
+            age_ms: coverage.time_ms.map(|ms| now_ms.abs_diff(ms)),
+        };
+        (!policy.admit(lag)).then_some(coverage.end)
+    }
+
     /// Whether the log still has everything that a checkpoint says of it.
     pub(crate) fn matches_checkpoint(&self, checkpoint: &LogCheckpoint) -> bool {
         let state = self.state.lock();
         state.log_end() >= checkpoint.recovery_point && has_segments(&state, checkpoint)
     }
 
-    /// Puts a capture into the checkpoint, after the WAL has synced all files. Returns false if
-    /// that is not possible: because an append was refused, or because the log was truncated,
-    /// compacted or deleted since.
+    /// Puts a capture into the checkpoint, after the WAL has synced all files. Returns the files
+    /// that were written, which are not synced. `None` if that is not possible: because an append was
+    /// refused, or because the log was truncated, compacted or deleted since.
     ///
     /// If the node stops (`is_closing`), or if the log has not grown since the last checkpoint, its
     /// whole index is written. Otherwise the last entries stay in memory.
@@ -76,14 +123,15 @@ impl Log {
         &self,
         capture: CheckpointCapture,
         is_closing: bool,
-    ) -> Result<bool, LogError> {
+    ) -> Result<Option<Vec<PathBuf>>, LogError> {
         let CheckpointCapture {
             mut checkpoint,
             segments_version,
+            appended_bytes,
             unsaved_producers,
         } = capture;
         let Some(mut maintenance) = self.maintenance.try_lock() else {
-            return Ok(false);
+            return Ok(None);
         };
         let segment_bases: Vec<Offset> = {
             let state = self.state.lock();
@@ -92,10 +140,11 @@ impl Log {
                 && state.flushed_end() >= checkpoint.recovery_point
                 && has_segments(&state, &checkpoint);
             if !is_valid {
-                return Ok(false);
+                return Ok(None);
             }
             state.segments().iter().map(Segment::base).collect()
         };
+        let mut written = Vec::new();
         if let Some((version, producers)) = unsaved_producers {
             maintenance.snapshots.store(
                 &self.context,
@@ -105,26 +154,34 @@ impl Log {
                 &producers,
                 &segment_bases,
             )?;
+            let latest = maintenance.snapshots.latest();
+            written.extend(latest.map(|at| files::snapshot_path(&self.folder, at)));
         }
         checkpoint.producer_snapshot = maintenance.snapshots.latest();
-        if checkpoint.producer_snapshot.is_none() {
+        if checkpoint.replay_from == checkpoint.recovery_point {
+            let now_ms = self.context.monotonic_ms();
             maintenance
                 .snapshots
-                .set_no_producers_until(checkpoint.recovery_point);
+                .extend_coverage(checkpoint.replay_from, appended_bytes, now_ms);
         }
         let has_grown = {
             let checkpoints = self.context.checkpoints.current();
             let last = checkpoints.get(&self.id);
             last.is_none_or(|last| last.recovery_point < checkpoint.recovery_point)
         };
-        self.store_indexes(is_closing || !has_grown)?;
-        self.store_transaction_indexes(checkpoint.recovery_point)?;
+        self.store_indexes(is_closing || !has_grown, &mut written)?;
+        self.store_transaction_indexes(checkpoint.recovery_point, &mut written)?;
+        maintenance.checkpointed_bytes = appended_bytes;
         self.context.checkpoints.current().set(self.id, checkpoint);
-        Ok(true)
+        Ok(Some(written))
     }
 
     /// Writes the aborted transactions below `durable_end` that are only in memory.
-    fn store_transaction_indexes(&self, durable_end: Offset) -> Result<(), LogError> {
+    fn store_transaction_indexes(
+        &self,
+        durable_end: Offset,
+        written: &mut Vec<PathBuf>,
+    ) -> Result<(), LogError> {
         let unstored: Vec<Segment> = {
             let state = self.state.lock();
             let all = state.segments().iter();
@@ -137,13 +194,14 @@ impl Log {
             segment
                 .aborted()
                 .store(&*self.context.disk, &path, durable_end)?;
+            written.push(path);
         }
         Ok(())
     }
 
     /// Writes the index entries that are only in memory, as far as the segments are durable. Those
     /// of the active segment are written in full pages, unless `all` is set.
-    fn store_indexes(&self, all: bool) -> Result<(), LogError> {
+    fn store_indexes(&self, all: bool, written: &mut Vec<PathBuf>) -> Result<(), LogError> {
         let (segments, active): (Vec<Segment>, Offset) = {
             let state = self.state.lock();
             let all = state.segments().iter();
@@ -159,7 +217,9 @@ impl Log {
             match stored {
                 // The first append creates the log's directory. An index can always be built again.
                 Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
-                other => other?,
+                Err(error) => return Err(error),
+                Ok(false) => {}
+                Ok(true) => written.push(files::index_path(&self.folder, segment.base())),
             }
         }
         Ok(())

@@ -11,6 +11,7 @@ mod follow;
 mod lookup;
 mod metadata_file;
 mod read;
+mod read_ahead;
 mod region;
 mod retention;
 mod truncate;
@@ -32,6 +33,7 @@ use super::config::LogConfig;
 use super::context::{LogContext, LogCounters};
 use super::error::ReadError;
 use super::leader_epochs::LeaderEpochCache;
+use super::read_ahead::ReadStreams;
 use super::segment::{Segment, SegmentFile, SegmentListener, SegmentListenerCell};
 use super::state::{AppendSize, LogState, MaintenanceState, PurgeState};
 use super::types::{AppendObserver, LogListener, LogOffsets, ProducerState};
@@ -55,6 +57,9 @@ pub struct Log {
     /// Number of callers that wait for the `maintenance` lock, and that a compaction must not
     /// delay. A running compaction ends when it sees one.
     urgent_waiters: AtomicUsize,
+    /// Never held while the disk is used.
+    read_streams: Mutex<ReadStreams>,
+    weak_self: Weak<Self>,
 }
 
 /// What a [`Log`] is made of after recovery.
@@ -75,7 +80,7 @@ impl Log {
         config: Arc<LogConfig>,
         parts: LogParts,
     ) -> Arc<Self> {
-        let log = Arc::new(Self {
+        let log = Arc::new_cyclic(|weak_self| Self {
             id,
             topic: topic.into(),
             topic_metrics: context.topic_stats.topic(topic),
@@ -89,6 +94,8 @@ impl Log {
             segment_listener: Arc::clone(&parts.segment_listener),
             maintenance: Mutex::new(parts.maintenance),
             urgent_waiters: AtomicUsize::new(0),
+            read_streams: Mutex::default(),
+            weak_self: weak_self.clone(),
         });
         let weak: Weak<Self> = Arc::downgrade(&log);
         parts

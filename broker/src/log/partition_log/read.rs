@@ -8,6 +8,7 @@ use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 
 use super::Log;
 use crate::log::error::{LogError, ReadError};
+use crate::log::read_ahead::{CompletedRead, LogPosition};
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment, SegmentFile};
 use crate::log::types::{FetchIsolation, LogReadRequest, ReadBatches};
@@ -48,6 +49,9 @@ impl Log {
         let mut attempt = 1;
         loop {
             let (segments, upto) = self.readable_segments(request)?;
+            if !segments.is_empty() {
+                self.wait_for_read_ahead(request)?;
+            }
             match self.read_segments(&segments, LogReadRequest { upto, ..request }) {
                 Ok(read) => return Ok(read.unwrap_or_default()),
                 Err(error) if error.would_block() => return Err(ReadError::WouldBlock),
@@ -113,24 +117,32 @@ impl Log {
         request: LogReadRequest,
     ) -> Result<Option<ReadBatches>, LogError> {
         for segment in segments {
-            match self.unless_replaced(segment, self.read_segment(segment, request))? {
-                SegmentRead::Batches(data, end) => {
-                    return Ok(Some(ReadBatches {
-                        data: vec![data],
-                        end: Some(end),
-                        ..ReadBatches::default()
-                    }));
-                }
-                SegmentRead::Region(region, end) => {
-                    return Ok(Some(ReadBatches {
-                        region: Some(region),
-                        end: Some(end),
-                        ..ReadBatches::default()
-                    }));
-                }
-                SegmentRead::NotAllowed => return Ok(None),
-                SegmentRead::NoBatch => {}
-            }
+            let mut read = ReadBatches::default();
+            let (bytes, end, stop) =
+                match self.unless_replaced(segment, self.read_segment(segment, request))? {
+                    SegmentRead::Batches(data, end, stop) => {
+                        let bytes = data.len();
+                        read.data = vec![data];
+                        (bytes, end, stop)
+                    }
+                    SegmentRead::Region(region, end, stop) => {
+                        (read.region.insert(region).len(), end, stop)
+                    }
+                    SegmentRead::NotAllowed => return Ok(None),
+                    SegmentRead::NoBatch => continue,
+                };
+            read.end = Some(end);
+            self.read_ahead_after(CompletedRead {
+                from: request.from,
+                end,
+                position: LogPosition {
+                    segment: segment.base(),
+                    bytes: stop as u32,
+                },
+                bytes,
+                may_block: request.may_block,
+            });
+            return Ok(Some(read));
         }
         Ok(None)
     }
@@ -159,7 +171,7 @@ impl Log {
             },
         );
         match self.find_region(segment, source, position, request) {
-            Ok(Some((region, end))) => return Ok(SegmentRead::Region(region, end)),
+            Ok(Some((region, end, stop))) => return Ok(SegmentRead::Region(region, end, stop)),
             Err(error) if error.would_block() && !request.may_block => return Err(error),
             // After an error the batches are read. That reports the error if it concerns them.
             Ok(None) | Err(_) => {}
@@ -198,10 +210,10 @@ impl Log {
 
 /// The result of a read from one segment.
 enum SegmentRead {
-    /// Batches and their end.
-    Batches(Bytes, Offset),
-    /// Batches that were not read, and their end.
-    Region(FileRegion, Offset),
+    /// Batches, their end, and the position after them.
+    Batches(Bytes, Offset, u64),
+    /// The same for batches that were not read.
+    Region(FileRegion, Offset, u64),
     /// There is a batch, but the request's limits don't allow to return it.
     NotAllowed,
     /// Compaction has removed everything from the offset to the segment's end.
@@ -267,7 +279,8 @@ impl SegmentPart<'_> {
             if whole.len() < first.size() {
                 return Err(file.corrupt(start, "the file ends within a batch"));
             }
-            return Ok(SegmentRead::Batches(whole.freeze(), first.end()));
+            let stop = start + first.size() as u64;
+            return Ok(SegmentRead::Batches(whole.freeze(), first.end(), stop));
         }
         let (mut stop, mut end) = (at + first.size(), first.end());
         while buffer.len() - stop >= HEADER_BYTES {
@@ -289,7 +302,7 @@ impl SegmentPart<'_> {
         } else {
             buffer.freeze().slice(at..stop)
         };
-        Ok(SegmentRead::Batches(data, end))
+        Ok(SegmentRead::Batches(data, end, self.position + stop as u64))
     }
 }
 

@@ -16,17 +16,17 @@ use crate::log::segment::{ReadSource, Segment, SegmentFile};
 use crate::log::types::LogReadRequest;
 
 impl Log {
-    /// The batches for a request, and their end. `position` is that of a batch at or before the
-    /// first one. Returns `None` if the batches have to be read: they are too few, or too many
-    /// regions wait to be sent. The region is in the page cache; if `source` allows it, it is read
-    /// into it first.
+    /// The batches for a request, their end, and the position after them. `position` is that of a
+    /// batch at or before the first one. Returns `None` if the batches have to be read: they are too
+    /// few, or too many regions wait to be sent. The region is in the page cache; if `source` allows
+    /// it, it is read into it first.
     pub(super) fn find_region(
         &self,
         segment: &Segment,
         source: ReadSource,
         position: u64,
         request: LogReadRequest,
-    ) -> Result<Option<(FileRegion, Offset)>, LogError> {
+    ) -> Result<Option<(FileRegion, Offset, u64)>, LogError> {
         let (file, size) = (segment.file(), u64::from(segment.flushed_size()));
         let available = request
             .max_bytes
@@ -80,7 +80,7 @@ impl Log {
         let region = FileRegion::new(Arc::new(pinned), start, (stop - start) as usize);
         region.check_cached().map_err(error())?;
         file.set_next_read(end, stop as u32);
-        Ok(Some((region, end)))
+        Ok(Some((region, end, stop)))
     }
 }
 

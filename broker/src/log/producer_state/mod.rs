@@ -14,10 +14,10 @@ pub(crate) use check::BatchCheck;
 use chronik_base::ids::{Offset, ProducerEpoch, ProducerId};
 use chronik_base::record::batch::{BatchHeader, sequence_after};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
-pub(super) use replay::replay_producer_state;
+pub(super) use replay::{replay_batches, replay_producer_state};
 use smallvec::SmallVec;
-pub(crate) use snapshots::ProducerSnapshots;
 pub(super) use snapshots::load_snapshot;
+pub(crate) use snapshots::{ProducerSnapshots, SnapshotCoverage};
 pub(crate) use verification::VerificationGuards;
 
 use super::segment::transaction_index::AbortedTransaction;

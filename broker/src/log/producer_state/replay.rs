@@ -1,5 +1,6 @@
 //! Rebuilding the producer state from a snapshot and the batches after it.
 
+use std::ops::Range;
 use std::path::Path;
 
 use chronik_base::ids::Offset;
@@ -23,7 +24,7 @@ pub(in crate::log) fn replay_producer_state(
     no_producers_until: Offset,
     segments: &[Segment],
     end: Offset,
-    mut on_abort: impl FnMut(AbortedTransaction),
+    on_abort: impl FnMut(AbortedTransaction),
 ) -> Result<(Offset, ProducerStateManager), LogError> {
     let first_base = segments.first().map_or(Offset::FIRST, Segment::base);
     let (from, mut producers) = newest_snapshot(
@@ -33,6 +34,20 @@ pub(in crate::log) fn replay_producer_state(
         first_base.max(no_producers_until),
     )?
     .unwrap_or_else(|| (no_producers_until, ProducerStateManager::default()));
+    replay_batches(context, segments, from..end, &mut producers, on_abort)?;
+    Ok((from, producers))
+}
+
+/// Applies the batches within `offsets` to the producer state at their start. `on_abort` gets the
+/// transactions that they abort.
+pub(in crate::log) fn replay_batches(
+    context: &LogContext,
+    segments: &[Segment],
+    offsets: Range<Offset>,
+    producers: &mut ProducerStateManager,
+    mut on_abort: impl FnMut(AbortedTransaction),
+) -> Result<(), LogError> {
+    let (from, end) = (offsets.start, offsets.end);
     for segment in segments
         .iter()
         .filter(|it| it.size() > 0 && it.end() > from && it.base() < end)
@@ -62,7 +77,7 @@ pub(in crate::log) fn replay_producer_state(
             }
         }
     }
-    Ok((from, producers))
+    Ok(())
 }
 
 /// Loads the newest snapshot that is not damaged, and not older than `oldest`.

@@ -22,6 +22,11 @@ const BATCH_BYTES: usize = 24;
 const ENDED_TRANSACTION_BYTES: usize = 16;
 
 impl ProducerStateManager {
+    /// About the size of a snapshot, in constant time: as if each producer had two batches.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        (self.entries.len() * (PRODUCER_BYTES + size_of::<i64>() + 2 * BATCH_BYTES)) as u64
+    }
+
     /// Encodes a snapshot file. It has idle times if there is `now_ms`, of the monotonic clock.
     pub(crate) fn encode(&self, now_ms: Option<i64>) -> Vec<u8> {
         let mut writer = Writer::new(if now_ms.is_some() {

@@ -16,6 +16,18 @@ use crate::log::files;
 /// No snapshot is larger than this.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
 
+/// The last moment at which the latest snapshot, or the lack of one, was the log's producer state.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SnapshotCoverage {
+    /// The log's end at that moment.
+    pub end: Offset,
+    /// The bytes that were appended by then, since the log was opened.
+    pub appended_bytes: u64,
+    /// In ms of the monotonic clock. `None` without a snapshot, and if it was before the start of the
+    /// node.
+    pub time_ms: Option<i64>,
+}
+
 /// Which producer snapshots a log has on disk.
 #[derive(Debug)]
 pub(crate) struct ProducerSnapshots {
@@ -25,6 +37,8 @@ pub(crate) struct ProducerSnapshots {
     latest: Option<Offset>,
     /// The version of the producer state that `latest` holds.
     latest_version: u64,
+    /// `None` if the producer state does not follow from `latest` and the batches after it.
+    coverage: Option<SnapshotCoverage>,
     /// There was no producer state at this offset, so no batch below is needed to rebuild it.
     no_producers_until: Offset,
 }
@@ -34,12 +48,14 @@ impl ProducerSnapshots {
     pub(crate) fn new(
         offsets: Vec<Offset>,
         latest: Option<Offset>,
+        coverage: Option<SnapshotCoverage>,
         no_producers_until: Offset,
     ) -> Self {
         Self {
             offsets,
             latest,
             latest_version: 0,
+            coverage,
             no_producers_until,
         }
     }
@@ -50,6 +66,22 @@ impl ProducerSnapshots {
 
     pub(crate) fn latest_version(&self) -> u64 {
         self.latest_version
+    }
+
+    pub(crate) fn coverage(&self) -> Option<SnapshotCoverage> {
+        self.coverage
+    }
+
+    /// Notes that `latest` is the producer state at a later moment.
+    pub(crate) fn extend_coverage(&mut self, end: Offset, appended_bytes: u64, now_ms: i64) {
+        self.coverage = Some(SnapshotCoverage {
+            end,
+            appended_bytes,
+            time_ms: self.latest.map(|_| now_ms),
+        });
+        if self.latest.is_none() {
+            self.no_producers_until = end;
+        }
     }
 
     /// The snapshots at or below `to`.
@@ -143,6 +175,7 @@ impl ProducerSnapshots {
         folder: &Path,
         to: Offset,
     ) -> Result<(), LogError> {
+        self.coverage = None;
         for at in self.offsets.extract_if(.., |at| *at > to) {
             remove_snapshot(disk, folder, at)?;
         }
@@ -169,6 +202,7 @@ impl ProducerSnapshots {
     }
 
     pub(crate) fn remove_all(&mut self, disk: &dyn Disk, folder: &Path) -> Result<(), LogError> {
+        self.coverage = None;
         for at in std::mem::take(&mut self.offsets) {
             remove_snapshot(disk, folder, at)?;
         }

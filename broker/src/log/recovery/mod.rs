@@ -1,5 +1,5 @@
 //! Recovery: opening a log at the start of the node. Everything up to the checkpoint's recovery
-//! point is trusted, and only what follows is read.
+//! point is trusted. Only what follows is read, and the batches that the producer snapshot lacks.
 //!
 //! After a power loss a file may be short, have holes, or end with data that was never reported as
 //! durable. The WAL has already restored everything that was. Of the rest, batches are kept as long
@@ -24,7 +24,7 @@ use super::error::LogError;
 use super::files;
 use super::leader_epochs::LeaderEpochCache;
 use super::producer_state::{
-    ProducerSnapshots, ProducerStateManager, load_snapshot, replay_producer_state,
+    ProducerSnapshots, ProducerStateManager, SnapshotCoverage, load_snapshot, replay_producer_state,
 };
 use super::segment::{
     DEFAULT_INDEX_INTERVAL_BYTES, Segment, SegmentFile, SegmentListenerCell, remove_segment_files,
@@ -84,7 +84,7 @@ pub(super) fn recover(
             .unwrap_or_default(),
         newest_epoch: -1,
         producers: ProducerStateManager::default(),
-        replay_from: Offset::FIRST,
+        recovery_point: checkpoint.map_or(Offset::FIRST, |it| it.recovery_point),
         has_lost_producers: false,
         lost_transaction_indexes: BTreeSet::new(),
         has_lost_end: false,
@@ -107,8 +107,8 @@ struct Recovery<'a> {
     epochs: LeaderEpochCache,
     newest_epoch: i32,
     producers: ProducerStateManager,
-    /// Batches before this offset are already part of `producers`.
-    replay_from: Offset,
+    /// The checkpoint's; the first offset without one.
+    recovery_point: Offset,
     /// The producer snapshot of the checkpoint is missing or damaged, so batches before the
     /// checkpoint must be read too.
     has_lost_producers: bool,
@@ -149,6 +149,7 @@ impl Recovery<'_> {
         let end = self.open_active_segment(log_start)?;
         let first_base = self.segments[0].base();
         let log_start = log_start.unwrap_or(first_base).max(first_base).min(end);
+        self.replay_after_snapshot(end)?;
         self.rebuild_producers(&content.snapshots, end)?;
         self.rebuild_transaction_indexes(&content.snapshots)?;
         let snapshots = self.remove_snapshots_after(&content.snapshots, end)?;
@@ -195,18 +196,9 @@ impl Recovery<'_> {
             .checkpoint
             .map_or(log_start, |it| it.cleaned_end)
             .clamp(log_start, end);
-        let snapshot = self
-            .checkpoint
-            .and_then(|it| it.producer_snapshot)
-            .filter(|at| snapshots.contains(at));
-        let is_snapshot_current = self
-            .checkpoint
-            .is_some_and(|it| it.recovery_point == end && it.producer_snapshot == snapshot);
-        let is_saved = is_snapshot_current || self.producers.is_empty();
-        let no_producers_until = self
-            .checkpoint
-            .filter(|it| it.producer_snapshot.is_none())
-            .map_or(Offset::FIRST, |it| it.recovery_point.min(end));
+        let snapshots = self.producer_snapshots(snapshots, end);
+        let is_saved = snapshots.coverage().is_some_and(|it| it.end == end)
+            || (snapshots.latest().is_none() && self.producers.is_empty());
         let state = LogState::new(RecoveredState {
             segments: std::mem::take(&mut self.segments),
             log_start,
@@ -218,11 +210,33 @@ impl Recovery<'_> {
             purge: self.purge_state(cleaned_end > log_start, end),
         });
         let maintenance = MaintenanceState {
-            snapshots: ProducerSnapshots::new(snapshots, snapshot, no_producers_until),
+            snapshots,
+            checkpointed_bytes: 0,
             cleaned_end,
             is_unreadable: false,
         };
         (state, maintenance)
+    }
+
+    /// The snapshots at these offsets, of a log that ends at `end`.
+    fn producer_snapshots(&self, offsets: Vec<Offset>, end: Offset) -> ProducerSnapshots {
+        let named = self.checkpoint.and_then(|it| it.producer_snapshot);
+        let latest = named.filter(|at| offsets.contains(at));
+        let replay_from = self.checkpoint.map_or(Offset::FIRST, |it| it.replay_from);
+        let is_usable = latest == named
+            && !self.has_lost_producers
+            && !self.has_lost_end
+            && (self.checkpoint.is_some() || end == Offset::FIRST);
+        let coverage = is_usable.then(|| SnapshotCoverage {
+            end: replay_from,
+            appended_bytes: 0,
+            time_ms: (latest.is_some() && replay_from == end).then(|| self.context.monotonic_ms()),
+        });
+        let no_producers_until = match named {
+            None => replay_from.min(end),
+            Some(_) => Offset::FIRST,
+        };
+        ProducerSnapshots::new(offsets, latest, coverage, no_producers_until)
     }
 
     /// What the log may lack of its tombstones and markers. Where that was not recorded, any that
@@ -344,10 +358,11 @@ impl Recovery<'_> {
         self.has_lost_end = true;
         self.epochs.truncate_from_end(base);
         self.producers = ProducerStateManager::default();
-        // Without a snapshot there was no producer state up to the checkpoint.
-        self.has_lost_producers = self
-            .checkpoint
-            .is_some_and(|checkpoint| checkpoint.producer_snapshot.is_some());
+        // Otherwise there was no producer state up to the checkpoint.
+        self.has_lost_producers = self.is_snapshot_behind()
+            || self
+                .checkpoint
+                .is_some_and(|checkpoint| checkpoint.producer_snapshot.is_some());
         let index = files::index_path(self.folder, base);
         remove_if_there(&*self.context.disk, &index).map_err(LogError::io("removing", &index))?;
         files::sync_folder(&*self.context.disk, self.folder)
@@ -377,13 +392,10 @@ impl Recovery<'_> {
     fn open_active_segment(&mut self, log_start: Option<Offset>) -> Result<Offset, LogError> {
         let log_start = log_start.unwrap_or(Offset::FIRST);
         if self.segments.is_empty() {
-            let recovery_point = self
-                .checkpoint
-                .map_or(Offset::FIRST, |checkpoint| checkpoint.recovery_point);
             let file = SegmentFile::create(
                 &self.context.wal,
                 self.folder,
-                recovery_point.max(log_start),
+                self.recovery_point.max(log_start),
                 Arc::clone(self.listener),
             );
             let now_ms = self.context.clock.wall_ms();
@@ -398,12 +410,17 @@ impl Recovery<'_> {
         Ok(active.end().max(log_start))
     }
 
+    /// Whether the checkpoint's producer snapshot lacks batches below the recovery point.
+    fn is_snapshot_behind(&self) -> bool {
+        self.checkpoint
+            .is_some_and(|it| it.replay_from < it.recovery_point)
+    }
+
     /// Loads the producer snapshot of the checkpoint.
     fn load_producers(&mut self) -> Result<(), LogError> {
         let Some(checkpoint) = self.checkpoint else {
             return Ok(());
         };
-        self.replay_from = checkpoint.recovery_point;
         let Some(at) = checkpoint.producer_snapshot else {
             return Ok(());
         };

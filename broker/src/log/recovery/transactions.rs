@@ -8,7 +8,7 @@ use super::Recovery;
 use crate::log::checkpoint::TransactionIndexCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;
-use crate::log::producer_state::replay_producer_state;
+use crate::log::producer_state::{replay_batches, replay_producer_state};
 use crate::log::segment::Segment;
 use crate::log::segment::transaction_index::TransactionIndex;
 
@@ -39,7 +39,11 @@ impl Recovery<'_> {
         header: &BatchHeader,
         marker: Option<EndTransactionMarker>,
     ) {
-        if header.base() >= self.replay_from && !self.has_lost_producers {
+        if header.base() >= self.recovery_point && !self.has_lost_producers {
+            if self.is_snapshot_behind() {
+                // Earlier batches come first, in `replay_after_snapshot`.
+                return;
+            }
             if let Some(aborted) = self.producers.aborted_by(header, marker) {
                 segment.aborted_mut().push(aborted);
             }
@@ -48,6 +52,34 @@ impl Recovery<'_> {
             // Only the producer state at this offset tells where the transaction began.
             self.lost_transaction_indexes.insert(segment.base());
         }
+    }
+
+    /// If the producer snapshot is behind the checkpoint, applies all batches after it. The indexes
+    /// have the transactions that were aborted below the recovery point, and get the others.
+    pub(super) fn replay_after_snapshot(&mut self, end: Offset) -> Result<(), LogError> {
+        let is_needed = self.is_snapshot_behind() && !self.has_lost_producers;
+        let Some(checkpoint) = self.checkpoint.filter(|_| is_needed) else {
+            return Ok(());
+        };
+        let mut new = Vec::new();
+        replay_batches(
+            self.context,
+            &self.segments,
+            checkpoint.replay_from..end,
+            &mut self.producers,
+            |aborted| {
+                if aborted.last >= checkpoint.recovery_point {
+                    new.push(aborted);
+                }
+            },
+        )?;
+        for aborted in new {
+            let after = self
+                .segments
+                .partition_point(|it| it.base() <= aborted.last);
+            self.segments[after - 1].aborted_mut().push(aborted);
+        }
+        Ok(())
     }
 
     /// Rebuilds the lost indexes from an earlier producer snapshot and the batches after it.
@@ -60,7 +92,7 @@ impl Recovery<'_> {
         let (Some(first_base), Some(last)) = (lost.first(), last) else {
             return Ok(());
         };
-        let usable = snapshots.partition_point(|at| *at <= self.replay_from.min(*first_base));
+        let usable = snapshots.partition_point(|at| *at <= self.recovery_point.min(*first_base));
         let mut found = Vec::new();
         replay_producer_state(
             self.context,

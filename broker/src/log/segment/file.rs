@@ -316,7 +316,7 @@ impl SegmentFile {
     }
 
     /// Writes the index of the first `durable` bytes to disk, in full pages. With `all` also the
-    /// rest, which frees its memory.
+    /// rest, which frees its memory. Returns whether anything was written.
     ///
     /// Appends and reads don't wait for the disk meanwhile. Must not run while the segment's files
     /// are truncated or replaced.
@@ -325,14 +325,14 @@ impl SegmentFile {
         disk: &dyn Disk,
         durable: u32,
         all: bool,
-    ) -> Result<(), LogError> {
+    ) -> Result<bool, LogError> {
         let unstored = self
             .index
             .lock()
             .as_ref()
             .and_then(|index| index.unstored_entries(durable, all));
         let Some(unstored) = unstored else {
-            return Ok(());
+            return Ok(false);
         };
         unstored
             .write(disk)
@@ -340,7 +340,7 @@ impl SegmentFile {
         if let Some(index) = self.index.lock().as_mut() {
             index.mark_stored(&unstored);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Number of index entries that are only in memory.

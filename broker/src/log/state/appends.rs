@@ -113,6 +113,7 @@ impl LogState {
             }
         }
         active.set_appended_ms(now_ms);
+        self.appended_bytes += u64::from(active.size() - position);
         let token = self.next_token;
         self.next_token += 1;
         self.pending.push_back(PendingAppend {

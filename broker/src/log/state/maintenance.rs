@@ -9,6 +9,8 @@ use crate::log::producer_state::ProducerSnapshots;
 #[derive(Debug)]
 pub(crate) struct MaintenanceState {
     pub snapshots: ProducerSnapshots,
+    /// [`super::LogState::appended_bytes`] at the last checkpoint.
+    pub checkpointed_bytes: u64,
     /// The end of the last compaction. Below it no key occurs twice.
     pub cleaned_end: Offset,
     /// Compaction has found records that it cannot read. It skips the log until the next start.

@@ -46,6 +46,8 @@ pub(crate) struct LogState {
     producers: ProducerStateManager,
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
+    /// The bytes of all appends since the log was opened.
+    appended_bytes: u64,
     guards: VerificationGuards,
     purge: PurgeState,
     /// If not, reads need not search the segments for aborted transactions.
@@ -92,6 +94,7 @@ impl LogState {
             epochs: recovered.epochs,
             producers: recovered.producers,
             producers_version: recovered.producers_version,
+            appended_bytes: 0,
             guards: VerificationGuards::default(),
             purge: recovered.purge,
             pending: VecDeque::new(),
@@ -160,6 +163,10 @@ impl LogState {
 
     pub(crate) fn producers_version(&self) -> u64 {
         self.producers_version
+    }
+
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        self.appended_bytes
     }
 
     pub(crate) fn guards(&self) -> &VerificationGuards {

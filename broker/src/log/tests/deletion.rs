@@ -12,7 +12,9 @@ fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {
     let node = Node::start(SimDisk::new());
     let log = node.log(small_segments());
     append_flushed(&node, &log, idempotent_batch(0));
-    let capture = log.capture_checkpoint().expect("something to write down");
+    let capture = log
+        .capture_checkpoint(None)
+        .expect("something to write down");
     node.manager.delete(&id(1, 0)).expect("deleted");
     let next = node
         .manager
@@ -21,7 +23,9 @@ fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {
     append_flushed(&node, &next, batch(&["new"]));
     let before = node.disk.list(folder()).expect("listed");
     assert!(
-        !log.store_capture(capture, true).expect("no failure"),
+        log.store_capture(capture, true)
+            .expect("no failure")
+            .is_none(),
         "nothing is written down"
     );
     assert_eq!(

@@ -2,6 +2,7 @@
 
 mod background;
 mod basics;
+mod checkpoint_cost;
 mod checkpoints;
 mod cleaner;
 mod compaction;
@@ -10,8 +11,10 @@ mod deletion;
 mod follower;
 mod full_disk;
 mod model;
+mod producer_model;
 mod producers;
 mod purge;
+mod read_ahead;
 mod record_age;
 mod recovery;
 mod regions;

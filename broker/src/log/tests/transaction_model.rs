@@ -130,6 +130,8 @@ fn consume(log: &Log, max_bytes: usize) -> BTreeSet<usize> {
 struct Model {
     entries: Vec<Entry>,
     high_watermark: usize,
+    /// With it most checkpoints have no producer snapshot.
+    writes_format_4: bool,
 }
 
 impl Model {
@@ -173,6 +175,9 @@ impl Model {
 
     fn run(&mut self, node: Node, step: Step) -> Node {
         let log = open(&node);
+        if self.writes_format_4 {
+            node.manager.write_format_4();
+        }
         // Half of the compactions have room for two keys only, and so end within a segment.
         node.manager.set_options(LogManagerOptions {
             cleaner_dedupe_bytes: [90, 1 << 20][self.entries.len() % 2],
@@ -248,8 +253,11 @@ impl Model {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn a_consumer_sees_only_committed_transactions(steps in prop::collection::vec(step(), 1..200)) {
-        let mut model = Model::default();
+    fn a_consumer_sees_only_committed_transactions(
+        steps in prop::collection::vec(step(), 1..200),
+        writes_format_4 in any::<bool>(),
+    ) {
+        let mut model = Model { writes_format_4, ..Model::default() };
         let mut node = Node::start(SimDisk::new());
         for step in steps {
             node = model.run(node, step);

@@ -1,0 +1,90 @@
+//! Checkpoints of all logs.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+use chronik_base::io::disk::OpenMode;
+
+use super::LogManager;
+use crate::log::checkpoint_policy::{CheckpointLag, SnapshotPolicy};
+use crate::log::error::LogError;
+
+/// The files of more logs are synced with one `syncfs`, which is faster.
+const MAX_LOGS_SYNCED_SINGLY: usize = 64;
+
+impl LogManager {
+    /// Whether a checkpoint would be worth its cost by now.
+    pub(super) fn is_checkpoint_due(&self) -> bool {
+        let Some(last_ms) = *self.checkpointed_ms.lock() else {
+            return true;
+        };
+        let mut lag = CheckpointLag {
+            elapsed_ms: self.monotonic_ms().saturating_sub(last_ms),
+            file_bytes: self.context.checkpoints.current().encoded_bytes(),
+            grown_logs: 0,
+            appended_bytes: 0,
+        };
+        for log in self.logs() {
+            let bytes = log.bytes_since_checkpoint();
+            lag.grown_logs += u64::from(bytes > 0);
+            lag.appended_bytes += bytes;
+        }
+        lag.is_due()
+    }
+
+    /// Writes a checkpoint of all logs, if one has changed.
+    pub(in crate::log) fn checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
+        let mut checkpointed_ms = self.checkpointed_ms.lock();
+        let (logs, now_ms) = (self.logs(), self.monotonic_ms());
+        let elapsed_ms = checkpointed_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
+        // Releases up to 0.2 expect a snapshot for each recovery point, which are too many to sync.
+        let may_replay = self.context.writes_format_4.load(Ordering::Acquire);
+        let mut policy =
+            (may_replay && !is_closing).then(|| SnapshotPolicy::new(logs.len(), elapsed_ms));
+        let captures: Vec<_> = logs
+            .into_iter()
+            .filter_map(|log| Some((log.capture_checkpoint(policy.as_mut())?, log)))
+            .collect();
+        if captures.is_empty() && !self.context.checkpoints.current().is_unsaved() {
+            return Ok(());
+        }
+        self.context.wal.sync_all()?;
+        let mut written = Vec::new();
+        for (capture, log) in captures {
+            let files = log.store_capture(capture, is_closing)?;
+            written.extend(files.filter(|files| may_replay && !files.is_empty()));
+        }
+        self.sync_written(&written)?;
+        self.context.checkpoints.store(&*self.context.disk)?;
+        *checkpointed_ms = Some(now_ms);
+        Ok(())
+    }
+
+    /// Syncs the snapshots and indexes that were written, grouped by log. If a power loss took
+    /// one, recovery would rebuild it from whole segments.
+    fn sync_written(&self, written: &[Vec<PathBuf>]) -> Result<(), LogError> {
+        let disk = &*self.context.disk;
+        if written.len() > MAX_LOGS_SYNCED_SINGLY && disk.syncfs_reports_errors() {
+            return disk
+                .sync_filesystem(&self.root)
+                .map_err(LogError::io("syncing the file system of", &self.root));
+        }
+        // Compaction, truncation or the deletion of the log may have removed a file meanwhile.
+        let unless_removed = |synced: io::Result<()>| match synced {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        };
+        for files in written {
+            for path in files {
+                let file = disk.open(path, OpenMode::Write);
+                unless_removed(file.and_then(|file| file.sync_data()))
+                    .map_err(LogError::io("syncing", path))?;
+            }
+            if let Some(folder) = files.first().and_then(|path| path.parent()) {
+                unless_removed(disk.sync_dir(folder)).map_err(LogError::io("syncing", folder))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,179 @@
+//! What checkpoints write, and what the next start reads.
+
+use chronik_base::io::disk::sim::{Operation, RecordedOperation};
+
+use super::transactions::files_with_suffix;
+use super::*;
+use crate::log::checkpoint_policy::{MAX_SNAPSHOT_AGE_MS, MIN_SNAPSHOTS_BY_AGE};
+use crate::log::{checkpoint, files};
+
+fn start() -> Node {
+    let options = WalOptions {
+        open_files: 1000,
+        ..wal_options()
+    };
+    let node = Node::start_with(SimDisk::new(), false, options).expect("starts");
+    node.manager.write_format_4();
+    node
+}
+
+fn produce(log: &Log, producer: i64, sequence: i32, bytes: usize) {
+    let id = ProducerId::new(producer);
+    let batch = BatchBuilder::new(Compression::None).idempotent(id, ProducerEpoch::FIRST, sequence);
+    let batch = batch.record(START_MS, None, Some(&vec![b'x'; bytes]));
+    append(log, batch.build(), 0).expect("appended");
+}
+
+fn maintain_after(node: &Node, ms: u64) {
+    node.clock.advance(ms as i64);
+    node.maintain();
+}
+
+/// The number and the bytes of such operations on files with this suffix.
+fn total(all: &[RecordedOperation], operation: Operation, suffix: &str) -> (usize, usize) {
+    all.iter()
+        .filter(|it| it.operation == operation && it.path.to_string_lossy().ends_with(suffix))
+        .fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.bytes))
+}
+
+fn stored_checkpoint(node: &Node) -> (u8, checkpoint::LogCheckpoint) {
+    let bytes = files::read_small(&node.disk, Path::new("data/log-checkpoint"), 1 << 20);
+    let bytes = bytes.expect("readable").expect("there");
+    let logs = checkpoint::decode(&bytes).expect("whole");
+    (bytes[0], logs[&id(1, 0)].clone())
+}
+
+#[test]
+fn idle_producers_are_not_written_again_for_a_few_records() {
+    let node = start();
+    let log = node.log(LogConfig::default());
+    (0..1000).for_each(|producer| produce(&log, producer, 0, 1));
+    node.maintain();
+    let busy = node.disk.record(|| {
+        for sequence in 1..=20 {
+            produce(&log, 0, sequence, 1);
+            maintain_after(&node, 5000);
+        }
+    });
+    assert_eq!(total(&busy, Operation::Write, ".snapshot"), (0, 0));
+    assert_eq!(total(&busy, Operation::Rename, "log-checkpoint").0, 20);
+
+    let old = node
+        .disk
+        .record(|| maintain_after(&node, MAX_SNAPSHOT_AGE_MS));
+    assert_eq!(total(&old, Operation::Write, ".snapshot").0, 1);
+    let idle = node
+        .disk
+        .record(|| maintain_after(&node, MAX_SNAPSHOT_AGE_MS));
+    assert_eq!(idle, []);
+}
+
+#[test]
+fn many_slow_partitions_get_few_checkpoints_and_their_snapshots_in_turn() {
+    const LOGS: i32 = 300;
+    let node = start();
+    node.maintain();
+    let config = Arc::new(LogConfig::default());
+    let open = |index| {
+        node.manager
+            .open_or_create("topic", id(1, index), config.clone())
+    };
+    let logs: Vec<_> = (0..LOGS).map(|index| open(index).expect("made")).collect();
+    let mut sequences = 0..;
+    let mut minute = || {
+        node.disk.record(|| {
+            for sequence in sequences.by_ref().take(12) {
+                logs.iter().for_each(|log| produce(log, 1, sequence, 1));
+                maintain_after(&node, 5000);
+            }
+        })
+    };
+    let first = minute();
+    let checkpoints = total(&first, Operation::Rename, "log-checkpoint").0;
+    assert!((1..=4).contains(&checkpoints), "{checkpoints}");
+    let created = total(&first, Operation::Create, ".snapshot").0;
+    let expected = MIN_SNAPSHOTS_BY_AGE as usize..=LOGS as usize / 4;
+    assert!(expected.contains(&created), "{created}");
+    assert_eq!(total(&first, Operation::Remove, ".snapshot").0, 0);
+    (0..5).for_each(|_| maintain_after(&node, 60_000));
+    assert_eq!(total(&minute(), Operation::Create, ".snapshot").0, 0);
+
+    node.wal.sync_all().expect("synced");
+    let recovered = node.crash(1).manager.logs();
+    assert_eq!(recovered.len(), logs.len());
+    assert!(
+        recovered
+            .iter()
+            .all(|it| it.producers()[0].last_sequence == 23)
+    );
+}
+
+#[test]
+fn a_start_after_a_power_loss_reads_only_what_follows_the_snapshot() {
+    for seed in 0..12 {
+        let node = start();
+        let log = node.log(LogConfig::default());
+        for sequence in 0..110 {
+            produce(&log, 1, sequence, 4200);
+            if [50, 100, 105].contains(&sequence) {
+                maintain_after(
+                    &node,
+                    if sequence < 105 {
+                        MAX_SNAPSHOT_AGE_MS
+                    } else {
+                        5000
+                    },
+                );
+            }
+        }
+        node.wal.sync_all().expect("synced");
+        let (_, stored) = stored_checkpoint(&node);
+        assert_eq!(
+            (stored.replay_from, stored.recovery_point),
+            (offset(101), offset(106))
+        );
+        let disk = node.disk.crash(seed);
+        let start = disk.record(|| {
+            let log = Node::start(disk.clone()).log(LogConfig::default());
+            assert_eq!(log.producers()[0].last_sequence, 109);
+        });
+        let (_, bytes) = total(&start, Operation::Read, ".log");
+        assert!(
+            bytes < log.size_bytes() as usize / 3,
+            "seed {seed}: {bytes}"
+        );
+    }
+}
+
+#[test]
+fn a_new_segment_and_the_shutdown_get_a_snapshot() {
+    let node = start();
+    let log = node.log(small_segments());
+    let mut replay_from = Vec::new();
+    for sequence in 0..5 {
+        produce(&log, 1, sequence, 500);
+        maintain_after(&node, 5000);
+        replay_from.push(stored_checkpoint(&node).1.replay_from.get());
+    }
+    assert_eq!((replay_from, log.segment_count()), (vec![1, 1, 1, 4, 4], 2));
+    node.manager.close().expect("closed");
+    node.wal.shutdown().expect("shut down");
+    let disk = node.disk.crash(1);
+    let start = disk.record(|| drop(Node::try_start(disk.clone(), true).expect("starts")));
+    assert_eq!(total(&start, Operation::Read, ".log"), (0, 0));
+}
+
+#[test]
+fn before_format_4_each_checkpoint_has_the_snapshots_that_release_0_2_expects() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(LogConfig::default());
+    for sequence in 0..3 {
+        produce(&log, 1, sequence, 1);
+        maintain_after(&node, 5000);
+        let (version, stored) = stored_checkpoint(&node);
+        let end = log.offsets().log_end;
+        assert_eq!((version, stored.producer_snapshot), (1, Some(end)));
+        let snapshots = files_with_suffix(&node.disk, ".snapshot");
+        assert!(snapshots.contains(&files::snapshot_path(folder(), end)));
+    }
+}
