@@ -47,7 +47,8 @@ impl Default for ReadAheadPool {
         Self {
             memory: Mutex::new(WindowMemory {
                 step_bytes: STEP_BYTES,
-                limit_bytes: (memory_limit_bytes() / MEMORY_DIVISOR).min(MAX_TOTAL_BYTES),
+                limit_bytes: (memory_limit_bytes().unwrap_or(u64::MAX) / MEMORY_DIVISOR)
+                    .min(MAX_TOTAL_BYTES),
                 used_bytes: 0,
                 windows: 0,
             }),
