@@ -43,6 +43,13 @@ pub enum OpenMode {
     Direct,
 }
 
+/// A step of [`DiskFile::write_pages`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PageWrite {
+    Start,
+    Wait,
+}
+
 /// An entry of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
@@ -135,6 +142,10 @@ pub trait DiskFile: ReadAt {
     fn evict_before(&self, end: u64) -> io::Result<()>;
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
+    /// Starts to write the dirty pages to the disk, or waits until they are written, if the platform
+    /// can. Makes nothing durable, but leaves less to the next sync. An error means that pages are
+    /// lost, and that sync won't report it again.
+    fn write_pages(&self, step: PageWrite) -> io::Result<()>;
     /// Makes the contents durable (fdatasync).
     fn sync_data(&self) -> io::Result<()>;
     /// Makes the file system that contains this file durable (syncfs). Fails if any write to it

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::{DirEntry, Disk, DiskFile, OpenMode, ReadAt};
+use super::{DirEntry, Disk, DiskFile, OpenMode, PageWrite, ReadAt};
 use crate::io::clock::Clock;
 
 /// A sync of more bytes may take seconds on a disk that works. Commit rounds have fewer.
@@ -266,6 +266,12 @@ impl DiskFile for WatchedFile {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.watch("truncation", |file| file.set_len(length))
+    }
+
+    fn write_pages(&self, step: PageWrite) -> io::Result<()> {
+        let is_large = self.unsynced_bytes.load(Ordering::Relaxed) > LARGE_SYNC_BYTES;
+        let kind = if is_large { LARGE_SYNC } else { "write" };
+        self.watch(kind, |file| file.write_pages(step))
     }
 
     fn sync_data(&self) -> io::Result<()> {

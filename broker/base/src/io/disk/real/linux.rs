@@ -4,7 +4,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{LazyLock, Once};
@@ -15,8 +15,8 @@ use rustix::fs::{
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::Platform;
-use crate::io::disk::BLOCK_BYTES;
 use crate::io::disk::aligned::AlignedBuffer;
+use crate::io::disk::{BLOCK_BYTES, PageWrite};
 
 /// The first version of Linux whose `syncfs` reports failed writeback. Before, it succeeds although
 /// data could not be written back (syncfs(2), "NOTES").
@@ -135,6 +135,24 @@ impl Platform for LinuxDisk {
         match NonZeroU64::new(end) {
             None => Ok(()),
             len => Ok(fadvise(file, 0, len, Advice::DontNeed)?),
+        }
+    }
+
+    #[expect(unsafe_code, reason = "rustix has no `sync_file_range`")]
+    fn write_pages(file: &File, step: PageWrite) -> io::Result<()> {
+        let flags = match step {
+            PageWrite::Start => libc::SYNC_FILE_RANGE_WRITE,
+            PageWrite::Wait => libc::SYNC_FILE_RANGE_WAIT_AFTER,
+        };
+        // SAFETY: the call takes only numbers, and `file` keeps the descriptor open.
+        if unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } == 0 {
+            return Ok(());
+        }
+        let error = io::Error::last_os_error();
+        match Errno::from_io_error(&error) {
+            // A sandbox doesn't offer the call. The sync writes the pages then.
+            Some(Errno::NOSYS | Errno::PERM) => Ok(()),
+            _ => Err(error),
         }
     }
 

@@ -26,7 +26,7 @@ pub use self::linux::LinuxDisk as RealDisk;
 pub use self::portable::PortableDisk;
 #[cfg(not(target_os = "linux"))]
 pub use self::portable::PortableDisk as RealDisk;
-use super::{DirEntry, Disk, DiskFile, OpenMode, ReadAt};
+use super::{DirEntry, Disk, DiskFile, OpenMode, PageWrite, ReadAt};
 use crate::io::clock::unix_ms;
 
 /// Maximum number of parts in one `pwritev` (`IOV_MAX` on Linux and macOS).
@@ -63,6 +63,7 @@ trait Platform: Send + Sync + 'static {
     -> io::Result<usize>;
     fn load(file: &File, position: u64, len: usize) -> io::Result<()>;
     fn evict_before(file: &File, end: u64) -> io::Result<()>;
+    fn write_pages(file: &File, step: PageWrite) -> io::Result<()>;
     /// See [`Disk::syncfs_reports_errors`].
     fn has_reliable_syncfs() -> bool;
     /// See [`DiskFile::sync_filesystem`].
@@ -279,6 +280,10 @@ impl<P: Platform> DiskFile for RealFile<P> {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.0.set_len(length)
+    }
+
+    fn write_pages(&self, step: PageWrite) -> io::Result<()> {
+        P::write_pages(&self.0, step)
     }
 
     fn sync_data(&self) -> io::Result<()> {

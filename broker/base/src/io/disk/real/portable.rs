@@ -7,6 +7,7 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 
 use super::Platform;
+use crate::io::disk::PageWrite;
 
 /// The file system of this machine, without Linux's own calls.
 #[derive(Debug, Clone, Copy, Default)]
@@ -42,6 +43,11 @@ impl Platform for PortableDisk {
 
     /// The kernel evicts the pages when it needs the memory.
     fn evict_before(_: &File, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The sync writes them.
+    fn write_pages(_: &File, _: PageWrite) -> io::Result<()> {
         Ok(())
     }
 

@@ -26,7 +26,7 @@ use self::delays::Block;
 pub use self::delays::{BlockedOperation, Speed};
 use self::file::FileData;
 use self::names::{DirectoryTree, Inode, NodeKind};
-use super::{BLOCK_BYTES, DirEntry, Disk, DiskFile, OpenMode, ReadAt};
+use super::{BLOCK_BYTES, DirEntry, Disk, DiskFile, OpenMode, PageWrite, ReadAt};
 use crate::io::clock::Clock;
 
 /// Size of a sector, which the disk writes completely or not at all.
@@ -650,6 +650,11 @@ impl DiskFile for SimFile {
             }
             Ok(())
         })
+    }
+
+    /// A power loss may keep any unsynced sector anyway.
+    fn write_pages(&self, _step: PageWrite) -> io::Result<()> {
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
