@@ -1,25 +1,32 @@
-//! The committer makes queued appends durable, round by round. It does one step per call, so that
-//! tests and simulations can run it without a thread.
+//! The committer makes queued appends durable: small ones in commit rounds, and large ones by direct
+//! syncs. It does one step per call, and leaves the waiting for the disk to tasks. So tests and
+//! simulations can run it without threads, and end its tasks in any order.
+//!
+//! Rounds overlap, but are reported in the order in which they began, because recovery reads the
+//! journal only up to the first round that is missing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Instant;
 
+use super::backlog::{Backlog, Barrier, FileOperation, Need};
 use super::context::WalContext;
-use super::file::WalFile;
+use super::direct_sync::{DirectSyncs, SyncedFile};
+use super::disk_load::Pacing;
+use super::file::{Deferral, WalFile};
+use super::job_schedule::JobSchedule;
 use super::journal::ring::JournalRing;
-use super::journal::{ENTRY_BYTES, Encoder, FileId, REGISTRATION_BYTES};
-use super::messages::{BackgroundJob, Completion, JobResult, Operation, SyncPass};
+use super::journal::{ENTRY_BYTES, FileId, REGISTRATION_BYTES};
+use super::messages::{Completion, IoTask, Operation, notify};
 use super::round::CommitRound;
 use super::stats::add;
-use super::{Durability, IoContext, Refusal, WalError, writeback};
+use super::{Durability, WalError};
 
 /// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepResult {
-    /// A round was committed. There may be more to do.
-    Committed,
-    /// Nothing to do until an operation is queued or a background job ends.
+    /// A round has begun. There may be more to do.
+    Progress,
+    /// Nothing to do until an operation is queued, or a task or a background job ends.
     Idle,
     /// The journal is full, or too many files are unsynced, until a background job ends.
     Blocked,
@@ -30,113 +37,199 @@ pub(super) enum StepResult {
 /// Maximum size of a round when there is no journal to limit it.
 const UNJOURNALLED_ROUND_BYTES: u64 = 16 << 20;
 
+/// While bandwidth is short, a file goes back to the journal after so many small direct syncs in a
+/// row.
+const SMALL_DIRECT_SYNCS: u8 = 3;
+
 /// Commits the queued operations.
 pub(super) struct Committer {
     context: Arc<WalContext>,
     ring: JournalRing,
     /// Whether rounds are journalled. Not with `Durability::Os`.
     journals: bool,
-    backlog: VecDeque<Operation>,
-    round: CommitRound,
-    round_number: u64,
-    encoder: Encoder,
+    backlog: Backlog,
+    /// Files whose appends wait for a round.
+    for_round: VecDeque<Arc<WalFile>>,
+    /// Synced files that wait for a round to retire their entries in the journal.
+    for_retired_entry: VecDeque<SyncedFile>,
+    /// The rounds after `reported_rounds`. `None` while the task of a round runs.
+    rounds: VecDeque<Option<Box<CommitRound>>>,
+    reported_rounds: u64,
+    #[expect(clippy::vec_box, reason = "rounds travel in boxes")]
+    spare_rounds: Vec<Box<CommitRound>>,
     next_id: u64,
-    /// Files with appends since the last sync pass began.
-    dirty: Vec<Arc<WalFile>>,
-    is_syncing: bool,
-    /// Number of files in the running sync pass.
-    syncing_files: usize,
-    /// Whether the reserve file is being created, and the journal generation of the last attempt.
-    creating_reserve_file: bool,
-    reserve_file_tried_in: u64,
-    sync_waiters: Vec<Completion>,
     shutdown_waiter: Option<Completion>,
-    /// Background jobs to run. Their results come back as operations.
-    pub(super) jobs: VecDeque<BackgroundJob>,
+    pub(super) direct_syncs: DirectSyncs,
+    pub(super) pacing: Pacing,
+    /// Tasks to run, in any order or at once. They come back through `finish`.
+    pub(super) tasks: VecDeque<IoTask>,
+    pub(super) jobs: JobSchedule,
 }
 
 impl Committer {
     pub(super) fn new(context: Arc<WalContext>, ring: JournalRing, next_id: u64) -> Self {
         Self {
             journals: context.options.durability == Durability::Fsync,
+            pacing: Pacing::unmeasured(&context.options),
             context,
             ring,
-            backlog: VecDeque::new(),
-            round: CommitRound::default(),
-            round_number: 0,
-            encoder: Encoder::new(),
+            backlog: Backlog::default(),
+            for_round: VecDeque::new(),
+            for_retired_entry: VecDeque::new(),
+            rounds: VecDeque::new(),
+            reported_rounds: 0,
+            spare_rounds: Vec::new(),
             next_id,
-            dirty: Vec::new(),
-            is_syncing: false,
-            syncing_files: 0,
-            creating_reserve_file: false,
-            reserve_file_tried_in: 0,
-            sync_waiters: Vec::new(),
             shutdown_waiter: None,
-            jobs: VecDeque::new(),
+            direct_syncs: DirectSyncs::default(),
+            tasks: VecDeque::new(),
+            jobs: JobSchedule::new(),
         }
     }
 
-    /// Accepts queued operations, and handles the results of background jobs.
+    /// Accepts queued operations, and handles the results of tasks and background jobs.
     pub(super) fn enqueue(&mut self, operations: &mut Vec<Operation>) {
         for operation in operations.drain(..) {
             match operation {
-                Operation::JobFinished(result) => self.handle_job_result(result),
-                other => self.backlog.push_back(other),
+                Operation::Append(file, append) => {
+                    self.backlog.push(file, FileOperation::Append(append));
+                }
+                Operation::Resume(file) => self.backlog.push(file, FileOperation::Resume),
+                Operation::Retire(file, done) => {
+                    self.backlog.push(file, FileOperation::Retire);
+                    self.backlog.push_barrier(Barrier::Notify(done));
+                }
+                Operation::SyncAll(done) => self.backlog.push_barrier(Barrier::SyncPass(done)),
+                Operation::Shutdown(done) => self.shutdown_waiter = Some(done),
+                Operation::TaskFinished(task) => self.finish(task),
+                Operation::JobFinished(result) => {
+                    self.jobs.finish(&self.context, &mut self.ring, result);
+                }
             }
         }
     }
 
-    /// Whether another step is needed, even if no further operation is queued.
+    /// Whether another step may be needed, even if no further operation is queued.
     pub(super) fn has_backlog(&self) -> bool {
         !self.backlog.is_empty() || self.shutdown_waiter.is_some()
     }
 
-    fn handle_job_result(&mut self, result: JobResult) {
-        match result {
-            JobResult::Prepared(file) => self.ring.prepared(file),
-            JobResult::ReserveFileCreated => self.creating_reserve_file = false,
-            JobResult::Synced(pass) => {
-                self.is_syncing = false;
-                self.syncing_files = 0;
-                self.ring.advance_spent(pass.upto);
-                add(&self.context.counters.sync_passes, 1);
-                pass.waiters.into_iter().for_each(notify);
+    /// The number of rounds that have begun and are not reported.
+    pub(super) fn running_rounds(&self) -> usize {
+        self.rounds.len()
+    }
+
+    /// Begins what can begin, but one round at most. An error is fatal: nothing more will be
+    /// acknowledged.
+    pub(super) fn step(&mut self) -> Result<StepResult, WalError> {
+        self.route_arrivals();
+        let result = self.begin_round()?;
+        self.direct_syncs.start(
+            &mut self.backlog,
+            &self.pacing,
+            self.reported_rounds,
+            &mut self.tasks,
+        );
+        while let Some(barrier) = self.backlog.next_passed_barrier() {
+            match barrier {
+                Barrier::Notify(done) => notify(done),
+                Barrier::SyncPass(done) => self.jobs.await_sync_pass(done),
+            }
+        }
+        let is_quiet = self.backlog.is_empty() && self.rounds.is_empty();
+        let is_closing = is_quiet && self.shutdown_waiter.is_some();
+        let needs_sync_pass =
+            result == StepResult::Blocked || (is_closing && !self.jobs.is_all_synced());
+        self.jobs
+            .start(&self.context, &mut self.ring, needs_sync_pass);
+        if is_closing && self.jobs.is_all_synced() {
+            self.close_journal()?;
+            self.shutdown_waiter.take().into_iter().for_each(notify);
+            return Ok(StepResult::Closed);
+        }
+        if is_quiet {
+            let spare = self.spare_rounds.iter_mut();
+            spare.for_each(|round| round.encoder.shrink());
+        }
+        Ok(result)
+    }
+
+    /// Sends each file with new operations to the journal, or to a direct sync.
+    fn route_arrivals(&mut self) {
+        while let Some(file) = self.backlog.next_arrival() {
+            match self.backlog.need(&file) {
+                Need::Nothing => self.backlog.release(file),
+                Need::Commit(bytes) if self.is_bulk(&file, bytes) => self.direct_syncs.push(file),
+                Need::Commit(_) => self.for_round.push_back(file),
+                Need::Retirement if self.is_settled(&file) => {
+                    let synced = SyncedFile::take_retirement(&mut self.backlog, file);
+                    self.file_synced(synced);
+                }
+                Need::Retirement => self.direct_syncs.push(file),
             }
         }
     }
 
-    /// Commits one round. An error is fatal: no append of the round was acknowledged, and none will
-    /// be.
-    pub(super) fn step(&mut self) -> Result<StepResult, WalError> {
-        if self.backlog.is_empty() {
-            return self.idle();
+    fn is_bulk(&self, file: &WalFile, bytes: u64) -> bool {
+        self.journals
+            && (bytes >= self.pacing.direct_bytes
+                || (self.pacing.is_bandwidth_short && file.commit.lock().direct_syncs_left > 0))
+    }
+
+    /// Whether all appends of a file are reported, and it is durable with its names.
+    fn is_settled(&self, file: &WalFile) -> bool {
+        let last_round = file.commit.lock().last_round;
+        last_round <= self.reported_rounds
+            && !file.has_unsynced_writes()
+            && file.name_state().durable
+    }
+
+    fn begin_round(&mut self) -> Result<StepResult, WalError> {
+        let has_work = !self.for_round.is_empty() || !self.for_retired_entry.is_empty();
+        // All rounds of a journal file are durable before the next file gets one.
+        let must_wait = self.rounds.len() >= self.pacing.rounds
+            || (!self.rounds.is_empty() && self.ring.is_nearly_full());
+        if !has_work || must_wait {
+            return Ok(StepResult::Idle);
         }
-        let budget = if self.journals {
-            self.round_budget()?
-        } else {
-            Some(UNJOURNALLED_ROUND_BYTES)
-        };
         let writable_files = self.writable_files();
-        let Some(budget) = budget.filter(|_| writable_files > 0) else {
-            self.start_jobs(true);
+        let Some(budget) = self.round_budget()?.filter(|_| writable_files > 0) else {
             return Ok(StepResult::Blocked);
         };
-        self.fill_round(budget, writable_files)?;
-        self.round.write()?;
-        self.sync_directly(budget)?;
-        if self.journals {
-            self.journal()?;
-            self.start_writeback();
+        let mut round = self.spare_rounds.pop().unwrap_or_default();
+        round.number = self.reported_rounds + self.rounds.len() as u64 + 1;
+        self.fill_round(&mut round, budget, writable_files)?;
+        if round.is_empty() {
+            self.spare_rounds.push(round);
+            return Ok(StepResult::Progress);
         }
-        self.acknowledge();
-        self.start_jobs(false);
-        Ok(StepResult::Committed)
+        let mut writeback_bytes = 0;
+        if self.journals {
+            self.add_entries(&mut round);
+            writeback_bytes = self.pacing.writeback_bytes;
+        }
+        self.jobs
+            .note_written(&self.context, &round.files, writeback_bytes);
+        let counters = &self.context.counters;
+        add(
+            &counters.overlapping_rounds,
+            self.rounds.len().min(1) as u64,
+        );
+        self.rounds.push_back(None);
+        if round.place.is_some() {
+            self.tasks.push_back(IoTask::Round(round));
+        } else {
+            self.finish(IoTask::Round(round));
+        }
+        Ok(StepResult::Progress)
     }
 
     /// Maximum size of the next round in the journal, or `None` if the journal is full. Switches to
     /// the next journal file if the current one is nearly full.
     fn round_budget(&mut self) -> Result<Option<u64>, WalError> {
+        if !self.journals {
+            return Ok(Some(UNJOURNALLED_ROUND_BYTES));
+        }
         let budget = self.ring.budget();
         if !self.ring.needs_empty_round() {
             return Ok(budget);
@@ -145,212 +238,158 @@ impl Committer {
         Ok(self.ring.budget())
     }
 
-    fn idle(&mut self) -> Result<StepResult, WalError> {
-        self.encoder.shrink();
-        self.start_jobs(false);
-        if self.shutdown_waiter.is_none() || self.is_syncing || !self.dirty.is_empty() {
-            return Ok(StepResult::Idle);
-        }
-        self.close_journal()?;
-        self.shutdown_waiter.take().into_iter().for_each(notify);
-        Ok(StepResult::Closed)
-    }
-
     /// How many more files may be written until some are synced. Unsynced files stay open, and the
     /// number of open files is limited.
     fn writable_files(&self) -> usize {
         if self.journals {
             let most = self.context.options.open_files.max(1);
-            most.saturating_sub(self.dirty.len() + self.syncing_files)
+            most.saturating_sub(self.jobs.unsynced_files())
         } else {
             usize::MAX
         }
     }
 
-    /// Moves operations from the backlog to the round until the round is full.
-    fn fill_round(&mut self, budget: u64, writable_files: usize) -> Result<(), WalError> {
-        self.round_number += 1;
-        let full = self.context.check_full()?;
+    /// Takes waiting files until the round is full, and writes their appends.
+    fn fill_round(
+        &mut self,
+        round: &mut CommitRound,
+        budget: u64,
+        writable_files: usize,
+    ) -> Result<(), WalError> {
         let mut cost = 0;
-        while let Some(operation) = self.backlog.front() {
-            let more = match operation {
-                Operation::Append(file, append) => {
-                    match self.journal_cost(file, append.data.len(), writable_files) {
-                        Some(bytes) => bytes,
-                        None => break,
-                    }
-                }
-                Operation::Retire(..) => ENTRY_BYTES as u64,
-                _ => 0,
-            };
-            if cost + more > budget && !self.round.is_empty() {
+        while cost + ENTRY_BYTES as u64 <= budget
+            && let Some(synced) = self.for_retired_entry.pop_front()
+        {
+            cost += ENTRY_BYTES as u64;
+            round.synced_files.push(synced);
+        }
+        while round.files.len() < writable_files
+            && let Some(file) = self.for_round.pop_front()
+        {
+            // It may have got more appends while it waited.
+            let bytes = self.backlog.queued_bytes(&file);
+            if self.is_bulk(&file, bytes) || (self.journals && bytes >= budget / 2) {
+                self.direct_syncs.push(file);
+                continue;
+            }
+            let registration = REGISTRATION_BYTES + file.path().as_os_str().len();
+            cost += bytes + (ENTRY_BYTES + registration) as u64;
+            if cost > budget && !round.is_empty() {
+                self.for_round.push_front(file);
                 break;
             }
-            cost += more;
-            let operation = self
-                .backlog
-                .pop_front()
-                .expect("it is not empty, because it has a front");
-            self.add_to_round(operation, full);
-        }
-        self.round.group_by_file();
-        Ok(())
-    }
-
-    /// Size of an append in the journal; `None` if it must wait for the next round.
-    fn journal_cost(&self, file: &WalFile, data: usize, writable_files: usize) -> Option<u64> {
-        let commit = file.commit.lock();
-        if commit.round == self.round_number {
-            return (!commit.retiring).then_some(data as u64);
-        }
-        if self.round.files.len() >= writable_files {
-            return None;
-        }
-        let registration = REGISTRATION_BYTES + file.path().as_os_str().len();
-        Some((data + ENTRY_BYTES + registration) as u64)
-    }
-
-    fn add_to_round(&mut self, operation: Operation, full: bool) {
-        match operation {
-            Operation::Append(file, append) => {
-                let mut commit = file.commit.lock();
-                if commit.refusing {
-                    return;
-                }
-                commit.refusing = full;
-                drop(commit);
-                if full {
-                    self.context.refuse(
-                        &file,
-                        append.token,
-                        &Refusal::DiskFull(file.path().to_owned()),
-                    );
-                } else {
-                    self.round.add(self.round_number, file, append);
-                }
-            }
-            Operation::Resume(file) => file.commit.lock().refusing = false,
-            Operation::Retire(file, done) => {
-                let mut commit = file.commit.lock();
-                commit.retiring = true;
-                if commit.round != self.round_number {
-                    // This round has no appends to the file. Later appends wait for the next round.
-                    commit.round = self.round_number;
-                    commit.index = usize::MAX;
-                }
-                drop(commit);
-                self.round.retiring.push((file, done));
-            }
-            Operation::SyncAll(done) => self.sync_waiters.push(done),
-            Operation::Shutdown(done) => self.shutdown_waiter = Some(done),
-            Operation::JobFinished(result) => self.handle_job_result(result),
-        }
-    }
-
-    /// Syncs the files that get many bytes, which are not journalled, and those that are retired.
-    fn sync_directly(&mut self, budget: u64) -> Result<(), WalError> {
-        let context = &self.context;
-        let threshold = (context.options.direct_sync_bytes as u64).min(budget / 2);
-        for file_appends in self
-            .round
-            .files
-            .iter_mut()
-            .filter(|file_appends| file_appends.refused.is_none())
-        {
-            context.count_written(file_appends.bytes);
-            if self.journals && file_appends.bytes >= threshold {
-                file_appends.synced_directly = true;
-                file_appends
-                    .file
-                    .sync_with_names(&context.root)
-                    .context("sync", file_appends.file.path())?;
-                add(&context.counters.directly_synced_bytes, file_appends.bytes);
-            }
-        }
-        for (file, _) in &self.round.retiring {
-            file.sync_with_names(&context.root)
-                .context("sync", file.path())?;
+            let mut appends = self.backlog.take_appends(&file, u64::MAX);
+            appends.write(&self.context, Deferral::Allowed)?;
+            file.commit.lock().last_round = round.number;
+            round.files.push(appends);
+            self.backlog.release(file);
         }
         Ok(())
     }
 
-    /// Writes the round to the journal and syncs it.
-    fn journal(&mut self) -> Result<(), WalError> {
-        self.encoder.clear();
-        let here = self.ring.end();
-        let mut entries = 0;
-        for file_appends in self
-            .round
-            .files
-            .iter()
-            .filter(|file_appends| file_appends.refused.is_none())
-        {
-            let mut commit = file_appends.file.commit.lock();
+    /// Encodes the entries of a round, and gives it a place in the journal if it has any.
+    fn add_entries(&mut self, round: &mut CommitRound) {
+        let (encoder, here) = (&mut round.encoder, self.ring.end());
+        for synced in &round.synced_files {
+            let id = synced.file().commit.lock().id;
+            encoder.retired(id.expect("a file with entries in the journal has an id"));
+        }
+        for appends in round.files.iter().filter(|appends| !appends.is_refused()) {
+            let mut commit = appends.file.commit.lock();
             let id = *commit.id.get_or_insert_with(|| {
                 self.next_id += 1;
                 FileId(self.next_id)
             });
             if commit.registered_in != here.generation {
                 commit.registered_in = here.generation;
-                self.encoder
-                    .registered(id, self.context.journal_path(file_appends.file.path()));
+                encoder.registered(id, self.context.journal_path(appends.file.path()));
             }
-            if file_appends.synced_directly {
-                self.encoder
-                    .synced(id, file_appends.start, file_appends.bytes);
+            encoder.appended(id, appends.start, appends.bytes);
+            commit.last_record = Some(here);
+            if appends.start == 0 {
+                commit.record_of_start = Some(here);
+            }
+        }
+        if encoder.has_entries() {
+            round.place = Some(self.ring.reserve(encoder.round_bytes(), false));
+        }
+    }
+
+    /// Handles a task that has run, and reports the appends that are durable now.
+    pub(super) fn finish(&mut self, task: IoTask) {
+        match task {
+            IoTask::Round(round) => {
+                let index = round.number - self.reported_rounds - 1;
+                self.rounds[index as usize] = Some(round);
+                while let Some(Some(round)) = self.rounds.pop_front_if(|round| round.is_some()) {
+                    self.report_round(round);
+                }
+            }
+            IoTask::Group(task) => {
+                let files = self
+                    .direct_syncs
+                    .finish(task, &self.backlog, &mut self.tasks);
+                for synced in files {
+                    self.file_synced(synced);
+                }
+            }
+        }
+    }
+
+    fn report_round(&mut self, mut round: Box<CommitRound>) {
+        self.reported_rounds += 1;
+        add(&self.context.counters.rounds, 1);
+        if let Some(place) = round.place.take() {
+            self.ring.committed(&place);
+        }
+        for appends in round.files.drain(..) {
+            appends.report(&self.context);
+        }
+        for synced in round.synced_files.drain(..) {
+            synced.file().commit.lock().forget_entries();
+            self.report_synced(synced);
+        }
+        round.encoder.clear();
+        self.spare_rounds.push(round);
+    }
+
+    /// Handles a file that is durable with its names. It is reported once no replay of its entries
+    /// in the journal can harm it.
+    fn file_synced(&mut self, synced: SyncedFile) {
+        let commit = synced.file().commit.lock();
+        let harmful = match &synced {
+            SyncedFile::Appended(appends) if appends.is_refused() => None,
+            // The replay of a file's first bytes cuts it to the length that the journal knows.
+            SyncedFile::Appended(_) => commit.record_of_start,
+            SyncedFile::Retired { .. } => commit.last_record,
+        };
+        drop(commit);
+        // Records that are durably marked as spent are not replayed in any case.
+        if harmful.is_some_and(|record| record >= self.ring.durably_spent()) {
+            self.for_retired_entry.push_back(synced);
+        } else {
+            self.report_synced(synced);
+        }
+    }
+
+    fn report_synced(&mut self, synced: SyncedFile) {
+        let file = synced.file().clone();
+        let mut commit = file.commit.lock();
+        if let SyncedFile::Appended(appends) = synced {
+            commit.direct_syncs_left = if appends.bytes >= self.pacing.direct_bytes {
+                SMALL_DIRECT_SYNCS
             } else {
-                self.encoder
-                    .appended(id, file_appends.start, file_appends.bytes);
-                commit.last_record = Some(here);
-            }
-            entries += 1;
+                commit.direct_syncs_left.saturating_sub(1)
+            };
+            drop(commit);
+            appends.report(&self.context);
+        } else {
+            commit.forget_entries();
+            commit.end = None;
+            drop(commit);
+            file.reset_after_retire();
         }
-        for (file, _) in &self.round.retiring {
-            let commit = file.commit.lock();
-            // Records that are durably marked as spent are not replayed in any case.
-            if let (Some(id), Some(last)) = (commit.id, commit.last_record)
-                && last >= self.ring.durably_spent()
-            {
-                self.encoder.retired(id);
-                entries += 1;
-            }
-        }
-        if entries > 0 {
-            self.commit(false)?;
-        }
-        Ok(())
-    }
-
-    fn commit(&mut self, clean: bool) -> Result<(), WalError> {
-        let path = self.ring.path().to_owned();
-        let data = self.round.journalled_data();
-        let counters = &self.context.counters;
-        let written = self.ring.commit(&mut self.encoder, &data, clean, |file| {
-            let start = Instant::now();
-            file.sync_data()?;
-            counters.record_fsync(start.elapsed());
-            Ok(())
-        });
-        add(
-            &counters.journalled_bytes,
-            written.context("write and sync journal", &path)?,
-        );
-        Ok(())
-    }
-
-    /// Starts the writeback of the files that this round has made grow past a step.
-    fn start_writeback(&mut self) {
-        let step = self.context.options.writeback_bytes;
-        for appends in &self.round.files {
-            let passes_step = step > 0 && appends.start % step + appends.bytes >= step;
-            if passes_step
-                && appends.refused.is_none()
-                && writeback::request(&self.context, &appends.file)
-            {
-                self.jobs
-                    .push_back(BackgroundJob::WriteBack(appends.file.clone()));
-            }
-        }
+        self.backlog.release(file);
     }
 
     /// Writes an empty round, which durably marks the older part of the journal as spent. After an
@@ -358,115 +397,25 @@ impl Committer {
     /// be truncated or deleted without a journal record, which is safe only if none of their old
     /// records is live.
     pub(super) fn write_empty_round(&mut self) -> Result<(), WalError> {
-        assert!(self.round.is_empty(), "an empty round has no appends");
-        self.encoder.clear();
-        self.commit(false)
+        self.commit_empty_round(false)
     }
 
     /// Marks the journal as clean: nothing must be replayed or synced after this shutdown.
     fn close_journal(&mut self) -> Result<(), WalError> {
         if !self.journals || self.ring.budget().is_some() {
-            self.encoder.clear();
             self.ring.advance_spent(self.ring.end());
-            self.commit(true)?;
+            self.commit_empty_round(true)?;
         }
         Ok(())
     }
 
-    /// Acknowledges the round: notifies the listeners of its files and the callers of `retire`.
-    /// Then clears it.
-    fn acknowledge(&mut self) {
-        add(&self.context.counters.rounds, 1);
-        add(&self.context.counters.appends, self.round.appends() as u64);
-        for file_appends in &self.round.files {
-            let mut commit = file_appends.file.commit.lock();
-            if let Some(why) = &file_appends.refused {
-                commit.end = Some(file_appends.start);
-                commit.refusing = true;
-                drop(commit);
-                self.context
-                    .refuse(&file_appends.file, file_appends.first_token, why);
-                continue;
-            }
-            // `dirty` stays set after a direct sync: an earlier append may have gone to another
-            // file of this name, which the sync does not cover.
-            let newly_dirty =
-                !file_appends.synced_directly && !std::mem::replace(&mut commit.dirty, true);
-            drop(commit);
-            if newly_dirty {
-                self.dirty.push(file_appends.file.clone());
-            }
-            if let Some(listener) = file_appends.file.listener.upgrade() {
-                listener.flushed(file_appends.last_token);
-            }
-        }
-        for (file, done) in self.round.retiring.drain(..) {
-            let mut commit = file.commit.lock();
-            commit.id = None;
-            commit.registered_in = 0;
-            commit.last_record = None;
-            commit.end = None;
-            commit.retiring = false;
-            drop(commit);
-            file.reset_after_retire();
-            notify(done);
-        }
-        self.round.clear();
-    }
-
-    /// Starts the background jobs that are due: a sync pass, another journal file, the reserve
-    /// file.
-    fn start_jobs(&mut self, blocked: bool) {
-        let closing = self.shutdown_waiter.is_some() && !self.dirty.is_empty();
-        let many_open = self.dirty.len() >= (self.context.options.open_files / 2).max(1);
-        let due = blocked
-            || closing
-            || many_open
-            || !self.sync_waiters.is_empty()
-            || self.ring.needs_sync_pass();
-        if due && !self.is_syncing {
-            self.is_syncing = true;
-            let files = std::mem::take(&mut self.dirty);
-            self.syncing_files = files.len();
-            for file in &files {
-                file.commit.lock().dirty = false;
-            }
-            let waiters = std::mem::take(&mut self.sync_waiters);
-            self.jobs.push_back(BackgroundJob::Sync(SyncPass {
-                files,
-                upto: self.ring.end(),
-                waiters,
-            }));
-        }
-        if let Some((path, bytes)) = self.ring.next_file_to_prepare() {
-            self.jobs
-                .push_back(BackgroundJob::PrepareJournalFile(path, bytes));
-        }
-        // Like a journal file, the reserve file is created once the node has enough load to need
-        // it. After a failure it is tried again in the next generation.
-        let generation = self.ring.end().generation;
-        if self.ring.is_in_use()
-            && self.context.reserve_file.is_missing()
-            && !self.creating_reserve_file
-            && self.reserve_file_tried_in < generation
-        {
-            self.creating_reserve_file = true;
-            self.reserve_file_tried_in = generation;
-            self.jobs.push_back(BackgroundJob::CreateReserveFile);
-        }
-    }
-}
-
-fn notify(done: Completion) {
-    // The caller may have stopped waiting.
-    let _ = done.try_send(());
-}
-
-impl WalContext {
-    fn refuse(&self, file: &WalFile, token: u64, why: &Refusal) {
-        add(&self.counters.refused, 1);
-        if let Some(listener) = file.listener.upgrade() {
-            listener.refused(token, why);
-        }
+    fn commit_empty_round(&mut self, clean: bool) -> Result<(), WalError> {
+        assert!(self.rounds.is_empty(), "an empty round overlaps no other");
+        let mut round = CommitRound::default();
+        let place = self.ring.reserve(round.encoder.round_bytes(), clean);
+        round.place = Some(place.clone());
+        round.commit(&self.context)?;
+        self.ring.committed(&place);
+        Ok(())
     }
 }

@@ -9,6 +9,7 @@ use chronik_base::io::disk::{Disk, DiskFile};
 use super::handle_cache::HandleCache;
 use super::queue::{AdmissionControl, OperationQueue};
 use super::reserve_file::ReserveFile;
+use super::shared_sync::SharedSync;
 use super::stats::WalCounters;
 use super::{IoContext, WalError, WalOptions};
 
@@ -27,6 +28,8 @@ pub(super) struct WalContext {
     pub(super) admission_control: AdmissionControl,
     pub(super) cache: Arc<HandleCache>,
     pub(super) reserve_file: Arc<ReserveFile>,
+    /// Only one journal file is written at a time, so all share this.
+    pub(super) journal_sync: SharedSync,
     pub(super) counters: WalCounters,
     pub(super) queued_writebacks: AtomicUsize,
     full: AtomicBool,
@@ -47,6 +50,7 @@ impl WalContext {
             reserve_file: Arc::new(reserve_file),
             admission_control: AdmissionControl::new(options.queue_bytes),
             queue: OperationQueue::default(),
+            journal_sync: SharedSync::default(),
             counters: WalCounters::default(),
             queued_writebacks: AtomicUsize::new(0),
             full: AtomicBool::new(false),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 
 use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::io::rng::Rng;
 use parking_lot::Mutex;
 
 use super::committer::{Committer, StepResult};
@@ -93,15 +94,47 @@ impl Stepper {
         }
     }
 
-    /// Commits one round of the queued operations. Returns whether there may be more to do right
-    /// away. An error is fatal.
+    /// Commits one round of the queued operations, and the direct syncs beside it. Returns whether
+    /// there may be more to do right away. An error is fatal.
     pub fn commit(&mut self) -> Result<bool, WalError> {
+        let mut has_progressed = self.begin()?;
+        while self.run_task(0)? {
+            has_progressed = true;
+        }
+        Ok(has_progressed)
+    }
+
+    /// Begins a round and the direct syncs that are due, and leaves their tasks waiting. Returns
+    /// whether there may be more to begin right away.
+    pub(super) fn begin(&mut self) -> Result<bool, WalError> {
         self.context.queue.take_all(&mut self.taken);
         self.committer.enqueue(&mut self.taken);
         let result = self.committer.step()?;
-        self.jobs.append(&mut self.committer.jobs);
+        self.jobs.append(&mut self.committer.jobs.due);
         self.closed |= result == StepResult::Closed;
-        Ok(result == StepResult::Committed)
+        // No time passes between two steps, so a group waits for more appends only until the next.
+        let is_gathering = self.committer.direct_syncs.is_gathering();
+        if is_gathering {
+            self.committer.direct_syncs.stop_gathering();
+        }
+        Ok(result == StepResult::Progress || is_gathering)
+    }
+
+    /// Runs one of the waiting tasks, which `choice` picks. Returns false if there is none.
+    pub(super) fn run_task(&mut self, choice: usize) -> Result<bool, WalError> {
+        let tasks = &mut self.committer.tasks;
+        let index = choice.checked_rem(tasks.len());
+        let Some(mut task) = index.and_then(|index| tasks.remove(index)) else {
+            return Ok(false);
+        };
+        task.run(&self.context)?;
+        self.committer.finish(task);
+        Ok(true)
+    }
+
+    #[cfg(test)]
+    pub(super) fn pacing(&mut self) -> &mut super::disk_load::Pacing {
+        &mut self.committer.pacing
     }
 
     /// Runs the next background job. Returns false if there is none. An error is fatal.
@@ -145,8 +178,14 @@ impl Stepper {
         let (done, answer) = mpsc::sync_channel(1);
         self.context.queue.push(operation(done));
         while answer.try_recv().is_err() {
-            if !self.commit()? && !self.run_job()? {
-                return answer.try_recv().map_err(|_| WalError::Ended);
+            if self.commit()? {
+                continue;
+            }
+            if answer.try_recv().is_ok() {
+                break;
+            }
+            if !self.run_job()? {
+                return Err(WalError::Ended);
             }
         }
         Ok(())
@@ -182,6 +221,7 @@ impl WalTask {
 
     async fn run(self: Arc<Self>, round_delay: RoundDelay) {
         let queue = &self.shared.context.queue;
+        let random = Rng::seeded(round_delay().as_nanos() as u64);
         while !queue.is_closed() {
             queue.wait_until_filled().await;
             loop {
@@ -192,7 +232,7 @@ impl WalTask {
                 if queue.is_closed() {
                     return;
                 }
-                match self.step() {
+                match self.step(&random) {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(error) => return self.fail(&error),
@@ -201,9 +241,18 @@ impl WalTask {
         }
     }
 
-    fn step(&self) -> Result<bool, WalError> {
+    /// Runs most of the waiting tasks, in a random order. The others overlap with the next step.
+    fn step(&self, random: &Rng) -> Result<bool, WalError> {
         let mut stepper = self.stepper.lock();
-        Ok(stepper.commit()? || stepper.run_job()?)
+        let mut has_progressed = stepper.begin()?;
+        while !stepper.committer.tasks.is_empty() {
+            has_progressed = true;
+            if random.below(8) == 0 {
+                break;
+            }
+            stepper.run_task(random.u64() as usize)?;
+        }
+        Ok(has_progressed || stepper.run_job()?)
     }
 
     /// Runs rounds and jobs until `operation` is complete.

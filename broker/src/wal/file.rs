@@ -13,6 +13,7 @@ use super::deferred_writes::{DeferredWrites, Slices, split_at, total_len};
 use super::handle_cache::{CachedFile, EvictionPolicy, HandleCache};
 use super::journal::{FileId, Position};
 use super::reserve_file::{DeferringFile, ReserveFile, disk_space_for};
+use super::shared_sync::SharedSync;
 use super::writeback_state::WritebackState;
 use super::{FlushListener, IoContext, Refusal, WalError};
 
@@ -50,9 +51,8 @@ pub struct WalFile {
     deferred: RwLock<DeferredWrites>,
     /// Never held while the disk is used.
     state: Mutex<FileState>,
-    /// Whether a sync has failed. Held during a sync; no other lock is taken meanwhile.
-    sync_failed: Mutex<bool>,
-    /// Used only by the committer.
+    pub(super) syncs: SharedSync,
+    /// Used only by the committer, and by the task to which it has given the file.
     pub(super) commit: Mutex<CommitState>,
 }
 
@@ -96,18 +96,37 @@ pub(super) struct CommitState {
     pub(super) registered_in: u64,
     /// Position of the file's last journal record.
     pub(super) last_record: Option<Position>,
+    /// Position of the journal record with the file's first bytes.
+    pub(super) record_of_start: Option<Position>,
     /// Position at which the next append must start. `None` before the first append and after a
     /// retirement.
     pub(super) end: Option<u64>,
     /// Whether an append was refused, and so all later ones are until `resume`.
     pub(super) refusing: bool,
-    /// Whether the file waits for the next background sync.
+    /// Whether the file waits for the next background sync. A direct sync leaves it set: an earlier
+    /// append may have gone to another file of this name, which that sync does not cover.
     pub(super) dirty: bool,
-    /// The last round with appends to the file, and the file's index in it.
-    pub(super) round: u64,
-    pub(super) index: usize,
-    /// Whether that round retires the file.
-    pub(super) retiring: bool,
+    /// The number of the last round with appends to the file.
+    pub(super) last_round: u64,
+    /// How many more small direct syncs the file gets while bandwidth is short.
+    pub(super) direct_syncs_left: u8,
+}
+
+impl CommitState {
+    /// Notes that none of the file's entries in the journal will be replayed.
+    pub(super) fn forget_entries(&mut self) {
+        self.id = None;
+        self.registered_in = 0;
+        self.last_record = None;
+        self.record_of_start = None;
+    }
+}
+
+/// Whether the end of a write may be deferred.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Deferral {
+    Allowed,
+    Forbidden,
 }
 
 impl WalFile {
@@ -128,7 +147,7 @@ impl WalFile {
             reserve_file,
             deferred: RwLock::default(),
             state: Mutex::default(),
-            sync_failed: Mutex::default(),
+            syncs: SharedSync::default(),
             commit: Mutex::default(),
         })
     }
@@ -208,7 +227,7 @@ impl WalFile {
         self.state.lock().handle.clone()
     }
 
-    /// Writes appends that begin at `start`, the end of the file. Defers what does not fill a write
+    /// Writes appends that begin at `start`, the end of the file. May defer what does not fill a write
     /// unit. If there is no space or no file descriptor, the appends are refused. Then the file is
     /// truncated to its old length and synced, because refused appends must not come back after a
     /// crash.
@@ -216,9 +235,13 @@ impl WalFile {
         &self,
         parts: &[IoSlice<'_>],
         start: u64,
+        deferral: Deferral,
     ) -> Result<Option<Refusal>, WalError> {
         let _ordinary_write = self.reserve_file.begin_write();
         let mut deferred = self.deferred.upgradable_read();
+        if deferral == Deferral::Forbidden {
+            return self.write_now(&mut deferred, parts, start, start);
+        }
         let end = start + total_len(parts) as u64;
         let last_unit = end - end % WRITE_UNIT_BYTES;
         if last_unit <= start {
@@ -277,8 +300,7 @@ impl WalFile {
                 handle
                     .set_len(from.min(refused_from))
                     .context("truncate", path)?;
-                self.sync_exclusively(|| handle.sync_all())
-                    .context("sync", path)?;
+                self.syncs.run(|| handle.sync_all()).context("sync", path)?;
                 Ok(Some(Refusal::DiskFull(path.to_owned())))
             }
             other => {
@@ -363,20 +385,9 @@ impl WalFile {
                 opened => opened?,
             },
         };
-        self.sync_exclusively(|| handle.sync_data())?;
+        self.syncs.run(|| handle.sync_data())?;
         self.set_synced(writes);
         Ok(())
-    }
-
-    /// Runs one sync of the file at a time, and fails all after one has failed. Linux reports lost
-    /// pages only once for an open file. So another thread's sync would succeed, and that thread
-    /// could acknowledge them before the process ends.
-    pub(super) fn sync_exclusively(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        let mut has_failed = self.sync_failed.lock();
-        if *has_failed {
-            return Err(io::Error::other("an earlier sync of the file has failed"));
-        }
-        sync().inspect_err(|_| *has_failed = true)
     }
 
     pub(super) fn has_unsynced_writes(&self) -> bool {

@@ -1,17 +1,25 @@
-//! The messages between the callers, the committer and the background thread.
+//! The messages between the callers, the committer and the threads that work for it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
-use super::Append;
+use super::context::WalContext;
+use super::direct_sync::GroupTask;
 use super::file::WalFile;
 use super::journal::Position;
 use super::journal::ring::JournalFile;
+use super::round::CommitRound;
+use super::{Append, WalError};
 
 /// Notifies a caller that its operation is complete. Dropped without a message if the WAL ends
 /// first.
 pub(super) type Completion = SyncSender<()>;
+
+pub(super) fn notify(done: Completion) {
+    // The caller may have stopped waiting.
+    let _ = done.try_send(());
+}
 
 /// A message to the committer.
 pub(super) enum Operation {
@@ -20,7 +28,24 @@ pub(super) enum Operation {
     Retire(Arc<WalFile>, Completion),
     SyncAll(Completion),
     Shutdown(Completion),
+    TaskFinished(IoTask),
     JobFinished(JobResult),
+}
+
+/// Work on the disk that an acknowledgement waits for.
+pub(super) enum IoTask {
+    Round(Box<CommitRound>),
+    Group(GroupTask),
+}
+
+impl IoTask {
+    /// An error is fatal.
+    pub(super) fn run(&mut self, context: &WalContext) -> Result<(), WalError> {
+        match self {
+            Self::Round(round) => round.commit(context),
+            Self::Group(task) => task.run(context),
+        }
+    }
 }
 
 /// A job for the background thread.

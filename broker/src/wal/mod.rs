@@ -7,29 +7,37 @@
 //! All appends of a commit round are written to the commit journal with one direct write and one
 //! fsync. They are also written to their own files, through the page cache; small appends are
 //! deferred, so that one write covers several of them. The background thread syncs the files later,
-//! which frees the journal.
+//! which frees the journal. Bulk data bypasses the journal: its files are synced directly.
 //!
 //! In reading order:
-//! - `messages` and `queue`: what the callers ask of the committer, and how it gets there
-//! - `committer`: one round from start to acknowledgement
-//! - `round`: the appends of a round, grouped by file
-//! - `file`, `deferred_writes` and `writeback_state`: a file, its unwritten end, and its cached pages
+//! - `messages`, `queue` and `backlog`: what the callers ask of the committer, and how it gets there
+//! - `committer`: from there to the acknowledgement
+//! - `file_appends`, `round` and `direct_sync`: the two ways on which appends become durable
+//! - `disk_load`: the measurements that choose between them
+//! - `file`, `deferred_writes`, `writeback_state` and `shared_sync`: a file, its unwritten end, its
+//!   cached pages and its syncs
 //! - `journal` and `journal::ring`: the journal's format, and its files
-//! - `background` and `writeback`: syncing files
+//! - `job_schedule`, `background` and `writeback`: syncing journalled files
 //! - `reserve_file`: disk space for deferred writes
 //! - `recovery`: replay
-//! - `threads` and `driver`: what runs the committer
+//! - `threads`, `io_threads` and `driver`: what runs the committer
 //! - `event_loops` and `inline_commit`: threads of callers that run it themselves for small rounds
 
 mod background;
+mod backlog;
 mod committer;
 mod context;
 mod deferred_writes;
+mod direct_sync;
+mod disk_load;
 mod driver;
 mod event_loops;
 mod file;
+mod file_appends;
 mod handle_cache;
 mod inline_commit;
+mod io_threads;
+mod job_schedule;
 pub mod journal;
 mod messages;
 mod pinned_file;
@@ -37,6 +45,7 @@ mod queue;
 mod recovery;
 mod reserve_file;
 mod round;
+mod shared_sync;
 mod stats;
 #[cfg(test)]
 mod tests;
@@ -82,11 +91,11 @@ pub struct WalOptions {
     pub journal_files: usize,
     /// Maximum number of bytes that are admitted and not yet committed. `admit` waits for room.
     pub queue_bytes: usize,
-    /// A file that gets at least this many bytes in one round is synced directly instead of being
-    /// journalled.
+    /// A file with at least this many queued bytes is synced directly instead of being journalled.
+    /// While the disk's bandwidth is short, fewer are enough.
     pub direct_sync_bytes: usize,
-    /// A file is written back in the background each time it has grown by this much. 0 disables
-    /// that; [`Durability::Os`] leaves it to the kernel.
+    /// A file is written back in the background each time it has grown by this much, or by a part
+    /// of it on a slow disk. 0 disables that; [`Durability::Os`] leaves it to the kernel.
     pub writeback_bytes: u64,
     /// Maximum number of bytes that are in the journal and not yet in their files. The reserve file
     /// keeps as much disk space for them. 0 disables deferred writes; [`Durability::Os`] never
@@ -99,7 +108,7 @@ pub struct WalOptions {
     pub open_files: usize,
     pub durability: Durability,
     /// Event loops commit their own appends while a round takes less than this on average. Their
-    /// other tasks wait that long. Zero disables inline commits.
+    /// other tasks wait that long. Zero disables inline commits. Rounds that take longer overlap.
     pub inline_commit_time: Duration,
 }
 
@@ -212,7 +221,7 @@ pub type RoundDelay = Arc<dyn Fn() -> Duration + Send + Sync>;
 /// Where the WAL runs its commit rounds and background jobs.
 #[derive(Clone)]
 pub enum WalRunMode {
-    /// On two threads of its own, which may block on the disk.
+    /// On threads of its own, which may block on the disk.
     Threads,
     /// As a task of the current tokio runtime, with this delay before each round. For the
     /// simulation, whose disk never blocks.

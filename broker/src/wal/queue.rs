@@ -4,7 +4,7 @@
 //! commit thread, or an event loop for one round. In the simulation, a task runs it.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Runtime;
@@ -142,17 +142,21 @@ impl OperationQueue {
         }
     }
 
-    /// Blocks the commit thread until it has work or the queue is closed. Returns earlier if an
-    /// inline commit has stalled.
-    pub(super) fn wait(&self) -> Option<StalledCommit> {
+    /// Blocks the commit thread until it has work, `deadline` has come or the queue is closed.
+    /// Returns earlier if an inline commit has stalled.
+    pub(super) fn wait(&self, deadline: Option<Instant>) -> Option<StalledCommit> {
         let mut state = self.state.lock();
         loop {
             if state.inline_commit.is_none() {
-                if state.has_work() {
+                if state.has_work() || deadline.is_some_and(|time| time <= Instant::now()) {
                     state.committer = CommitterState::Busy;
                     return None;
                 }
                 state.committer = CommitterState::Idle;
+                if let Some(deadline) = deadline {
+                    self.wake.wait_until(&mut state, deadline);
+                    continue;
+                }
             }
             if !state.is_watching {
                 self.wake.wait(&mut state);
@@ -185,6 +189,10 @@ impl OperationQueue {
             }
             self.task.notified().await;
         }
+    }
+
+    pub(super) fn has_operations(&self) -> bool {
+        !self.state.lock().operations.is_empty()
     }
 
     /// Whether the WAL has ended.

@@ -219,7 +219,7 @@ impl JournalScan {
     }
 
     /// Checks that no round is missing between the oldest live generation and the newest. None can
-    /// be missing after a crash, because each round was synced before the next one was written.
+    /// be missing after a crash, because all rounds of a file were synced before the next file got one.
     fn check_unbroken(&self) -> Result<(), WalError> {
         let mut last: Option<&GenerationFile> = None;
         for generation in self

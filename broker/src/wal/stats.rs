@@ -1,7 +1,8 @@
 //! Counters of the WAL.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 /// Upper bounds of the buckets in the fsync histogram, in µs. One more bucket counts slower fsyncs.
 pub const FSYNC_BUCKETS_US: [u64; 13] = [
@@ -13,6 +14,8 @@ pub const FSYNC_BUCKETS_US: [u64; 13] = [
 pub struct WalStats {
     /// Commit rounds.
     pub rounds: u64,
+    /// Rounds that began before the one before was reported.
+    pub overlapping_rounds: u64,
     /// Rounds that an event loop began instead of the commit thread.
     pub inline_rounds: u64,
     /// Those of them that took so long that the commit thread ran the event loop's tasks.
@@ -28,17 +31,21 @@ pub struct WalStats {
     pub refused: u64,
     /// Background passes that synced files.
     pub sync_passes: u64,
-    /// Number of journal fsyncs per bucket of [`FSYNC_BUCKETS_US`], not cumulative.
+    /// Number of fsyncs of the journal and direct syncs per bucket of [`FSYNC_BUCKETS_US`], not cumulative.
     pub fsyncs: [u64; FSYNC_BUCKETS_US.len() + 1],
-    /// Total duration of the journal fsyncs in µs.
+    /// Their total duration in µs.
     pub fsync_us: u64,
     /// Bytes that are admitted and not yet committed.
     pub queue_bytes: u64,
+    /// Whether the disk is too slow to write everything twice, so that busy files bypass the journal.
+    pub is_bandwidth_short: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct WalCounters {
     pub(super) rounds: AtomicU64,
+    pub(super) overlapping_rounds: AtomicU64,
+    pub(super) is_bandwidth_short: AtomicBool,
     pub(super) inline_rounds: AtomicU64,
     pub(super) stalled_inline_rounds: AtomicU64,
     pub(super) appends: AtomicU64,
@@ -55,19 +62,25 @@ pub(super) fn add(counter: &AtomicU64, more: u64) {
 }
 
 impl WalCounters {
-    pub(super) fn record_fsync(&self, took: Duration) {
-        let us = took.as_micros() as u64;
+    /// Runs a sync that an acknowledgement waits for, and records its time.
+    pub(super) fn time_fsync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let start = Instant::now();
+        sync()?;
+        let us = start.elapsed().as_micros() as u64;
         add(
             &self.fsyncs[FSYNC_BUCKETS_US.partition_point(|bound| *bound < us)],
             1,
         );
         add(&self.fsync_us, us);
+        Ok(())
     }
 
     pub(super) fn read(&self, queue_bytes: u64) -> WalStats {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         WalStats {
             rounds: get(&self.rounds),
+            overlapping_rounds: get(&self.overlapping_rounds),
+            is_bandwidth_short: self.is_bandwidth_short.load(Ordering::Relaxed),
             inline_rounds: get(&self.inline_rounds),
             stalled_inline_rounds: get(&self.stalled_inline_rounds),
             appends: get(&self.appends),

@@ -86,7 +86,8 @@ pub enum Entry<'a> {
         position: u64,
         data: &'a [u8],
     },
-    /// An append whose data is not in the journal, because the file itself was synced.
+    /// An append whose data is not in the journal, because the file itself was synced. Only 0.1 and
+    /// 0.2 write this entry.
     Synced {
         file: FileId,
         position: u64,
@@ -273,12 +274,14 @@ fn checksum(bytes: &[u8]) -> u32 {
 }
 
 /// Maximum buffer size that an idle encoder keeps.
-const MAX_IDLE_BYTES: usize = 4 << 20;
+const MAX_IDLE_BYTES: usize = 2 << 20;
 
 /// Encodes a round. `finish` puts it into one buffer, so that it can be written with one call.
 #[derive(Debug)]
 pub(super) struct Encoder {
     head: Vec<u8>,
+    /// The length of the data of all entries.
+    data_bytes: u64,
     whole: AlignedBuffer,
 }
 
@@ -291,17 +294,30 @@ pub(super) struct RoundHeader {
     pub(super) clean: bool,
 }
 
-impl Encoder {
-    pub(super) fn new() -> Self {
+impl Default for Encoder {
+    fn default() -> Self {
         Self {
             head: vec![0; HEADER_BYTES],
+            data_bytes: 0,
             whole: AlignedBuffer::default(),
         }
+    }
+}
+
+impl Encoder {
+    pub(super) fn has_entries(&self) -> bool {
+        self.head.len() > HEADER_BYTES
+    }
+
+    /// The size that the round will have, with padding.
+    pub(super) fn round_bytes(&self) -> u64 {
+        (self.head.len() as u64 + self.data_bytes).next_multiple_of(ALIGNMENT)
     }
 
     /// Removes the entries, to begin another round.
     pub(super) fn clear(&mut self) {
         self.head.truncate(HEADER_BYTES);
+        self.data_bytes = 0;
     }
 
     /// Frees the buffer if a large round has made it large.
@@ -327,12 +343,14 @@ impl Encoder {
     }
 
     pub(super) fn appended(&mut self, file: FileId, position: u64, length: u64) {
+        self.data_bytes += length;
         self.entry(APPENDED, file);
         self.head.extend_from_slice(&position.to_le_bytes());
         self.head.extend_from_slice(&length.to_le_bytes());
     }
 
-    pub(super) fn synced(&mut self, file: FileId, position: u64, length: u64) {
+    #[cfg(test)]
+    fn synced(&mut self, file: FileId, position: u64, length: u64) {
         self.entry(SYNCED, file);
         self.head.extend_from_slice(&position.to_le_bytes());
         self.head.extend_from_slice(&length.to_le_bytes());
@@ -389,7 +407,7 @@ mod tests {
     }
 
     fn sample(generation: u64, number: u64, data: &[u8]) -> Vec<u8> {
-        let mut encoder = Encoder::new();
+        let mut encoder = Encoder::default();
         encoder.registered(FileId(7), Path::new("/data/wal/t/0/0.log"));
         encoder.appended(FileId(7), 100, data.len() as u64);
         encoder.synced(FileId(8), 5, 1 << 20);

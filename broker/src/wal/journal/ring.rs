@@ -8,9 +8,13 @@
 //! Replaying only some of a file's old rounds would not be harmless, because a later round may
 //! contain a retirement. So the first write to a reused file is a single block with an empty round.
 //! Whatever a power loss leaves of this write, either all old rounds are readable or none.
+//!
+//! Several rounds of one file may be written at once. If a crash keeps a later one and loses an
+//! earlier one, the later one is never read: reading ends at the gap, and the next process begins a
+//! new generation.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,7 +23,7 @@ use chronik_base::io::disk::{
     remove_if_there, write_zeros,
 };
 
-use super::{ALIGNMENT, Encoder, HEADER_BYTES, MAX_PATH_BYTES, Position, RoundHeader};
+use super::{ALIGNMENT, HEADER_BYTES, MAX_PATH_BYTES, Position, RoundHeader};
 
 /// Size of the first journal file of a new node. It is small so that the first acknowledgement does
 /// not wait until a large file is filled with zeros.
@@ -43,6 +47,17 @@ pub(crate) struct JournalFile {
     pub(crate) capacity: u64,
     /// 0 if the file has no readable round.
     pub(crate) generation: u64,
+}
+
+/// Where a round is written, and with which header.
+#[derive(Clone)]
+pub(crate) struct RoundPlace {
+    pub(crate) path: PathBuf,
+    pub(crate) handle: Arc<dyn DiskFile>,
+    pub(crate) position: u64,
+    /// With padding.
+    pub(crate) bytes: u64,
+    pub(in crate::wal) header: RoundHeader,
 }
 
 pub(crate) fn file_name(number: u64) -> String {
@@ -208,28 +223,30 @@ impl JournalRing {
         self.overwrites_rounds
     }
 
-    /// Path of the file that is being written, for messages.
+    /// Path of the file that is being written.
     pub(crate) fn path(&self) -> &Path {
         &self.current.path
     }
 
     /// Marks everything before `upto` as spent: it is synced in the files themselves.
     pub(crate) fn advance_spent(&mut self, upto: Position) {
-        assert!(
-            self.spent <= upto && upto <= self.end(),
-            "the spent position moves forward, up to the end at most"
-        );
-        self.spent = upto;
+        assert!(upto <= self.end(), "only written rounds are spent");
+        // A switch of files moves the position too, perhaps while a sync pass runs.
+        self.spent = self.spent.max(upto);
     }
 
     /// Maximum size of the next round. Switches to the next file if the current one is nearly full.
     /// `None` if the journal is full until more of it is spent or another file is ready.
     pub(crate) fn budget(&mut self) -> Option<u64> {
-        let nearly_full = self.remaining() < (self.current.capacity / 8).max(MIN_ROUND_BYTES);
-        if nearly_full && !self.switch_file() && self.remaining() < MIN_ROUND_BYTES {
+        if self.is_nearly_full() && !self.switch_file() && self.remaining() < MIN_ROUND_BYTES {
             return None;
         }
         Some(self.remaining().min(self.current.capacity / 2) - ROUND_OVERHEAD)
+    }
+
+    /// Whether `budget` tries to switch to the next file.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.remaining() < (self.current.capacity / 8).max(MIN_ROUND_BYTES)
     }
 
     fn remaining(&self) -> u64 {
@@ -261,23 +278,8 @@ impl JournalRing {
         true
     }
 
-    /// Writes a round and syncs it. Returns its size with padding. After an error, nothing in the
-    /// round may be acknowledged.
-    pub(crate) fn commit(
-        &mut self,
-        encoder: &mut Encoder,
-        data: &[&[u8]],
-        clean: bool,
-        sync: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
-    ) -> io::Result<u64> {
-        let fields = RoundHeader {
-            generation: self.current.generation,
-            number: self.next_round,
-            spent: if clean { self.end() } else { self.spent },
-            clean,
-        };
-        let round = encoder.finish(fields, data.iter().copied());
-        let bytes = round.len() as u64;
+    /// Gives the next round its place. `bytes` is its size with padding.
+    pub(crate) fn reserve(&mut self, bytes: u64, clean: bool) -> RoundPlace {
         assert!(
             bytes <= self.remaining(),
             "a round of {bytes} bytes is within its budget"
@@ -286,15 +288,27 @@ impl JournalRing {
             !self.overwrites_rounds || bytes == ALIGNMENT,
             "the first round over older ones is a single block"
         );
-        self.current
-            .handle
-            .write_all_at(&[IoSlice::new(round)], self.position)?;
-        sync(self.current.handle.as_ref())?;
-        self.overwrites_rounds = false;
+        let place = RoundPlace {
+            path: self.current.path.clone(),
+            handle: self.current.handle.clone(),
+            position: self.position,
+            bytes,
+            header: RoundHeader {
+                generation: self.current.generation,
+                number: self.next_round,
+                spent: if clean { self.end() } else { self.spent },
+                clean,
+            },
+        };
         self.position += bytes;
         self.next_round += 1;
-        self.durably_spent = fields.spent;
-        Ok(bytes)
+        place
+    }
+
+    /// Notes that a round and all before it are durable.
+    pub(crate) fn committed(&mut self, place: &RoundPlace) {
+        self.overwrites_rounds = false;
+        self.durably_spent = place.header.spent;
     }
 
     /// Whether half of the journal is unspent, so that the files should be synced.
@@ -352,6 +366,29 @@ mod tests {
     use super::*;
 
     const EIO: i32 = 5;
+
+    #[test]
+    fn a_sync_pass_may_end_after_a_spent_journal_has_switched_files() {
+        let disk = SimDisk::new();
+        let dir = Path::new("/data/wal/__commit");
+        disk.create_dir_all(dir).expect("created");
+        let none = ExistingFiles {
+            files: Vec::new(),
+            next_generation: 1,
+            next_round: 1,
+            next_file: 1,
+        };
+        let mut ring = JournalRing::open(&disk, dir.to_owned(), 0, 1, none).expect("opened");
+        while !ring.is_nearly_full() {
+            let place = ring.reserve(ALIGNMENT, false);
+            ring.committed(&place);
+        }
+        let end_of_both_passes = ring.end();
+        ring.advance_spent(end_of_both_passes);
+        assert!(ring.budget().is_some());
+        ring.advance_spent(end_of_both_passes);
+        assert_eq!(ring.reserve(ALIGNMENT, false).header.spent.generation, 2);
+    }
 
     #[test]
     fn a_journal_file_is_prepared_in_steps_that_hold_nobody_up() {

@@ -2,8 +2,8 @@
 //! gaps. Truncated, replaced or deleted data does not come back, and old data never overwrites
 //! newer data.
 //!
-//! Each case runs a WAL on a simulated disk several times, with random appends, commits, background
-//! jobs, truncations, replacements and deletions, and with a full disk. Each run ends with a crash
+//! Each case runs a WAL on a simulated disk several times, with random appends, overlapping rounds
+//! and direct syncs that end in any order, background jobs, truncations, replacements and deletions, and with a full disk. Each run ends with a crash
 //! at a random fault point, which may also be in the next recovery. Then every file is compared
 //! with its allowed contents. `CHRONIK_CASES` sets the number of cases. `CHRONIK_SEED` runs only
 //! the case with this seed, which a failure prints.
@@ -155,7 +155,9 @@ impl WalRun<'_> {
                 self.append(index);
                 Ok(())
             }
-            45..70 => self.commit(),
+            45..53 => self.commit(),
+            53..62 => self.begin(),
+            62..70 => self.run_task(),
             70..80 => self.stepper.run_job().map(|_| ()),
             80..88 => self.truncate(index),
             88..92 => self.delete(index),
@@ -193,6 +195,22 @@ impl WalRun<'_> {
         let done = self.stepper.commit().map(|_| ());
         self.listen();
         done
+    }
+
+    /// Begins rounds and direct syncs that overlap with those before.
+    fn begin(&mut self) -> Step {
+        let pacing = self.stepper.pacing();
+        pacing.is_bandwidth_short = self.random.random_ratio(1, 4);
+        pacing.group_bytes = self.random.random_range(1..20_000);
+        let done = self.stepper.begin().map(drop);
+        self.listen();
+        done
+    }
+
+    fn run_task(&mut self) -> Step {
+        let done = self.stepper.run_task(self.random.random_range(0..60));
+        self.listen();
+        done.map(drop)
     }
 
     /// Applies the listeners' notifications to the expected state.

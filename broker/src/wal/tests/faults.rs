@@ -100,7 +100,7 @@ fn much_in_one_file_is_synced_itself_and_not_journalled() {
         let stats = f.wal.stats();
         assert_eq!(
             (stats.directly_synced_bytes, stats.journalled_bytes),
-            (20 << 10, 4096)
+            (20 << 10, 0)
         );
         assert_eq!(
             contents(&f.disk.crash(seed), f.file.path()).expect("even its name is durable"),

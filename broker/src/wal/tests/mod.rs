@@ -7,9 +7,11 @@ mod descriptors;
 // Only Linux has direct I/O, and counts what a thread writes.
 #[cfg(target_os = "linux")]
 mod direct;
+mod disk_load;
 mod faults;
 mod inline_commit;
 mod old_kernel;
+mod overlap;
 mod threads;
 mod writeback;
 

@@ -129,6 +129,11 @@ impl Collector for WalCollector {
                 stats.rounds,
             ),
             (
+                "chronik_wal_overlapping_commits",
+                "Commit rounds that began while an earlier one was waiting for the disk",
+                stats.overlapping_rounds,
+            ),
+            (
                 "chronik_wal_inline_commits",
                 "Commit rounds that ran on the thread that had received the records",
                 stats.inline_rounds,
@@ -177,9 +182,18 @@ impl Collector for WalCollector {
             "1 while appends are rejected because the disk is full, otherwise 0",
         );
         encode_gauge(encoder, full, f64::from(u8::from(self.0.is_full())))?;
+        let short = (
+            "chronik_wal_bandwidth_short",
+            "1 while busy partitions bypass the journal because the disk is too slow to write their records twice, otherwise 0",
+        );
+        encode_gauge(
+            encoder,
+            short,
+            f64::from(u8::from(stats.is_bandwidth_short)),
+        )?;
         let fsyncs = (
             "chronik_wal_fsync_seconds",
-            "Duration of an fsync of the journal in seconds",
+            "Duration of an fsync of the journal, or of a segment that bypasses it, in seconds",
         );
         encode_duration_histogram(
             encoder,

@@ -1,0 +1,166 @@
+//! The operations that the committer has accepted and not begun, in one queue for each file.
+//!
+//! The operations of a file keep their order, and those of different files overtake each other. So
+//! a caller that waits for everything before it gets a *barrier*.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Weak};
+
+use super::Append;
+use super::file::WalFile;
+use super::file_appends::FileAppends;
+use super::messages::Completion;
+
+/// Held by an operation until it is complete. All operations between two barriers share one.
+#[derive(Clone, Default)]
+pub(super) struct Ticket(Arc<()>);
+
+pub(super) enum FileOperation {
+    Append(Append),
+    Resume,
+    Retire,
+}
+
+/// What a file needs next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    Nothing,
+    /// A commit of appends. With the bytes of all its queued appends.
+    Commit(u64),
+    Retirement,
+}
+
+/// A caller that waits for all earlier operations.
+pub(super) enum Barrier {
+    /// Needs nothing else.
+    Notify(Completion),
+    /// Needs a sync pass afterwards.
+    SyncPass(Completion),
+}
+
+#[derive(Default)]
+struct FileQueue {
+    operations: VecDeque<(FileOperation, Ticket)>,
+    bytes: u64,
+}
+
+/// A file that has a queue is in exactly one place: in `arrived`, or with whoever took it from there
+/// and has not called `release`.
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// By the address of the file.
+    queues: HashMap<usize, FileQueue>,
+    arrived: VecDeque<Arc<WalFile>>,
+    ticket: Ticket,
+    barriers: VecDeque<(Weak<()>, Barrier)>,
+}
+
+fn key(file: &Arc<WalFile>) -> usize {
+    Arc::as_ptr(file).addr()
+}
+
+impl Backlog {
+    /// Whether no file has a queue, and no caller waits at a barrier.
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty() && self.barriers.is_empty()
+    }
+
+    pub(super) fn has_barriers(&self) -> bool {
+        !self.barriers.is_empty()
+    }
+
+    pub(super) fn push(&mut self, file: Arc<WalFile>, operation: FileOperation) {
+        let queue = self.queues.entry(key(&file)).or_insert_with(|| {
+            self.arrived.push_back(file);
+            FileQueue::default()
+        });
+        if let FileOperation::Append(append) = &operation {
+            queue.bytes += append.data.len() as u64;
+        }
+        queue.operations.push_back((operation, self.ticket.clone()));
+    }
+
+    pub(super) fn push_barrier(&mut self, barrier: Barrier) {
+        let earlier = std::mem::take(&mut self.ticket);
+        self.barriers
+            .push_back((Arc::downgrade(&earlier.0), barrier));
+    }
+
+    /// The oldest barrier, if all operations before it are complete.
+    pub(super) fn next_passed_barrier(&mut self) -> Option<Barrier> {
+        let passed = self
+            .barriers
+            .pop_front_if(|(earlier, _)| earlier.strong_count() == 0);
+        passed.map(|(_, barrier)| barrier)
+    }
+
+    /// Takes a file that nobody has taken yet.
+    pub(super) fn next_arrival(&mut self) -> Option<Arc<WalFile>> {
+        self.arrived.pop_front()
+    }
+
+    /// Gives a file back. It arrives again if it has further operations.
+    pub(super) fn release(&mut self, file: Arc<WalFile>) {
+        if self.queue(&file).operations.is_empty() {
+            self.queues.remove(&key(&file));
+        } else {
+            self.arrived.push_back(file);
+        }
+    }
+
+    /// What a taken file needs next. Drops the appends that follow a refused one.
+    pub(super) fn need(&mut self, file: &Arc<WalFile>) -> Need {
+        let queue = self.queue(file);
+        let mut commit = file.commit.lock();
+        loop {
+            match queue.operations.front() {
+                None => return Need::Nothing,
+                Some((FileOperation::Retire, _)) => return Need::Retirement,
+                Some((FileOperation::Resume, _)) => commit.refusing = false,
+                Some((FileOperation::Append(append), _)) if commit.refusing => {
+                    queue.bytes -= append.data.len() as u64;
+                }
+                Some((FileOperation::Append(_), _)) => return Need::Commit(queue.bytes),
+            }
+            queue.operations.pop_front();
+        }
+    }
+
+    /// The bytes of all queued appends of a file.
+    pub(super) fn queued_bytes(&self, file: &Arc<WalFile>) -> u64 {
+        self.queues.get(&key(file)).map_or(0, |queue| queue.bytes)
+    }
+
+    /// Takes the next appends of a file that needs a commit, until they have at least `enough`
+    /// bytes.
+    pub(super) fn take_appends(&mut self, file: &Arc<WalFile>, enough: u64) -> FileAppends {
+        let queue = self.queue(file);
+        let Some((FileOperation::Append(first), ticket)) = queue.operations.pop_front() else {
+            unreachable!("a file that needs a commit has an append first");
+        };
+        // Barriers are passed in order, so the oldest ticket stands for the later ones.
+        let mut appends = FileAppends::new(file.clone(), first, ticket);
+        while appends.bytes < enough
+            && let Some((FileOperation::Append(append), _)) = queue
+                .operations
+                .pop_front_if(|(next, _)| matches!(next, FileOperation::Append(_)))
+        {
+            appends.push(append);
+        }
+        queue.bytes -= appends.bytes;
+        appends
+    }
+
+    /// Takes the next operation of a file that needs a retirement.
+    pub(super) fn take_retirement(&mut self, file: &Arc<WalFile>) -> Ticket {
+        match self.queue(file).operations.pop_front() {
+            Some((FileOperation::Retire, ticket)) => ticket,
+            _ => unreachable!("a file that needs a retirement has it first"),
+        }
+    }
+
+    fn queue(&mut self, file: &Arc<WalFile>) -> &mut FileQueue {
+        let queue = self.queues.get_mut(&key(file));
+        queue.expect("a file has a queue until it is released")
+    }
+}

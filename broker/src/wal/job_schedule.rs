@@ -1,0 +1,130 @@
+//! Decides when background jobs start: sync passes, further journal files, the reserve file.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::context::WalContext;
+use super::file::WalFile;
+use super::file_appends::FileAppends;
+use super::journal::ring::JournalRing;
+use super::messages::{BackgroundJob, Completion, JobResult, SyncPass, notify};
+use super::stats::add;
+use super::writeback::WritebackSchedule;
+
+pub(super) struct JobSchedule {
+    /// Files with appends since the last sync pass began.
+    dirty: Vec<Arc<WalFile>>,
+    /// Number of files in the running sync pass, if there is one.
+    syncing_files: Option<usize>,
+    sync_waiters: Vec<Completion>,
+    writebacks: WritebackSchedule,
+    /// Whether the reserve file is being created, and the journal generation of the last attempt.
+    creating_reserve_file: bool,
+    reserve_file_tried_in: u64,
+    /// The jobs to run. Their results come back as operations.
+    pub(super) due: VecDeque<BackgroundJob>,
+}
+
+impl JobSchedule {
+    pub(super) fn new() -> Self {
+        Self {
+            dirty: Vec::new(),
+            syncing_files: None,
+            sync_waiters: Vec::new(),
+            writebacks: WritebackSchedule::new(),
+            creating_reserve_file: false,
+            reserve_file_tried_in: 0,
+            due: VecDeque::new(),
+        }
+    }
+
+    /// The number of files that wait for a sync pass, or are in one.
+    pub(super) fn unsynced_files(&self) -> usize {
+        self.dirty.len() + self.syncing_files.unwrap_or(0)
+    }
+
+    pub(super) fn is_all_synced(&self) -> bool {
+        self.dirty.is_empty() && self.syncing_files.is_none()
+    }
+
+    /// Notifies a caller after the next sync pass.
+    pub(super) fn await_sync_pass(&mut self, done: Completion) {
+        self.sync_waiters.push(done);
+    }
+
+    /// Notes that a round has written to these files. They are written back in steps of
+    /// `writeback_bytes`.
+    pub(super) fn note_written(
+        &mut self,
+        context: &WalContext,
+        round: &[FileAppends],
+        writeback_bytes: u64,
+    ) {
+        for appends in round.iter().filter(|appends| !appends.is_refused()) {
+            if !std::mem::replace(&mut appends.file.commit.lock().dirty, true) {
+                self.dirty.push(appends.file.clone());
+            }
+        }
+        self.writebacks
+            .start(context, round, writeback_bytes, &mut self.due);
+    }
+
+    pub(super) fn finish(
+        &mut self,
+        context: &WalContext,
+        ring: &mut JournalRing,
+        result: JobResult,
+    ) {
+        match result {
+            JobResult::Prepared(file) => ring.prepared(file),
+            JobResult::ReserveFileCreated => self.creating_reserve_file = false,
+            JobResult::Synced(pass) => {
+                self.syncing_files = None;
+                ring.advance_spent(pass.upto);
+                add(&context.counters.sync_passes, 1);
+                pass.waiters.into_iter().for_each(notify);
+            }
+        }
+    }
+
+    /// Starts the jobs that are due. With `needs_sync_pass`, a sync pass is.
+    pub(super) fn start(
+        &mut self,
+        context: &WalContext,
+        ring: &mut JournalRing,
+        needs_sync_pass: bool,
+    ) {
+        let many_open = self.dirty.len() >= (context.options.open_files / 2).max(1);
+        let is_due =
+            needs_sync_pass || many_open || !self.sync_waiters.is_empty() || ring.needs_sync_pass();
+        if is_due && self.syncing_files.is_none() {
+            let files = std::mem::take(&mut self.dirty);
+            self.syncing_files = Some(files.len());
+            for file in &files {
+                file.commit.lock().dirty = false;
+            }
+            self.due.push_back(BackgroundJob::Sync(SyncPass {
+                files,
+                upto: ring.end(),
+                waiters: std::mem::take(&mut self.sync_waiters),
+            }));
+            self.writebacks.start_all(&mut self.due);
+        }
+        if let Some((path, bytes)) = ring.next_file_to_prepare() {
+            self.due
+                .push_back(BackgroundJob::PrepareJournalFile(path, bytes));
+        }
+        // Like a journal file, the reserve file is created once the node has enough load to need
+        // it. After a failure it is tried again in the next generation.
+        let generation = ring.end().generation;
+        if ring.is_in_use()
+            && context.reserve_file.is_missing()
+            && !self.creating_reserve_file
+            && self.reserve_file_tried_in < generation
+        {
+            self.creating_reserve_file = true;
+            self.reserve_file_tried_in = generation;
+            self.due.push_back(BackgroundJob::CreateReserveFile);
+        }
+    }
+}
