@@ -568,7 +568,7 @@ spec:
                               name:
                                 description: |-
                                   Name of the volume, of lower-case letters and digits. Its claims are called
-                                  `volume-NAME-POD`, and its data directory is `/var/lib/chronik-volumes/NAME/data`.
+                                  `volume-NAME-POD`, and its data directory is `/var/lib/chronik-volumes/NAME`.
                                 maxLength: 20
                                 minLength: 1
                                 type: string

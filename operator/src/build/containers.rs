@@ -29,7 +29,8 @@ pub(super) const ANY_IPV4: &str = "0.0.0.0";
 /// Where the data volume is mounted. The brokers' data directory is a subdirectory, because file systems
 /// create entries such as `lost+found` in their root.
 const VOLUME_PATH: &str = "/var/lib/chronik";
-/// The directory with the mount points of further volumes.
+/// The directory with the mount points of further volumes. These are data directories themselves: a broker
+/// takes an empty directory for a replaced disk, but a missing one for a failed disk, and leaves it offline.
 const ADDITIONAL_VOLUMES_PATH: &str = "/var/lib/chronik-volumes";
 const POD_INFO_PATH: &str = "/etc/chronik/pod";
 const TLS_PATH: &str = "/etc/chronik/tls";
@@ -158,7 +159,7 @@ fn data_directories(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
         return json!({ "name": "CHRONIK_DATA_DIR", "value": first });
     }
     let mut all = vec![first];
-    all.extend(others.iter().map(|it| format!("{}/data", mount_path(it))));
+    all.extend(others.iter().map(mount_path));
     json!({ "name": "CHRONIK_LOG_DIRS", "value": all.join(",") })
 }
 

@@ -92,7 +92,7 @@ pub struct Storage {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct DataVolume {
     /// Name of the volume, of lower-case letters and digits. Its claims are called
-    /// `volume-NAME-POD`, and its data directory is `/var/lib/chronik-volumes/NAME/data`.
+    /// `volume-NAME-POD`, and its data directory is `/var/lib/chronik-volumes/NAME`.
     #[schemars(length(min = 1, max = 20))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]+$')").message("The name of a volume must consist of lower-case letters and digits, such as disk2. It can't have '-', which separates it from the pod's name in the names of its claims."))]
     pub name: String,

@@ -7,7 +7,7 @@ use super::{ApiServer, change_spec, cluster, create_pods};
 use crate::names;
 
 const CLAIMS: &str = "persistentvolumeclaims";
-const TWO_DIRECTORIES: &str = "/var/lib/chronik/data,/var/lib/chronik-volumes/b/data";
+const TWO_DIRECTORIES: &str = "/var/lib/chronik/data,/var/lib/chronik-volumes/b";
 
 /// The fields of a spec whose pool has these additional volumes.
 fn volumes(names: &[&str]) -> Value {

@@ -10,7 +10,7 @@ use serde_json::json;
 const NODES: usize = 3;
 const PARTITIONS: usize = 6;
 const FIRST_DIRECTORY: &str = "/var/lib/chronik/data";
-const SECOND_DIRECTORY: &str = "/var/lib/chronik-volumes/second/data";
+const SECOND_DIRECTORY: &str = "/var/lib/chronik-volumes/second";
 /// How long a follower may take to write a segment.
 const WRITE_TIMEOUT: Duration = Duration::from_mins(1);
 
