@@ -38,7 +38,13 @@ node_ids() {
 
 client_port() { echo "$((base_port + $1 - 1))"; }
 
-is_running() { [[ -e $dir/$1/pid ]] && kill -0 "$(<"$dir/$1/pid")" 2>/dev/null; }
+# A zombie without other threads has closed its files. In a container it can take seconds until init reaps it.
+is_running() {
+  local pid status
+  [[ -e $dir/$1/pid ]] && pid=$(<"$dir/$1/pid") && kill -0 "$pid" 2>/dev/null || return
+  { read -rd '' status <"/proc/$pid/status"; } 2>/dev/null || true
+  [[ ${status:-} != *$'State:\tZ'*$'Threads:\t1\n'* ]]
+}
 
 pids() {
   local id list=
