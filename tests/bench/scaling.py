@@ -65,7 +65,7 @@ def run(*command: str | Path) -> str:
 def thread_times(pid: str) -> dict[str, tuple[str, int]]:
     """The stage of each thread and its time on a CPU in nanoseconds, by its id."""
     times = {}
-    workers_left = len(os.sched_getaffinity(int(pid)))
+    workers_left = min(len(os.sched_getaffinity(int(pid))), MAX_LOOPS)
     # Linux lists the threads in the order of their creation.
     for task in Path(f"/proc/{pid}/task").iterdir():
         try:
@@ -74,7 +74,7 @@ def thread_times(pid: str) -> dict[str, tuple[str, int]]:
             continue  # An idle thread of a pool has just ended.
         stage = next(stage for stage, pattern in THREADS.items() if re.match(pattern, name))
         if stage == LINK:
-            # The runtime's workers, one for each core, are followed by its threads for blocking work, of the same name.
+            # The runtime's workers, as many as event loops, precede its threads for blocking work, of the same name.
             stage = LINK if workers_left > 0 else REST
             workers_left -= 1
         times[task.name] = (stage, time)
