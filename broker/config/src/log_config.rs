@@ -57,6 +57,7 @@ impl BrokerConfig {
             cleaner_dedupe_bytes: pools.compaction_bytes as u64,
             cleaner_threads: (self.log_cleaner_threads as usize).clamp(1, MAX_CLEANER_THREADS),
             recovery_threads: pools.recovery_threads,
+            read_ahead_bytes: pools.read_ahead_bytes,
             is_internal_topic: topic_names::is_internal,
             cleaner_io_bytes_per_second: (limit < u64::MAX as f64).then_some(limit.max(1.0) as u64),
             producer_id_expiration_ms: self.producer_id_expiration_ms as u64,

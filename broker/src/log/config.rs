@@ -108,6 +108,8 @@ pub struct LogManagerOptions {
     pub cleaner_threads: usize,
     /// The number of threads that open the logs at the start, at least 1.
     pub recovery_threads: usize,
+    /// The most that is read ahead of all sequential readers together.
+    pub read_ahead_bytes: u64,
     /// Tells the topics that are compacted by a thread of their own.
     pub is_internal_topic: fn(&str) -> bool,
     /// `log.cleaner.io.max.bytes.per.second`; `None` is unlimited.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chronik_base::ids::Offset;
-use chronik_base::io::memory::memory_limit_bytes;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -17,10 +16,6 @@ use tokio::sync::Semaphore;
 const STEP_BYTES: u64 = 1 << 20;
 const MIN_WINDOW_STEPS: u64 = 2;
 const MAX_WINDOW_STEPS: u64 = 8;
-/// All windows together get this, and at most a part of the memory, because pages that are evicted
-/// before their use are read twice.
-const MAX_TOTAL_BYTES: u64 = 256 << 20;
-const MEMORY_DIVISOR: u64 = 16;
 /// Number of streams that are loaded in the background at the same time.
 const MAX_LOADS: usize = 4;
 const MAX_STREAMS_PER_LOG: usize = 64;
@@ -42,22 +37,25 @@ struct WindowMemory {
     windows: u64,
 }
 
-impl Default for ReadAheadPool {
-    fn default() -> Self {
+impl ReadAheadPool {
+    /// All windows together get `limit_bytes`.
+    pub(super) fn new(limit_bytes: u64) -> Self {
         Self {
             memory: Mutex::new(WindowMemory {
                 step_bytes: STEP_BYTES,
-                limit_bytes: (memory_limit_bytes().unwrap_or(u64::MAX) / MEMORY_DIVISOR)
-                    .min(MAX_TOTAL_BYTES),
+                limit_bytes,
                 used_bytes: 0,
                 windows: 0,
             }),
             threads: Semaphore::new(MAX_LOADS),
         }
     }
-}
 
-impl ReadAheadPool {
+    /// Windows that exceed a lower limit shrink with their next read.
+    pub(super) fn set_limit(&self, limit_bytes: u64) {
+        self.memory.lock().limit_bytes = limit_bytes;
+    }
+
     pub(super) fn step_bytes(&self) -> u64 {
         self.memory.lock().step_bytes
     }

@@ -199,6 +199,9 @@ pub struct PoolSizes {
     pub follower_queue_bytes: usize,
     /// The offset maps of all compactions.
     pub compaction_bytes: usize,
+    /// What is read ahead of sequential readers. It is in the page cache, so it is not among
+    /// [`Self::bytes`]; but pages that are evicted before their use are read twice.
+    pub read_ahead_bytes: u64,
     /// Settings that were not followed, and sizes that endanger the node. For the log.
     pub warnings: Vec<String>,
 }
@@ -265,6 +268,7 @@ impl PoolSizes {
                 Some(given) => given.min(memory_bytes / 4),
                 None => (128 * MIB).min(memory_bytes / 8),
             }),
+            read_ahead_bytes: (memory_bytes / 16).min(256 * MIB),
             warnings,
         };
         sizes.warnings.extend(sizes.memory_warning());

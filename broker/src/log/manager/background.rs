@@ -46,6 +46,7 @@ impl LogManager {
     pub fn set_options(&self, options: LogManagerOptions) {
         self.context
             .set_compaction_rate(options.cleaner_io_bytes_per_second);
+        self.context.read_ahead.set_limit(options.read_ahead_bytes);
         *self.options.lock() = options;
     }
 

@@ -28,6 +28,7 @@ use super::context::{LogContext, LogCounters};
 use super::error::LogError;
 use super::files::DELETED_SUFFIX;
 use super::partition_log::{Log, LogParts, PartitionMetadataFile};
+use super::read_ahead::ReadAheadPool;
 use super::recovery::{CheckpointStatus, RecoveryMode, recover};
 use super::segment::SegmentListenerCell;
 use super::shutdown::ShutdownSignal;
@@ -127,7 +128,7 @@ impl LogManager {
             compaction_bytes_per_second: AtomicU64::default(),
             running_compactions: AtomicU64::default(),
             writes_format_4: AtomicBool::default(),
-            read_ahead: Arc::default(),
+            read_ahead: Arc::new(ReadAheadPool::new(options.read_ahead_bytes)),
         });
         context.set_compaction_rate(options.cleaner_io_bytes_per_second);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;

@@ -101,6 +101,7 @@ pub(super) fn manager_options() -> LogManagerOptions {
         cleaner_dedupe_bytes: 1 << 20,
         cleaner_threads: 1,
         recovery_threads: 8,
+        read_ahead_bytes: 64 << 20,
         is_internal_topic: crate::metadata::topic_names::is_internal,
         cleaner_io_bytes_per_second: None,
         producer_id_expiration_ms: 86_400_000,
