@@ -23,6 +23,9 @@ pub enum PlantedBug {
     WipedElectable,
     /// Compaction includes records above the high watermark.
     CompactionAboveHighWatermark,
+    /// A leader appends other records at the offsets of those that it had sent when its disk refused
+    /// them.
+    SentOffsetReused,
     /// A follower continues its log although its leader has purged tombstones or markers after its end.
     StaleReplicaResumes,
     /// Markers are sent before the record that prepares them is committed.
@@ -46,7 +49,7 @@ pub enum PlantedBug {
 }
 
 impl PlantedBug {
-    pub const OF_REPLICATION: [Self; 7] = [
+    pub const OF_REPLICATION: [Self; 8] = [
         Self::AckBeforeFlush,
         Self::NoTruncation,
         Self::CommittedIsrOnly,
@@ -54,6 +57,7 @@ impl PlantedBug {
         Self::WaiterSurvivesEpoch,
         Self::WipedElectable,
         Self::CompactionAboveHighWatermark,
+        Self::SentOffsetReused,
     ];
 
     pub const OF_COORDINATORS: [Self; 7] = [

@@ -155,6 +155,7 @@ impl TestController {
                 .iter()
                 .map(|node| (*node, epoch(node)))
                 .collect(),
+            ends_leader_epoch: false,
         };
         self.apply(Command::AlterPartition(change)).await;
     }

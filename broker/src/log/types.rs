@@ -225,6 +225,9 @@ pub trait AppendObserver: Send + Sync {
     /// All appends from this offset on were refused, because the disk is full. The next append
     /// begins here.
     fn refused(&self, from: Offset);
+    /// Whether the next append is allowed. Not if it would get the offsets of refused records of
+    /// which others have a copy.
+    fn allows_append(&self) -> bool;
 }
 
 /// Receives a log's progress. Called without any lock of the log.

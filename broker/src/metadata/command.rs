@@ -42,6 +42,8 @@ pub struct AlterPartition {
     /// The new ISR. Each member has the broker epoch that it had when it caught up. If the proposer
     /// leaves itself out, another member becomes the leader.
     pub isr: Vec<(NodeId, BrokerEpoch)>,
+    /// Whether a new leader epoch begins even if the leader stays (rule 18).
+    pub ends_leader_epoch: bool,
 }
 
 /// A setting's name and its new value. `None` removes the setting.
@@ -248,7 +250,11 @@ impl Command {
             Self::SetEndpoints {
                 awaits_addresses: true,
                 ..
-            } => ClusterVersion::OPERATIONS,
+            }
+            | Self::AlterPartition(AlterPartition {
+                ends_leader_epoch: true,
+                ..
+            }) => ClusterVersion::OPERATIONS,
             Self::SetEndpoints { .. }
             | Self::AlterAcls { .. }
             | Self::AlterScramCredentials { .. }

@@ -1,11 +1,12 @@
-//! Sends a leader's new records to its followers, as soon as they are on the leader's own disk.
+//! Sends a leader's new records to its followers, while the leader flushes them itself (rule 18).
 //!
-//! A reference to each record is kept from its append until its flush. So no follower ever has a
-//! record that its leader may still lose: if the leader's disk refuses an append, no other node has
-//! a copy of it, and its offsets can be used again within the same leader epoch.
+//! So followers may have records that the leader's disk then refuses. Logs are compared by leader
+//! epoch and offset, so no other record may get these offsets in the same epoch. The epoch is
+//! *sealed*: it accepts no more appends, and the leader asks for the next one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use chronik_base::ids::{NodeId, Offset};
@@ -16,17 +17,39 @@ use smallvec::SmallVec;
 use super::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
 use crate::log::AppendObserver;
 
+/// Whether the leaders of this node send records before their own flush. They may once the cluster
+/// version has the command that ends a sealed epoch. Until then they send what they have flushed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct EarlySend(Arc<AtomicBool>);
+
+impl EarlySend {
+    pub(super) fn enable(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn is_enabled(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// The followers that receive the new records of one leader epoch.
 pub(super) struct AppendSubscribers {
     led: LedPartition,
+    early_send: EarlySend,
     stream: Mutex<RecordStream>,
 }
 
 struct RecordStream {
     /// Records that were appended in this leader epoch and are not on disk yet.
     unflushed: VecDeque<ReplicatedBatch>,
+    /// The number of batches at the front of `unflushed` that all subscribers have received.
+    published: usize,
     /// The end of what is on disk. Subscribers have received everything below.
     flushed_end: Offset,
+    /// The end of the last batch that any subscriber has received.
+    sent_end: Offset,
+    /// Whether the disk has refused a batch that a subscriber had received.
+    is_sealed: bool,
     /// The log end at the start of the leader epoch. Followers can subscribe once everything below
     /// is on disk.
     epoch_start: Offset,
@@ -35,16 +58,36 @@ struct RecordStream {
 
 impl AppendSubscribers {
     /// Begins a leader epoch, in which nothing has been appended yet.
-    pub(super) fn new(led: LedPartition, flushed_end: Offset, log_end: Offset) -> Self {
+    pub(super) fn new(
+        led: LedPartition,
+        flushed_end: Offset,
+        log_end: Offset,
+        early_send: EarlySend,
+    ) -> Self {
         Self {
             led,
+            early_send,
             stream: Mutex::new(RecordStream {
                 unflushed: VecDeque::new(),
+                published: 0,
                 flushed_end,
+                sent_end: Offset::FIRST,
+                is_sealed: false,
                 epoch_start: log_end,
                 subscribers: SmallVec::new(),
             }),
         }
+    }
+
+    /// Whether this epoch accepts no more appends, because followers may have records that the
+    /// leader's disk has refused.
+    pub(super) fn is_sealed(&self) -> bool {
+        self.stream.lock().is_sealed
+    }
+
+    /// The end of the last batch that was sent to any follower.
+    pub(super) fn sent_end(&self) -> Offset {
+        self.stream.lock().sent_end
     }
 
     /// Whether followers can subscribe.
@@ -64,6 +107,11 @@ impl AppendSubscribers {
             return None;
         }
         stream.subscribers.retain(|(known, _)| *known != follower);
+        let stream = &mut *stream;
+        for batch in stream.unflushed.range(..stream.published) {
+            subscriber.appended(self.led, batch.clone());
+            stream.sent_end = stream.sent_end.max(batch.end);
+        }
         stream.subscribers.push((follower, subscriber));
         Some(stream.flushed_end)
     }
@@ -83,16 +131,15 @@ impl AppendSubscribers {
             .retain(|(follower, _)| replicas.contains(follower));
     }
 
-    /// Sends the records below `end`, which are on disk now. Returns whether this made it possible
-    /// for followers to subscribe.
+    /// The records below `end` are on disk now. Sends those that were not sent before. Returns
+    /// whether this made it possible for followers to subscribe.
     pub(super) fn flushed(&self, end: Offset) -> bool {
         let mut stream = self.stream.lock();
         let was_ready = stream.is_ready();
-        while let Some(batch) = stream.unflushed.pop_front_if(|batch| batch.end <= end) {
-            for (_, subscriber) in &stream.subscribers {
-                subscriber.appended(self.led, batch.clone());
-            }
-        }
+        let count = stream.unflushed.partition_point(|batch| batch.end <= end);
+        stream.publish(self.led, count);
+        stream.unflushed.drain(..count);
+        stream.published -= count;
         stream.flushed_end = stream.flushed_end.max(end);
         !was_ready && stream.is_ready()
     }
@@ -118,20 +165,43 @@ impl RecordStream {
     fn is_ready(&self) -> bool {
         self.flushed_end >= self.epoch_start
     }
+
+    /// Sends the subscribers what they lack of the first `count` unflushed batches.
+    fn publish(&mut self, led: LedPartition, count: usize) {
+        for batch in self.unflushed.range(self.published.min(count)..count) {
+            for (_, subscriber) in &self.subscribers {
+                subscriber.appended(led, batch.clone());
+                self.sent_end = batch.end;
+            }
+        }
+        self.published = self.published.max(count);
+    }
 }
 
 impl AppendObserver for AppendSubscribers {
     fn appended(&self, base: Offset, batches: Bytes) {
-        self.stream
-            .lock()
-            .unflushed
-            .extend(split_batches(base, batches));
+        let mut stream = self.stream.lock();
+        stream.unflushed.extend(split_batches(base, batches));
+        if self.early_send.is_enabled() {
+            let count = stream.unflushed.len();
+            stream.publish(self.led, count);
+        }
     }
 
     fn refused(&self, from: Offset) {
         let mut stream = self.stream.lock();
         let kept = stream.unflushed.partition_point(|batch| batch.end <= from);
         stream.unflushed.truncate(kept);
+        stream.published = stream.published.min(kept);
+        #[cfg(any(test, feature = "testing"))]
+        if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::SentOffsetReused) {
+            return;
+        }
+        stream.is_sealed |= from < stream.sent_end;
+    }
+
+    fn allows_append(&self) -> bool {
+        !self.is_sealed()
     }
 }
 
@@ -176,7 +246,14 @@ mod tests {
             partition,
             epoch: LeaderEpoch::new(1),
         };
-        AppendSubscribers::new(led, at(flushed_end), at(log_end))
+        AppendSubscribers::new(led, at(flushed_end), at(log_end), EarlySend::default())
+    }
+
+    /// The subscribers of an empty log, which get records before the leader's flush.
+    fn early_subscribers() -> (AppendSubscribers, Arc<SentRecords>) {
+        let subscribers = subscribers(0, 0);
+        subscribers.early_send.enable();
+        (subscribers, Arc::default())
     }
 
     fn at(offset: i64) -> Offset {
@@ -231,6 +308,45 @@ mod tests {
         append(&subscribers, 2, 1);
         subscribers.flushed(at(3));
         assert_eq!(sent.take(), [(0, 2), (2, 3)]);
+        assert!(subscribers.allows_append());
+    }
+
+    #[test]
+    fn rule_18_each_record_is_sent_once_before_its_flush() {
+        let (subscribers, sent) = early_subscribers();
+        append(&subscribers, 0, 2);
+        append(&subscribers, 2, 1);
+        subscribers.flushed(at(2));
+        assert_eq!(subscribers.subscribe(FOLLOWER, sent.clone()), Some(at(2)));
+        append(&subscribers, 3, 2);
+        assert_eq!(sent.take(), [(2, 3), (3, 5)]);
+        subscribers.flushed(at(5));
+        assert_eq!(sent.take(), []);
+    }
+
+    #[test]
+    fn rule_18_records_stay_in_order_when_early_sending_begins() {
+        let (subscribers, sent) = (subscribers(0, 0), Arc::new(SentRecords::default()));
+        subscribers.subscribe(FOLLOWER, sent.clone());
+        append(&subscribers, 0, 2);
+        subscribers.early_send.enable();
+        append(&subscribers, 2, 1);
+        subscribers.flushed(at(2));
+        assert_eq!(sent.take(), [(0, 2), (2, 3)]);
+    }
+
+    #[test]
+    fn rule_18_only_the_refusal_of_a_sent_record_seals_the_epoch() {
+        let (subscribers, sent) = early_subscribers();
+        append(&subscribers, 0, 2);
+        subscribers.refused(at(0));
+        assert!(subscribers.allows_append(), "there was no subscriber");
+        append(&subscribers, 0, 1);
+        subscribers.subscribe(FOLLOWER, sent.clone());
+        subscribers.unsubscribe(&*sent);
+        subscribers.refused(at(0));
+        assert_eq!(sent.take(), [(0, 1)]);
+        assert!(!subscribers.allows_append());
     }
 
     #[test]

@@ -46,7 +46,7 @@ struct Sample {
 pub(super) struct IsrInputs<'a> {
     pub(super) isr: &'a Isr,
     pub(super) log_end: Offset,
-    /// One past the last record on the leader's disk. Followers receive nothing beyond it, so they
+    /// One past the last record on the leader's disk. Followers can catch up to here only, so they
     /// are compared with this offset: if the leader's disk hangs, no follower lags.
     pub(super) flushed_end: Offset,
     pub(super) high_watermark: Offset,
@@ -140,6 +140,14 @@ impl IsrPlanner {
         self.leader_is_full = is_full;
     }
 
+    pub(super) fn is_leader_full(&self) -> bool {
+        self.leader_is_full
+    }
+
+    pub(super) fn leader(&self) -> NodeId {
+        self.leader
+    }
+
     /// Updates which followers have caught up by now.
     pub(super) fn tick(&mut self, now: Duration, inputs: IsrInputs<'_>) {
         let current = Sample {
@@ -192,6 +200,20 @@ impl IsrPlanner {
         inputs: IsrInputs<'_>,
         alive: impl Fn(NodeId) -> Option<BrokerEpoch>,
     ) -> Option<ProposedIsr> {
+        let (isr, members) = (inputs.isr, self.wanted_isr(now, inputs, alive)?);
+        let has_changed = isr
+            .replicas()
+            .any(|node| isr.is_member(node) != members.iter().any(|(member, _)| *member == node));
+        has_changed.then_some(members)
+    }
+
+    /// Like `next_proposal`, but also if the ISR stays as it is.
+    pub(super) fn wanted_isr(
+        &self,
+        now: Duration,
+        inputs: IsrInputs<'_>,
+        alive: impl Fn(NodeId) -> Option<BrokerEpoch>,
+    ) -> Option<ProposedIsr> {
         if self.proposed.is_some() {
             return None;
         }
@@ -214,10 +236,7 @@ impl IsrPlanner {
         if has_leader && self.leader_is_full && self.others_have_everything(&members, inputs) {
             members.retain(|(node, _)| *node != self.leader);
         }
-        let has_changed = isr
-            .replicas()
-            .any(|node| isr.is_member(node) != members.iter().any(|(member, _)| *member == node));
-        (has_leader && has_changed).then_some(members)
+        has_leader.then_some(members)
     }
 
     /// Whether there are other members than the leader, and each of them has all of its records.

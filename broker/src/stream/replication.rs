@@ -214,8 +214,8 @@ pub struct NotLeading;
 /// Called while the partition's locks are held: implementations must not block, nor call
 /// `LeaderReplicas`.
 pub trait AppendSubscriber: Send + Sync {
-    /// A batch was appended and is on the leader's disk. Batches come in offset order, without
-    /// gaps, until `LeaderReplicas::unsubscribe` or the end of the leader epoch.
+    /// A batch was appended. It may not be on the leader's disk yet. Batches come in offset order,
+    /// without gaps, until `LeaderReplicas::unsubscribe` or the end of the leader epoch.
     fn appended(&self, led: LedPartition, batch: ReplicatedBatch);
     /// The high watermark or the log start moved.
     fn moved(&self, led: LedPartition, offsets: LeaderOffsets);
@@ -238,7 +238,8 @@ pub trait LeaderReplicas: Send + Sync + 'static {
     ) -> Result<ResumePoint, NotLeading>;
 
     /// Sends new records to `subscriber`, which replaces the follower's subscriber before. Returns
-    /// the offset of the first one. The follower has to read the records before it.
+    /// the offset of the first one. The follower has to read the records before it, and may have
+    /// some after it already.
     fn subscribe(
         &self,
         led: LedPartition,

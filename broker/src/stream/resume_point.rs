@@ -8,15 +8,16 @@ use chronik_base::ids::Offset;
 use super::replication::{FollowerState, ResumePoint};
 use crate::log::LeaderEpochCache;
 
-/// The leader's log as far as it is on disk.
+/// The leader's log. It includes the records that are not on disk yet, because followers may have
+/// them, and have acknowledged them (rule 18).
 #[derive(Debug)]
 pub(super) struct LeaderLog {
-    /// The leader-epoch history below `flushed_end`.
+    /// The leader-epoch history below `end`.
     pub(super) epochs: LeaderEpochCache,
     /// The leader's log start, or the base offset of the batch that contains it.
     pub(super) start: Offset,
     pub(super) high_watermark: Offset,
-    pub(super) flushed_end: Offset,
+    pub(super) end: Offset,
 }
 
 /// Returns where to resume. The follower keeps its log up to the end of the newest epoch that both
@@ -39,7 +40,7 @@ pub(super) fn resume_point(
             .high_watermark
             .max(follower.log_start)
             .min(follower.flushed_end);
-        truncate_to = truncate_to.max(committed.min(leader.flushed_end));
+        truncate_to = truncate_to.max(committed.min(leader.end));
     }
     ResumePoint {
         epochs: leader.epochs.entries().to_vec(),
@@ -53,7 +54,7 @@ fn common_end(leader: &LeaderLog, follower: &FollowerState) -> Offset {
     let mut end = follower.flushed_end;
     #[cfg(any(test, feature = "testing"))]
     if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::NoTruncation) {
-        return end.min(leader.flushed_end);
+        return end.min(leader.end);
     }
     for entry in follower.epochs.iter().rev() {
         let is_shared = leader
@@ -63,7 +64,7 @@ fn common_end(leader: &LeaderLog, follower: &FollowerState) -> Offset {
             .any(|leaders| leaders.epoch == entry.epoch);
         if let Some((_, leaders_end)) = leader
             .epochs
-            .end_offset_for(entry.epoch, leader.flushed_end)
+            .end_offset_for(entry.epoch, leader.end)
             .filter(|_| is_shared)
         {
             return end.min(leaders_end);
@@ -96,7 +97,7 @@ mod tests {
             epochs,
             start,
             high_watermark: start,
-            flushed_end: end,
+            end,
         }
     }
 
@@ -235,7 +236,7 @@ mod tests {
             let leader = leader(&[(1, 10), (4, 20)], 10, 30);
             let state = FollowerState { log_start: Offset::new(log_start), ..follower(&epochs, end) };
             let resume = resume_point(&leader, &state, is_eligible);
-            prop_assert!(resume.start_at >= leader.start && resume.start_at <= leader.flushed_end);
+            prop_assert!(resume.start_at >= leader.start && resume.start_at <= leader.end);
         }
     }
 }

@@ -7,6 +7,8 @@ use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::append_subscribers::EarlySend;
+
 /// Partitions signal here, also in a commit round. The WAL senders and the ISR maintenance wait
 /// here.
 #[derive(Debug)]
@@ -14,6 +16,8 @@ pub(super) struct ReplicaSignals {
     led_partitions_version: watch::Sender<u64>,
     isr_checks: Mutex<BTreeSet<TopicPartition>>,
     isr_check_requested: Notify,
+    /// The one signal in the other direction: from the metadata to all partitions.
+    pub(super) early_send: EarlySend,
 }
 
 impl Default for ReplicaSignals {
@@ -22,6 +26,7 @@ impl Default for ReplicaSignals {
             led_partitions_version: watch::Sender::new(0),
             isr_checks: Mutex::default(),
             isr_check_requested: Notify::new(),
+            early_send: EarlySend::default(),
         }
     }
 }

@@ -33,6 +33,9 @@ pub(super) enum FaultSequence {
     /// One of the two replicas that can be elected loses its disk, and then the other one fails
     /// (rule 10).
     EligibleReplicaWiped,
+    /// A leader's disk refuses records that followers have flushed, and has space again soon. Or the
+    /// leader loses them in a crash (rule 18).
+    LeaderLosesSentRecords,
     /// The record that prepares the end of a transaction reaches one follower only. That follower
     /// takes over, and then the other one (rule commit-first).
     PrepareNotCommitted,
@@ -75,7 +78,10 @@ impl FaultSequence {
             Self::LeaderMissesIsrJoin | Self::EligibleReplicaWiped | Self::CoordinatorLosesIsr => {
                 scenario.lag_max_ms = 1_000;
             }
-            Self::PrepareNotCommitted | Self::MarkerNotCommitted | Self::ShareStateNotCommitted => {
+            Self::PrepareNotCommitted
+            | Self::MarkerNotCommitted
+            | Self::ShareStateNotCommitted
+            | Self::LeaderLosesSentRecords => {
                 scenario.lag_max_ms = 3_000;
             }
             Self::OfflineInTransaction => scenario.topics[0].replicas = 1,
@@ -109,6 +115,7 @@ impl Nemesis {
                 FaultSequence::DeposedLeaderReturns => self.deposed_leader_returns().await,
                 FaultSequence::IsolatedLeaderCompacts => self.isolated_leader_compacts().await,
                 FaultSequence::EligibleReplicaWiped => self.eligible_replica_wiped().await,
+                FaultSequence::LeaderLosesSentRecords => self.leader_loses_sent_records().await,
                 FaultSequence::PrepareNotCommitted => self.prepare_not_committed().await,
                 FaultSequence::MarkerNotCommitted => self.marker_not_committed().await,
                 FaultSequence::OfflineInTransaction => self.offline_in_transaction().await,
@@ -273,6 +280,74 @@ impl Nemesis {
         self.kill_until_fenced(leader);
         sleep(self.random_duration(1_500, 3_000)).await;
         Some(())
+    }
+
+    async fn leader_loses_sent_records(&self) -> Option<()> {
+        let cluster = &self.cluster;
+        let (id, partition) = self.fully_replicated_partition().await?;
+        let leader = partition.leader?;
+        let machine = &cluster.machines[leader.get() as usize];
+        let followers = other_replicas(&partition, leader);
+        if cluster.chance(60) {
+            // This follower lacks records, so the leader cannot hand the partition over.
+            self.cut_replication(leader, self.random_node_of(&followers));
+            sleep(self.random_duration(0, 200)).await;
+        }
+        machine.set_max_flush_us(200_000);
+        let is_behind = self
+            .wait_until_follower_is_ahead(id, leader, &followers)
+            .await;
+        machine.set_max_flush_us(cluster.env.scenario.max_flush_us);
+        is_behind?;
+        cluster
+            .env
+            .trace
+            .count("followers ahead of their leader", 1);
+        if cluster.chance(20) {
+            machine.kill(cluster.chance(50));
+            machine.restart_in(cluster.rng.below(300));
+            return Some(());
+        }
+        if let Some(controller) = self.controller().filter(|it| *it != leader)
+            && cluster.chance(30)
+        {
+            // The leader gets its next epoch late, or not at all.
+            let net = &cluster.env.net;
+            net.cut_port(leader.get(), controller.get(), METADATA_PORT);
+        }
+        for _ in 0..=cluster.rng.below(3) {
+            machine.set_free_bytes(Some(0));
+            sleep(self.random_duration(20, 250)).await;
+            machine.set_free_bytes(None);
+            sleep(self.random_duration(0, 400)).await;
+        }
+        if cluster.chance(30) {
+            self.kill_until_fenced(leader);
+        }
+        sleep(self.random_duration(0, 500)).await;
+        Some(())
+    }
+
+    /// Waits until a follower has flushed records that its leader has not.
+    async fn wait_until_follower_is_ahead(
+        &self,
+        id: TopicPartition,
+        leader: NodeId,
+        followers: &[NodeId],
+    ) -> Option<()> {
+        let flushed_end = |node: NodeId| {
+            let node = self.cluster.machines[node.get() as usize].serving_node()?;
+            Some(node.partitions.get(&id)?.offsets().flushed_end)
+        };
+        let deadline = Instant::now() + REACTION_TIMEOUT;
+        while Instant::now() < deadline {
+            let leaders_end = Some(flushed_end(leader)?);
+            if followers.iter().any(|it| flushed_end(*it) > leaders_end) {
+                return Some(());
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+        None
     }
 
     pub(super) fn random_duration(&self, min_ms: u64, max_ms: u64) -> Duration {

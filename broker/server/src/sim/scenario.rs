@@ -139,6 +139,7 @@ impl Scenario {
     pub(super) fn from_seed(seed: u64) -> Self {
         let mut scenario = Self::from_seed_v3(seed);
         scenario.draw_disk_faults(seed);
+        scenario.draw_replication_options(seed);
         scenario
     }
 
@@ -257,6 +258,23 @@ impl Scenario {
             let more = [Fault::MinInsync, Fault::DeleteRecords];
             self.faults
                 .extend(more.into_iter().filter(|_| rng.random_bool(0.3)));
+        }
+    }
+
+    /// Gives some of the runs without a fault sequence one in which leaders lose records that they
+    /// have sent.
+    fn draw_replication_options(&mut self, seed: u64) {
+        let mut rng = SmallRng::seed_from_u64(seed ^ 0xea21_75e2);
+        if self.fault_sequence.is_none() && rng.random_ratio(1, 5) {
+            let sequence = FaultSequence::LeaderLosesSentRecords;
+            self.fault_sequence = Some(sequence);
+            if rng.random_bool(0.5) {
+                self.faults.clear();
+            }
+            for topic in &mut self.topics {
+                topic.replicas = 3;
+            }
+            sequence.prepare(self, &mut rng);
         }
     }
 

@@ -232,6 +232,25 @@ fn planted_bugs_are_found() {
     }
 }
 
+#[test]
+fn rule_18_an_offset_that_is_used_twice_in_an_epoch_is_found() {
+    let sequence = Some(FaultSequence::LeaderLosesSentRecords);
+    assert_found(PlantedBug::SentOffsetReused, Scenario::from_seed, sequence);
+}
+
+#[test]
+fn rule_18_leaders_may_lose_records_that_their_followers_have() {
+    let sequence = Some(FaultSequence::LeaderLosesSentRecords);
+    let seeds = (1_000..).filter(|seed| Scenario::from_seed(*seed).fault_sequence == sequence);
+    let count = number("SEEDS").map_or(short_or_long(2, 20), |count| count as usize);
+    let ahead: u64 = seeds
+        .take(count)
+        .map(|seed| assert_holds(seed, Scenario::from_seed).counts)
+        .map(|counts| counts.get("followers ahead of their leader"))
+        .sum();
+    assert!(ahead > 0, "followers get records before the leader's flush");
+}
+
 /// Prints which seeds find each planted bug: the first `FINDINGS`, or one. `PLANT` selects one bug.
 #[test]
 #[ignore = "by hand"]

@@ -96,6 +96,9 @@ impl Log {
         }
         let mut state = self.state.lock();
         self.check_appendable(&mut state, epoch)?;
+        if state.observer().is_some_and(|it| !it.allows_append()) {
+            return Err(AppendError::DiskFull);
+        }
         if let Some(duplicate) = find_duplicate(&state, &batches, rules.origin)? {
             return Ok(duplicate);
         }

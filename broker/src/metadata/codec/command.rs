@@ -385,6 +385,7 @@ fn alter_partition_to(change: &AlterPartition) -> proto::AlterPartition {
         leader_epoch: change.leader_epoch.get(),
         partition_epoch: change.partition_epoch.get(),
         isr: change.isr.iter().map(member).collect(),
+        ends_leader_epoch: change.ends_leader_epoch,
     }
 }
 
@@ -405,6 +406,7 @@ fn alter_partition_from(message: &proto::AlterPartition) -> Result<AlterPartitio
             .iter()
             .map(member)
             .collect::<Result<_, DecodeError>>()?,
+        ends_leader_epoch: message.ends_leader_epoch,
     })
 }
 

@@ -108,6 +108,7 @@ fn of_partitions() -> Vec<Command> {
                 (NodeId::new(1), BrokerEpoch::new(100)),
                 (NodeId::new(2), BrokerEpoch::new(200)),
             ],
+            ends_leader_epoch: false,
         }),
         Command::ElectLeaders {
             kind: ElectionKind::Preferred,

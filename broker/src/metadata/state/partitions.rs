@@ -16,7 +16,8 @@ impl State {
     /// partition has changed meanwhile, and the command is refused.
     ///
     /// A leader that is not in the ISR that it proposes resigns, and another member is elected. One
-    /// that awaits addresses hands over as soon as a member has all of its own.
+    /// that awaits addresses hands over as soon as a member has all of its own. One that stays
+    /// gets a new epoch if it asks for that (rule 18).
     pub(super) fn alter_partition(&mut self, change: &AlterPartition) -> Result<Outcome, Refused> {
         self.registered(change.leader, change.leader_broker_epoch)?;
         self.update_partition(change.partition, |image, min_insync, partition| {
@@ -49,6 +50,9 @@ impl State {
             election::replace_isr(partition, isr, minimum);
             if resigns || image.awaits_addresses(change.leader) {
                 election::elect(partition, minimum, |node| image.candidate(node));
+            }
+            if change.ends_leader_epoch && partition.leader_epoch == change.leader_epoch {
+                partition.leader_epoch = partition.leader_epoch.next();
             }
             Ok(Ok(Outcome::Done))
         })?

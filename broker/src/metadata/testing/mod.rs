@@ -251,6 +251,7 @@ impl Cluster {
                 .iter()
                 .map(|&id| (NodeId::new(id), self.epoch(id)))
                 .collect(),
+            ends_leader_epoch: false,
         }
     }
 

@@ -200,6 +200,28 @@ fn settings_of_an_unknown_topic_are_refused_and_removed_ones_are_gone() {
 }
 
 #[test]
+fn rule_18_a_leader_ends_its_epoch_once_whether_it_stays_or_not() {
+    for (isr, leader) in [(&[0, 1, 2][..], 0), (&[1, 2], 1)] {
+        let mut cluster = orders(1);
+        let command = Command::AlterPartition(AlterPartition {
+            ends_leader_epoch: true,
+            ..cluster.proposal("orders", isr)
+        });
+        assert_eq!(command.since(), crate::metadata::ClusterVersion::OPERATIONS);
+        let encoded = crate::metadata::codec::encode(&command);
+        assert_eq!(
+            crate::metadata::codec::decode(encoded.into()).ok().as_ref(),
+            Some(&command)
+        );
+        assert_eq!(cluster.apply(command.clone()), Outcome::Done);
+        assert_ne!(cluster.apply(command), Outcome::Done);
+        let partition = cluster.partition("orders");
+        assert_eq!(partition.leader, Some(NodeId::new(leader)));
+        assert_eq!(partition.leader_epoch, LeaderEpoch::FIRST.next());
+    }
+}
+
+#[test]
 fn rule_8_a_lost_race_for_the_isr_is_refused() {
     let mut cluster = orders(1);
     let proposal = cluster.proposal("orders", &[0, 1]);

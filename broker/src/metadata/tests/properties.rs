@@ -67,6 +67,7 @@ fn alter_partition(image: &Image, choice: Choice) -> AlterPartition {
             .filter_map(chosen)
             .map(|node| (node, epoch(image, node, stale / 8)))
             .collect(),
+        ends_leader_epoch: false,
     }
 }
 

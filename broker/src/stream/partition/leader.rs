@@ -8,7 +8,7 @@ use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 use super::Partition;
 use super::purge_holds::advance_purge_hold;
-use super::state::ReplicaState;
+use super::state::{LeaderRole, ReplicaState};
 use crate::log::{FetchIsolation, LogReadRequest, trim_empty_batch};
 use crate::metadata::{AlterPartition, Image, Node};
 use crate::stream::append_subscribers::{AppendSubscribers, split_batches};
@@ -62,10 +62,10 @@ impl Partition {
             .take()
             .filter(|base| *base < offsets.log_start);
         let leader_log = LeaderLog {
-            epochs: self.log.epochs_below(offsets.flushed_end),
+            epochs: self.log.epochs_below(offsets.log_end),
             start: batch_at_log_start.unwrap_or(offsets.log_start),
             high_watermark,
-            flushed_end: offsets.flushed_end,
+            end: offsets.log_end,
         };
         let is_eligible = leader.isr.is_member(follower) || leader.elr.contains(&follower);
         let mut point = resume_point(&leader_log, follower_state, is_eligible);
@@ -215,11 +215,13 @@ impl Partition {
             let Ok(leader) = state.leader_for(epoch, follower) else {
                 return;
             };
-            // A follower has no more than the leader has on disk. The leader's own flush is in the
-            // log's offsets before `LogListener::flushed` reports it here. An acknowledgement that
-            // arrives in between must count in full, because the follower will not resend it.
+            // A follower has no more than it was sent, or could read from the leader's disk. It may
+            // be ahead of the leader's own flush. That must count in full, because the follower will
+            // not acknowledge it again.
             let log = self.log.offsets();
-            let end = offsets.flushed_end.min(log.flushed_end);
+            let sent_end = leader.subscribers.as_ref().map(|it| it.sent_end());
+            let most = sent_end.map_or(log.flushed_end, |sent| sent.max(log.flushed_end));
+            let end = offsets.flushed_end.min(most);
             if leader
                 .isr_planner
                 .on_follower_ack(follower, follower_epoch, end)
@@ -229,7 +231,7 @@ impl Partition {
             leader.isr.flushed(follower, end);
             let has_start_moved = leader.isr.set_log_start(follower, offsets.log_start);
             if let Some((planner, inputs)) = state.isr_planner(log.log_end, Duration::MAX)
-                && planner.may_join(follower, inputs)
+                && (planner.may_join(follower, inputs) || planner.is_leader_full())
             {
                 self.signals.request_isr_check(self.id);
             }
@@ -245,6 +247,14 @@ impl Partition {
     pub(super) fn on_disk_full(&self, state: &mut ReplicaState) {
         if let Some(leader) = state.leader_mut() {
             leader.isr_planner.set_leader_is_full(true);
+            self.signals.request_isr_check(self.id);
+        }
+    }
+
+    /// A proposal has ended and the epoch has not. If that is sealed, producers wait for the next
+    /// proposal.
+    pub(super) fn check_isr_if_sealed(&self, leader: &LeaderRole) {
+        if leader.is_sealed() {
             self.signals.request_isr_check(self.id);
         }
     }
@@ -329,8 +339,13 @@ impl Partition {
                 .map(|node| node.epoch)
         };
         let log_end = self.log.offsets().log_end;
+        let ends_leader_epoch = state.leader()?.is_sealed();
         let (planner, inputs) = state.isr_planner(log_end, lag_max)?;
-        let isr = planner.next_proposal(now, inputs, alive)?;
+        let isr = if ends_leader_epoch {
+            planner.wanted_isr(now, inputs, alive)?
+        } else {
+            planner.next_proposal(now, inputs, alive)?
+        };
         let members: Vec<NodeId> = isr.iter().map(|(node, _)| *node).collect();
         let leader = state.leader_mut()?;
         leader.isr_planner.open_proposal(leader.partition_epoch);
@@ -342,6 +357,7 @@ impl Partition {
             leader_epoch,
             partition_epoch: leader.partition_epoch,
             isr,
+            ends_leader_epoch,
         })
     }
 
@@ -375,6 +391,7 @@ impl Partition {
                 .isr_planner
                 .withdraw_proposal(proposal.partition_epoch);
             leader.isr.propose(&[]);
+            self.check_isr_if_sealed(leader);
             self.advance_leader(&mut state)
         };
         due.notify();

@@ -79,7 +79,9 @@ impl Partition {
 
 /// Moves a follower's hold to what it has acknowledged in its current session.
 pub(super) fn advance_purge_hold(purge: &mut PurgeState, leader: &LeaderRole, follower: NodeId) {
-    if let Some(end) = leader.isr.flushed_end(follower) {
+    // What the leader has not flushed itself, the follower may have to truncate again (rule 18).
+    let leaders_end = leader.isr.flushed_end(leader.isr_planner.leader());
+    if let Some(end) = leader.isr.flushed_end(follower).min(leaders_end) {
         purge.advance_hold(follower, end);
     }
 }

@@ -77,10 +77,16 @@ impl Partition {
         due: &mut DueWaiters,
     ) {
         let epoch = registration.leader_epoch;
+        let mut isr_planner = IsrPlanner::new(self.node, &registration.replicas);
         let leads_since = match self.end_role(state, due) {
             // No other node has led in between, so the log is still the same, and the waiters stay.
-            // The end of a reassignment begins such an epoch.
+            // Such an epoch follows a reassignment, or a sealed epoch.
             Role::Leader(leader) if state.epoch.is_some_and(|led| led.next() == epoch) => {
+                if leader.is_sealed() {
+                    // The disk still counts as full, and followers that lag get no more time.
+                    isr_planner = leader.isr_planner;
+                    isr_planner.commit(&registration.replicas);
+                }
                 leader.leads_since
             }
             _ => {
@@ -102,7 +108,7 @@ impl Partition {
             partition_epoch: registration.partition_epoch,
             isr,
             elr: registration.elr.clone(),
-            isr_planner: IsrPlanner::new(self.node, &registration.replicas),
+            isr_planner,
             subscribers: self.stream_appends(registration),
             batch_at_log_start: None,
         }));
@@ -127,6 +133,7 @@ impl Partition {
         leader.elr.clone_from(&registration.elr);
         leader.isr.commit(&registration.replicas, &registration.isr);
         leader.isr_planner.commit(&registration.replicas);
+        self.check_isr_if_sealed(leader);
         match &leader.subscribers {
             Some(subscribers) => subscribers.retain_replicas(&registration.replicas),
             None => leader.subscribers = self.stream_appends(registration),
@@ -172,6 +179,7 @@ impl Partition {
             led,
             offsets.flushed_end,
             offsets.log_end,
+            self.signals.early_send.clone(),
         ));
         self.log
             .set_append_observer(Some(Arc::clone(&subscribers) as _));

@@ -187,6 +187,14 @@ impl ReplicaState {
     }
 }
 
+impl LeaderRole {
+    /// Whether this epoch accepts no more appends, and has to end (rule 18).
+    pub(super) fn is_sealed(&self) -> bool {
+        let subscribers = self.subscribers.as_deref();
+        subscribers.is_some_and(AppendSubscribers::is_sealed)
+    }
+}
+
 impl StreamingSession {
     /// Acknowledges to the leader what is on this replica's disk.
     pub(super) fn acknowledge(&self, partition: TopicPartition, flushed_end: Offset) {

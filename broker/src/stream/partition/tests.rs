@@ -12,7 +12,10 @@ use crate::log::{
     AppendError, AppendOrigin, EpochEntry, FetchIsolation, LogConfig, LogListener, LogReadRequest,
     ReadError,
 };
-use crate::metadata::{Command, MetadataPlane as _, PartitionRegistration, Reassignment};
+use crate::metadata::testing::InMemoryMetadata;
+use crate::metadata::{
+    ClusterVersion, Command, MetadataPlane as _, PartitionRegistration, Reassignment,
+};
 use crate::stream::replication::{
     AckSink, FollowerOffsets, NotLeading, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
 };
@@ -387,6 +390,27 @@ impl LogListener for DelayedRefusal {
 }
 
 #[test]
+fn rule_18_the_epoch_is_sealed_before_the_partition_hears_of_the_refusal() {
+    let node = TestNode::stepped();
+    let partition = node.partition("t");
+    lead(&partition, &registration(1, &[0, 1], &[0, 1]));
+    append(&partition, Acks::Leader, 2).expect("it is accepted");
+    node.flush();
+    let sent = Arc::new(SentRecords::default());
+    partition
+        .subscribe(LeaderEpoch::new(1), NodeId::new(1), Arc::clone(&sent) as _)
+        .expect("the follower is a replica");
+    node.disk.set_capacity(Some(node.disk.used()));
+    append(&partition, Acks::Leader, 2).expect("it is accepted");
+    partition.log().set_listener(Weak::<Partition>::new());
+    node.flush();
+    node.disk.set_capacity(None);
+    assert_eq!(partition.offsets().log_end.get(), 2, "it was refused");
+    assert!(append(&partition, Acks::Leader, 1).is_err());
+    assert_eq!(sent.take(), [(2, 4)]);
+}
+
+#[test]
 fn an_acknowledgement_counts_whole_though_it_overtakes_the_word_of_the_leaders_own_flush() {
     let node = TestNode::stepped();
     let partition = node.partition("t");
@@ -437,7 +461,9 @@ fn a_follower_that_was_full_joins_though_the_leaders_disk_refuses_what_was_next(
 
 #[test]
 fn followers_are_told_of_an_append_that_overtakes_the_word_of_a_refusal() {
-    let node = TestNode::stepped();
+    // In later versions the refusal seals the epoch (rule 18).
+    let mut node = TestNode::stepped();
+    node.plane = InMemoryMetadata::at(ClusterVersion::SECURITY);
     let partition = node.partition("t");
     lead(&partition, &registration(1, &[0, 1], &[0, 1]));
     let follower = NodeId::new(1);

@@ -154,6 +154,7 @@ impl ReplicaManager {
         }
         if image.cluster_version() >= ClusterVersion::OPERATIONS {
             self.logs.write_format_4();
+            self.signals.early_send.enable();
         }
         let ImageChanges {
             replicas,

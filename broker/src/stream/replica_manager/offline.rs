@@ -78,6 +78,7 @@ impl ReplicaManager {
                 leader_epoch: registration.leader_epoch,
                 partition_epoch: registration.partition_epoch,
                 isr,
+                ends_leader_epoch: false,
             })
         };
         replicas

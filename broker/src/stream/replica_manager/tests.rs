@@ -260,6 +260,7 @@ fn what_was_taken_from_a_node_that_was_down_is_deleted_when_it_comes_back() {
         leader_epoch: registration.leader_epoch,
         partition_epoch: registration.partition_epoch,
         isr: [NODE, to].map(|node| (node, epoch(node))).to_vec(),
+        ends_leader_epoch: false,
     }));
     let partition_epoch = node
         .plane
@@ -867,6 +868,7 @@ fn a_member_that_was_fenced_in_the_image_before_stays_in_the_isr() {
         leader_epoch: registration.leader_epoch,
         partition_epoch: registration.partition_epoch,
         isr: [NODE, OTHER].map(|node| (node, epoch(node))).to_vec(),
+        ends_leader_epoch: false,
     }));
     // Its settings are read after the first topic has its new registration.
     create(8, "second", &[NODE]);

@@ -174,7 +174,10 @@ impl Link {
         subscribed_from: Option<Offset>,
     ) -> Stage {
         let records = match subscribed_from {
-            Some(from) if next >= from => self.records.0.lock().pop_front().into_iter().collect(),
+            Some(from) if next >= from => {
+                let batch = self.records.0.lock().pop_front();
+                batch.into_iter().filter(|it| it.end > next).collect()
+            }
             _ => match self.leaders.read(self.led, self.follower, next, 200) {
                 Ok(chunk) => chunk.batches,
                 Err(_) => return Stage::Ended(None),

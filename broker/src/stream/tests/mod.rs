@@ -2,6 +2,7 @@
 //! simulated, and all nodes share one metadata state. Images, flushes and links move only when the
 //! test calls for it.
 
+mod early_send;
 mod link;
 mod node;
 mod random;
@@ -21,7 +22,8 @@ use self::link::Link;
 use self::node::Member;
 use crate::metadata::testing::node;
 use crate::metadata::{
-    AlterPartition, Command, ConfigResource, Image, NewTopic, Outcome, State, snapshot,
+    AlterPartition, ClusterVersion, Command, ConfigResource, Image, NewTopic, Outcome, State,
+    snapshot,
 };
 use crate::stream::replication::LeaderReplicas;
 use crate::stream::testing::{append, value_batch};
@@ -81,7 +83,16 @@ impl Cluster {
     }
 
     pub(super) fn with_partitions(nodes: usize, min_insync: usize, partitions: usize) -> Self {
-        let mut state = State::new(Image::empty("test-cluster"));
+        Self::at_version(ClusterVersion::NEWEST, nodes, min_insync, partitions)
+    }
+
+    pub(super) fn at_version(
+        version: ClusterVersion,
+        nodes: usize,
+        min_insync: usize,
+        partitions: usize,
+    ) -> Self {
+        let mut state = State::new(Image::empty_at("test-cluster", version));
         let mut members = Vec::new();
         for id in 0..nodes {
             let index = state.index() + 1;
@@ -263,6 +274,13 @@ impl Cluster {
 
     pub(super) fn flush(&self, member: usize) {
         self.members[member].flush();
+    }
+
+    /// Makes a node's disk refuse what is not flushed. Afterwards it has space.
+    pub(super) fn refuse_unflushed(&mut self, member: usize) {
+        self.members[member].set_full(true);
+        self.flush(member);
+        self.members[member].set_full(false);
     }
 
     /// Kills the process. A power loss also takes what was not synced.

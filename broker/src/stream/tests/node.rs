@@ -62,7 +62,8 @@ impl Member {
             queue_bytes: 1 << 20,
             direct_sync_bytes: 1 << 14,
             writeback_bytes: 1 << 10,
-            deferred_bytes: 64 << 10,
+            // Deferred writes are never refused, and tests need a disk that refuses them.
+            deferred_bytes: if self.id.get() == 0 { 0 } else { 64 << 10 },
             reserve_bytes: 0,
             open_files: 16,
             durability: Durability::Fsync,

@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::Cluster;
+use crate::metadata::ClusterVersion;
 use crate::stream::Acks;
 
 struct RandomRun {
@@ -22,9 +23,15 @@ impl RandomRun {
     fn new(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let min_insync = rng.random_range(1..=2);
+        // Before version 4, leaders send records after their own flush.
+        let version = if rng.random_ratio(1, 5) {
+            ClusterVersion::SECURITY
+        } else {
+            ClusterVersion::NEWEST
+        };
         // Two partitions, so that an image may change only the other one.
         Self {
-            cluster: Cluster::with_partitions(3, min_insync, 2),
+            cluster: Cluster::at_version(version, 3, min_insync, 2),
             rng,
             may_wipe: min_insync == 2,
         }
@@ -58,7 +65,12 @@ impl RandomRun {
                 let records = self.rng.random_range(1..4);
                 self.cluster.produce_batch(member, acks, records);
             }
-            55..70 => {
+            55..57 => {
+                // A disk that is full for one round.
+                let member = self.any_member();
+                self.cluster.refuse_unflushed(member);
+            }
+            57..70 => {
                 let member = self.any_member();
                 self.cluster.flush(member);
             }

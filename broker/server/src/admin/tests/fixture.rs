@@ -242,6 +242,7 @@ impl Cluster {
                 .iter()
                 .map(|&node| (node, epoch(node)))
                 .collect(),
+            ends_leader_epoch: false,
         };
         assert_eq!(
             self.apply(Command::AlterPartition(alter)).await,

@@ -26,6 +26,8 @@ struct QueueContent {
     /// The newest of each partition.
     leader_offsets: BTreeMap<TopicPartition, (LedPartition, LeaderOffsets)>,
     overflowed: BTreeSet<TopicPartition>,
+    /// Partitions whose subscription has ended, and that may still have batches in the queue.
+    unsubscribed: BTreeSet<TopicPartition>,
     /// Bytes of the queued batches, and of those that were taken and not released yet.
     bytes: usize,
 }
@@ -79,6 +81,22 @@ impl LiveQueue {
             leader_offsets: leader_offsets.into_values().collect(),
             overflowed,
         }
+    }
+
+    /// Notes that a partition's subscription has ended.
+    pub(super) fn mark_unsubscribed(&self, partition: TopicPartition) {
+        let mut content = self.content.lock();
+        if !content.batches.is_empty() {
+            content.unsubscribed.insert(partition);
+        }
+    }
+
+    /// Drops the batches of ended subscriptions, all in one pass. Called before a new one begins: it
+    /// starts at the leader's flushed end, which may be before these batches.
+    pub(super) fn drop_unsubscribed(&self) {
+        let mut content = self.content.lock();
+        let unsubscribed = std::mem::take(&mut content.unsubscribed);
+        content.drop_records_of(&unsubscribed);
     }
 
     /// Frees the space of records that were taken, once they are sent or discarded.

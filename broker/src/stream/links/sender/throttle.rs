@@ -157,6 +157,7 @@ mod tests {
             isr: [one, two, added]
                 .map(|node| (node, broker_epoch(node)))
                 .to_vec(),
+            ends_leader_epoch: false,
         };
         state.apply(9, Command::AlterPartition(joined));
         let rates = [added, last].map(|follower| rate(&state, follower));

@@ -131,6 +131,7 @@ impl SessionManager {
         }
         if session.is_subscribed() {
             self.leaders.unsubscribe(session.led, &*self.queue);
+            self.queue.mark_unsubscribed(partition);
         }
         Some(session.led)
     }
@@ -195,6 +196,7 @@ impl SessionManager {
             return;
         };
         let (led, leaders) = (current.led, &self.leaders);
+        self.queue.drop_unsubscribed();
         let live_from = match self.lane {
             Lane::Live => leaders
                 .subscribe(led, self.follower.node, self.queue.clone())
@@ -207,7 +209,8 @@ impl SessionManager {
         };
         current.acked_end = start_at;
         self.unsent_offsets.insert(partition, leader_offsets);
-        if live_from == Some(start_at) {
+        // A follower that is ahead of the leader's flush skips the first batches of the queue.
+        if live_from.is_some_and(|live_from| live_from <= start_at) {
             current.phase = SessionPhase::Streaming { position: start_at };
         } else {
             current.phase = SessionPhase::ReadingLog(ReadProgress {
