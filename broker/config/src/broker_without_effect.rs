@@ -79,7 +79,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     String "metrics.recording.level", Some("INFO"), Any, ReadOnly;
     Long "metrics.sample.window.ms", Some("30000"), AtLeast(1), ReadOnly;
     Int "num.replica.alter.log.dirs.threads", None, Any, ReadOnly;
-    Int "num.replica.fetchers", Some("1"), AtLeast(1), ClusterWide;
     Int "offsets.load.buffer.size", Some("5242880"), AtLeast(1), ReadOnly;
     Int "offsets.topic.compression.codec", Some("0"), Any, ReadOnly;
     Class "principal.builder.class", Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"), Any, PerBroker;

@@ -28,6 +28,7 @@ const FORMERLY_STATIC: [&[&str]; 4] = [
         "num.io.threads",
         "num.network.threads",
         "num.recovery.threads.per.data.dir",
+        "num.replica.fetchers",
     ],
 ];
 

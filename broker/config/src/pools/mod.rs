@@ -12,6 +12,7 @@ mod tests;
 use std::ops::RangeInclusive;
 
 use chronik_core::log::MAX_CONCURRENT_DECOMPRESSED_BYTES;
+use chronik_core::stream::links::frame::MAX_LIVE_LANES;
 
 use super::ConfigLayers;
 
@@ -36,6 +37,8 @@ const MAX_BUSY_THREADS: usize = 16;
 const BYTES_PER_BUSY_THREAD: u64 = 128 * MIB;
 /// The transaction coordinator does little work for a request, so a few threads are enough.
 const MAX_TRANSACTION_THREADS: usize = 4;
+/// A link does less for a record than a network thread, and fewer links make larger commit rounds.
+const BUSY_THREADS_PER_LINK_THREAD: usize = 4;
 
 /// The most threads for blocking work in the process. They start on demand, and each kind of
 /// frequent work has a lower limit of its own. So work that waits for a stalled disk leaves threads
@@ -53,6 +56,7 @@ const SLOW_FOLLOWERS: usize = 4;
 const NETWORK_THREADS: RangeInclusive<u64> = 1..=64;
 const IO_THREADS: RangeInclusive<u64> = 1..=128;
 const RECOVERY_THREADS: RangeInclusive<u64> = 1..=64;
+const LIVE_LANES: RangeInclusive<u64> = 1..=MAX_LIVE_LANES as u64;
 const REQUEST_BYTES: RangeInclusive<u64> = MIB..=u32::MAX as u64;
 
 /// The cores and the memory that a node may use.
@@ -128,6 +132,8 @@ pub struct PoolSettings {
     io_threads: Option<u64>,
     /// `num.recovery.threads.per.data.dir`.
     recovery_threads: Option<u64>,
+    /// `num.replica.fetchers`.
+    live_lanes: Option<u64>,
     /// `queued.max.request.bytes`.
     request_bytes: Option<u64>,
     /// `socket.request.max.bytes`.
@@ -150,6 +156,7 @@ impl PoolSettings {
                 "num.recovery.threads.per.data.dir",
                 broker.num_recovery_threads_per_data_dir.into(),
             ),
+            live_lanes: given("num.replica.fetchers", broker.num_replica_fetchers.into()),
             // In Kafka, 0 and less mean that there is no limit.
             request_bytes: given("queued.max.request.bytes", broker.queued_max_request_bytes)
                 .filter(|bytes| *bytes > 0),
@@ -170,10 +177,14 @@ pub struct PoolSizes {
     pub resources: Resources,
     /// Event loops for client connections.
     pub network_threads: usize,
-    /// Workers of the main runtime: replication, the group and share coordinators, gRPC and HTTP.
+    /// Workers of the main runtime: the group and share coordinators, gRPC and HTTP.
     pub runtime_threads: usize,
     /// Event loops for the shards of the transaction coordinator.
     pub transaction_threads: usize,
+    /// Event loops for the links to leaders and followers.
+    pub link_threads: usize,
+    /// Connections that carry new records to each follower.
+    pub live_lanes: usize,
     /// Concurrent reads for consumers that wait for the disk.
     pub disk_read_threads: usize,
     /// Concurrent long computations, such as the decompression of large batches.
@@ -223,6 +234,7 @@ impl PoolSizes {
             to_usize(used)
         };
         let busy_threads = resources.busy_threads();
+        let link_threads = (busy_threads / BUSY_THREADS_PER_LINK_THREAD).max(1);
         let scaled = |standard| to_usize(resources.scaled(standard));
         let memory_bytes = resources.sizing_bytes();
         let mut sizes = Self {
@@ -235,6 +247,13 @@ impl PoolSizes {
             ),
             runtime_threads: busy_threads,
             transaction_threads: busy_threads.min(MAX_TRANSACTION_THREADS),
+            link_threads,
+            live_lanes: size(
+                "num.replica.fetchers",
+                settings.live_lanes,
+                LIVE_LANES,
+                link_threads as u64,
+            ),
             // These threads mostly wait. Eight keep an NVMe disk busy.
             disk_read_threads: size(
                 "num.io.threads",
@@ -276,11 +295,12 @@ impl PoolSizes {
     }
 
     /// The name and the number of threads of each pool.
-    pub fn threads(&self) -> [(&'static str, usize); 8] {
+    pub fn threads(&self) -> [(&'static str, usize); 9] {
         [
             ("network", self.network_threads),
             ("runtime", self.runtime_threads),
             ("transaction", self.transaction_threads),
+            ("link", self.link_threads),
             ("disk_read", self.disk_read_threads),
             ("compute", self.compute_threads),
             ("password", self.password_threads),

@@ -81,6 +81,8 @@ pub struct Io {
     pub wal_run_mode: wal::WalRunMode,
     /// The runtimes that share the shards of the transaction coordinator. At least one.
     pub transaction_runtimes: Vec<tokio::runtime::Handle>,
+    /// The runtimes that share the links to leaders and followers. At least one.
+    pub link_runtimes: Vec<tokio::runtime::Handle>,
 }
 
 /// The reason why a node did not start or could not continue, in one line.

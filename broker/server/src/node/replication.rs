@@ -27,7 +27,7 @@ pub(super) struct ReplicationServices<'a> {
     pub(super) raft: &'a Arc<RaftNode>,
     pub(super) controller: &'a Arc<ControllerService>,
     pub(super) partitions: &'a Arc<ReplicaManager>,
-    pub(super) settings: &'a Settings,
+    pub(super) settings: &'a Arc<Settings>,
     pub(super) metrics: &'a LinkMetrics,
 }
 
@@ -49,8 +49,9 @@ impl ReplicationServices<'_> {
             images.clone(),
             self.metrics.clone(),
         );
+        let runtimes = self.io.link_runtimes.clone();
         tasks.spawn("receive records from leaders", |stop| async move {
-            receiver.serve(stop).await;
+            receiver.serve(runtimes, stop).await;
             Ok(())
         });
         let override_addresses = self
@@ -61,6 +62,7 @@ impl ReplicationServices<'_> {
             .iter()
             .map(ToString::to_string)
             .collect();
+        let settings = self.settings.clone();
         let senders = WalSenders::new(WalSenderOptions {
             local_broker,
             network: self.io.network.clone(),
@@ -69,6 +71,8 @@ impl ReplicationServices<'_> {
             override_addresses,
             live_queue_bytes: self.settings.config().pool_sizes().follower_queue_bytes,
             metrics: self.metrics.clone(),
+            live_lanes: Box::new(move |image| settings.pool_sizes(image).live_lanes),
+            runtimes: self.io.link_runtimes.clone(),
         });
         let lost_followers = senders.lost_followers();
         tasks.spawn("send records to followers", |stop| async move {

@@ -46,6 +46,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
             rng: rng.clone(),
             raft_run_mode: RaftRunMode::Task,
             transaction_runtimes: vec![tokio::runtime::Handle::current()],
+            link_runtimes: vec![tokio::runtime::Handle::current()],
             wal_run_mode: WalRunMode::Task(Arc::new(|| Duration::ZERO)),
         },
         wal: WalOptions {

@@ -147,6 +147,7 @@ struct Server {
     /// Serve health and metrics. They stop last.
     http_tasks: TaskGroup,
     transaction_threads: wal::EventLoops,
+    link_threads: wal::EventLoops,
 }
 
 impl Server {
@@ -196,6 +197,7 @@ impl Server {
         let sizes = settings.config().pool_sizes();
         let transaction_threads =
             wal::EventLoops::start("txn", sizes.transaction_threads).map_err(failed)?;
+        let link_threads = wal::EventLoops::start("links", sizes.link_threads).map_err(failed)?;
         let planes = Planes::start(PlanesOptions {
             io: Io {
                 disk,
@@ -205,6 +207,7 @@ impl Server {
                 raft_run_mode: RaftRunMode::Thread,
                 wal_run_mode: wal::WalRunMode::Threads,
                 transaction_runtimes: transaction_threads.runtimes(),
+                link_runtimes: link_threads.runtimes(),
             },
             wal: wal_options(settings.config(), files.log_files),
             raft: raft::RaftLimits::default(),
@@ -241,6 +244,7 @@ impl Server {
             kafka_tasks,
             http_tasks,
             transaction_threads,
+            link_threads,
         })
     }
 
@@ -282,6 +286,7 @@ impl Server {
         self.kafka_tasks.stop().await;
         let dir = self.planes.stop().await?;
         self.transaction_threads.stop().await;
+        self.link_threads.stop().await;
         self.http_tasks.stop().await;
         // This unlocks the data directory. All ports are free by now, so the next process can start.
         drop(dir);

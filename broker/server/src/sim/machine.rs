@@ -365,6 +365,7 @@ impl Machine {
             ("initial_voters", voters.join(",")),
             ("seeds", seeds.join(",")),
             ("replica.lag.time.max.ms", scenario.lag_max_ms.to_string()),
+            ("num.replica.fetchers", scenario.live_lanes.to_string()),
             ("min.insync.replicas", scenario.min_insync.to_string()),
             scenario.disk_faults.setting(),
             ("log.retention.check.interval.ms", "1000".to_owned()),
@@ -453,6 +454,7 @@ impl NodeProcess {
                 rng,
                 raft_run_mode: RaftRunMode::Task,
                 transaction_runtimes: vec![tokio::runtime::Handle::current()],
+                link_runtimes: vec![tokio::runtime::Handle::current()],
                 wal_run_mode: wal::WalRunMode::Task(Arc::new(flush_duration)),
             },
             wal: WalOptions {

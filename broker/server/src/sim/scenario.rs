@@ -101,6 +101,8 @@ pub(super) struct Scenario {
     pub(super) min_insync: usize,
     /// `replica.lag.time.max.ms`.
     pub(super) lag_max_ms: u64,
+    /// `num.replica.fetchers`.
+    pub(super) live_lanes: u8,
     pub(super) topics: Vec<TopicPlan>,
     pub(super) producers: u64,
     /// The number of different record keys.
@@ -186,6 +188,7 @@ impl Scenario {
             voters,
             min_insync,
             lag_max_ms: *[1_000, 3_000, 10_000].choose(&mut rng).expect("not empty"),
+            live_lanes: 1,
             topics,
             producers: rng.random_range(1..=3),
             keys: 4,
@@ -262,7 +265,7 @@ impl Scenario {
     }
 
     /// Gives some of the runs without a fault sequence one in which leaders lose records that they
-    /// have sent.
+    /// have sent. Half of all runs have several live lanes.
     fn draw_replication_options(&mut self, seed: u64) {
         let mut rng = SmallRng::seed_from_u64(seed ^ 0xea21_75e2);
         if self.fault_sequence.is_none() && rng.random_ratio(1, 5) {
@@ -276,6 +279,7 @@ impl Scenario {
             }
             sequence.prepare(self, &mut rng);
         }
+        self.live_lanes = one_of(&mut rng, [1, 1, 2, 4]);
     }
 
     /// The smallest `min.insync.replicas` that an administrator can set. It is 2 if a disk can be

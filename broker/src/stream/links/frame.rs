@@ -37,20 +37,24 @@ use crate::stream::replication::{
 /// The version of the frames in this file. A follower refuses a `Hello` of another version.
 pub const PROTOCOL_VERSION: u16 = 1;
 
-/// One of the two links from a leader to a follower.
+/// The most live lanes from a leader to one follower.
+pub const MAX_LIVE_LANES: u8 = 8;
+
+/// One of the links from a leader to a follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Carries records as they are appended.
-    Live,
+    /// Carries records as they are appended. Live lanes are numbered from 0. Nodes know the later
+    /// ones from cluster version 4 on.
+    Live(u8),
     /// Carries records that followers missed, so that a lagging partition never delays a live one.
     CatchUp,
 }
 
 impl Lane {
-    /// The lane's name in log messages and metric labels.
+    /// The lane's name in metric labels. All live lanes share it.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Live => "live",
+            Self::Live(_) => "live",
             Self::CatchUp => "catch_up",
         }
     }
@@ -58,7 +62,10 @@ impl Lane {
 
 impl fmt::Display for Lane {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+        match self {
+            Self::Live(number @ 1..) => write!(f, "live_{number}"),
+            _ => f.write_str(self.name()),
+        }
     }
 }
 

@@ -220,7 +220,7 @@ mod tests {
             cluster: cluster.to_owned(),
             from,
             to: NodeId::new(to),
-            lane: Lane::Live,
+            lane: Lane::Live(0),
         }
     }
 

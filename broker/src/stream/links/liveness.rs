@@ -1,8 +1,9 @@
 //! Heartbeats, and the detection of dead links.
 
+use std::pin::Pin;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::frame::Frame;
 use super::frame_io::FrameWriter;
@@ -63,6 +64,24 @@ impl Liveness {
     }
 }
 
+/// The timer of a link's task. Deadlines move with each frame, and setting a timer may cost a system
+/// call. So it is only set again for an earlier deadline, or after it has expired.
+pub(super) struct LinkTimer(Pin<Box<Sleep>>);
+
+impl LinkTimer {
+    pub(super) fn new(deadline: Instant) -> Self {
+        Self(Box::pin(sleep_until(deadline)))
+    }
+
+    /// Waits until `deadline`, or until an earlier call's deadline. Cancel safe.
+    pub(super) async fn wait_at_most_until(&mut self, deadline: Instant) {
+        if self.0.is_elapsed() || deadline < self.0.deadline() {
+            self.0.as_mut().reset(deadline);
+        }
+        self.0.as_mut().await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,6 +101,22 @@ mod tests {
         assert_eq!(link.deadline(), end);
         link.record_received(end);
         assert!(!link.is_timed_out(end));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timer_may_expire_early_but_never_late() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let mut timer = LinkTimer::new(at(10));
+        for (deadline, expires) in [(5, 5), (20, 20)] {
+            timer.wait_at_most_until(at(deadline)).await;
+            assert_eq!(Instant::now(), at(expires));
+        }
+        let mut timer = LinkTimer::new(at(30));
+        for expires in [30, 40] {
+            timer.wait_at_most_until(at(40)).await;
+            assert_eq!(Instant::now(), at(expires));
+        }
     }
 
     #[test]

@@ -129,6 +129,17 @@ impl LinkMetrics {
         })
     }
 
+    /// The number of established links to a follower that have the labels of this lane.
+    #[cfg(test)]
+    pub(super) fn links_up_to(&self, peer: NodeId, lane: Lane) -> i64 {
+        let labels = LinkLabels {
+            peer: peer.get(),
+            lane: lane.name(),
+            peer_is: "follower",
+        };
+        self.up.get_or_create(&labels).get()
+    }
+
     fn open_link(&self, labels: LinkLabels) -> LinkCounters {
         let up = self.up.get_or_create_owned(&labels);
         up.inc();
@@ -146,6 +157,7 @@ impl LinkMetrics {
             in_flight: self.in_flight.get_or_create_owned(&labels),
             queued_bytes: self.queued_bytes.get_or_create_owned(&labels),
             replication_bytes_out: self.replication_bytes_out.clone(),
+            reported: [0; 3],
         }
     }
 }
@@ -176,6 +188,9 @@ pub(super) struct LinkCounters {
     in_flight: Gauge,
     queued_bytes: Gauge,
     replication_bytes_out: Counter,
+    /// This link's share of `partitions`, `in_flight` and `queued_bytes`. The gauges are sums over
+    /// the live lanes to a follower.
+    reported: [i64; 3],
 }
 
 impl LinkCounters {
@@ -185,6 +200,9 @@ impl LinkCounters {
     }
 
     pub(super) fn add_session_counts(&self, counts: SessionCounts) {
+        if counts == SessionCounts::default() {
+            return;
+        }
         self.sessions.inc_by(counts.sessions);
         self.rejects.inc_by(counts.rejects);
         self.overflows.inc_by(counts.overflows);
@@ -193,10 +211,14 @@ impl LinkCounters {
         self.replication_bytes_out.inc_by(counts.batch_bytes);
     }
 
-    pub(super) fn set_gauges(&self, partitions: usize, in_flight: u64, queued_bytes: usize) {
-        self.partitions.set(partitions as i64);
-        self.in_flight.set(in_flight as i64);
-        self.queued_bytes.set(queued_bytes as i64);
+    pub(super) fn set_gauges(&mut self, partitions: usize, in_flight: u64, queued_bytes: usize) {
+        let gauges = [&self.partitions, &self.in_flight, &self.queued_bytes];
+        let values = [partitions as i64, in_flight as i64, queued_bytes as i64];
+        for ((gauge, value), reported) in gauges.into_iter().zip(values).zip(&mut self.reported) {
+            if value != *reported {
+                gauge.inc_by(value - std::mem::replace(reported, value));
+            }
+        }
     }
 }
 
@@ -217,10 +239,14 @@ mod tests {
         let metrics = LinkMetrics::default();
         let mut registry = Registry::with_prefix("chronik");
         metrics.register(&mut registry);
-        let link = metrics.link_to_follower(NodeId::new(2), Lane::Live);
+        let mut link = metrics.link_to_follower(NodeId::new(2), Lane::Live(0));
         drop(metrics.link_from_leader(NodeId::new(3), Lane::CatchUp));
         link.add_bytes(10, 20);
         link.set_gauges(1, 2, 3);
+        let mut second_lane = metrics.link_to_follower(NodeId::new(2), Lane::Live(1));
+        second_lane.set_gauges(4, 5, 6);
+        assert_eq!(link.queued_bytes.get(), 9);
+        drop(second_lane);
         for batch_bytes in [30, 40] {
             link.add_session_counts(SessionCounts {
                 batch_bytes,

@@ -5,8 +5,9 @@
 //!
 //! - A *link* is one TCP connection from a leader's node to a follower's node. It carries many
 //!   partitions.
-//! - A *lane* is the purpose of a link. Each follower has two: the live lane carries records as
-//!   they are appended, the catch-up lane carries records that the follower missed.
+//! - A *lane* is the purpose of a link. Live lanes carry records as they are appended; a follower
+//!   has one or more, and each partition belongs to one. Its catch-up lane carries records that the
+//!   follower missed.
 //! - A *session* is the replication of one partition over one link. It starts with an agreement on
 //!   the offset to continue at.
 //! - A *frame* is one message on a link.
@@ -16,7 +17,7 @@
 //! ```text
 //!  leader's node                                            follower's node
 //!
-//!  partition: append, flush
+//!  partition: append
 //!      │
 //!      ▼
 //!  LiveQueue ──► SessionManager ──► OutboundLink ══ Append ══► InboundLink ──► partition: append
@@ -27,7 +28,8 @@
 //!  the catch-up lane: the same, but with records read from the log
 //! ```
 //!
-//! 1. The leader's partition flushes a batch, and puts it into the live queue of each follower.
+//! 1. The leader's partition appends a batch, and puts it into the live queue of each follower. It
+//!    flushes the batch during the next steps.
 //! 2. The session manager of the live lane turns it into an `Append` frame for the partition's
 //!    session.
 //! 3. The follower appends the batch to its own WAL, and acknowledges it after the flush. One `Ack`
@@ -72,4 +74,4 @@ mod tests;
 pub use handshake::LocalBroker;
 pub use metrics::LinkMetrics;
 pub use receiver::WalReceiver;
-pub use sender::{WalSenderOptions, WalSenders};
+pub use sender::{LiveLaneCount, WalSenderOptions, WalSenders};

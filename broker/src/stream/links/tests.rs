@@ -1,6 +1,7 @@
 //! Tests of both ends together, over real and simulated networks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
@@ -8,6 +9,7 @@ use chronik_base::io::net::Network;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::tls::TlsNetwork;
 use chronik_base::io::net::tls::testing::Authority;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -15,23 +17,30 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
 use super::error::LinkError;
-use super::frame::{Frame, Hello, Lane};
+use super::frame::{Frame, Hello, Lane, MAX_LIVE_LANES};
 use super::frame_io::{FrameReader, FrameWriter, framed};
 use super::liveness::LINK_TIMEOUT;
 use super::testing::{
-    CLUSTER, FakeFollowers, FakeLeaders, LeaderEvent, MemoryNetwork, batch, large_batch, partition,
-    session,
+    CLUSTER, FakeFollowers, FakeLeaders, FollowerLog, LeaderEvent, MemoryNetwork, batch,
+    large_batch, partition, session,
 };
 use super::{LinkMetrics, LocalBroker, WalReceiver, WalSenderOptions, WalSenders};
 use crate::metadata::testing::node as registration;
-use crate::metadata::{Command, Image, Move, NewTopic, State};
+use crate::metadata::{ClusterVersion, Command, Image, Move, NewTopic, State};
 use crate::stream::replication::RejectReason;
+use crate::wal::EventLoops;
 
 /// Nodes 1 to 3, all of them registered.
 struct Cluster {
     network: Arc<dyn Network>,
     images: watch::Sender<Arc<Image>>,
     tasks: JoinSet<()>,
+    /// The setting of all nodes.
+    live_lanes: Arc<AtomicUsize>,
+    /// Where the links of all nodes run.
+    runtimes: Vec<Handle>,
+    /// Of the leaders.
+    metrics: LinkMetrics,
 }
 
 /// A node that follows.
@@ -50,7 +59,11 @@ struct Sender {
 
 impl Cluster {
     fn on(network: impl Network) -> Self {
-        let mut state = State::new(Image::empty(CLUSTER));
+        Self::at_version(network, ClusterVersion::NEWEST)
+    }
+
+    fn at_version(network: impl Network, version: ClusterVersion) -> Self {
+        let mut state = State::new(Image::empty_at(CLUSTER, version));
         for id in 1..=3 {
             state.apply(
                 id as u64,
@@ -65,7 +78,20 @@ impl Cluster {
             network: Arc::new(network),
             images,
             tasks: JoinSet::new(),
+            live_lanes: Arc::new(AtomicUsize::new(1)),
+            runtimes: vec![Handle::current()],
+            metrics: LinkMetrics::default(),
         }
+    }
+
+    fn set_live_lanes(&self, count: usize) {
+        self.live_lanes.store(count, Ordering::Relaxed);
+        self.images.send_modify(|_| {});
+    }
+
+    /// The number of live lanes to node 2 that are established.
+    fn live_lanes_up(&self) -> i64 {
+        self.metrics.links_up_to(NodeId::new(2), Lane::Live(0))
     }
 
     /// Starts a throttled reassignment that adds a node to a partition of node 1.
@@ -130,7 +156,8 @@ impl Cluster {
         );
         let stop = CancellationToken::new();
         let address = receiver.local_addr().to_string();
-        self.tasks.spawn(receiver.serve(stop.clone()));
+        self.tasks
+            .spawn(receiver.serve(self.runtimes.clone(), stop.clone()));
         Receiver {
             followers,
             address,
@@ -140,6 +167,7 @@ impl Cluster {
 
     fn sender(&mut self, id: i32, to: &[&Receiver]) -> Sender {
         let leaders = Arc::new(FakeLeaders::default());
+        let live_lanes = Arc::clone(&self.live_lanes);
         let senders = WalSenders::new(WalSenderOptions {
             local_broker: self.local_broker(id),
             network: Arc::clone(&self.network),
@@ -147,7 +175,9 @@ impl Cluster {
             images: self.images.subscribe(),
             override_addresses: to.iter().map(|receiver| receiver.address.clone()).collect(),
             live_queue_bytes: 32 << 20,
-            metrics: LinkMetrics::default(),
+            metrics: self.metrics.clone(),
+            live_lanes: Box::new(move |_| live_lanes.load(Ordering::Relaxed)),
+            runtimes: self.runtimes.clone(),
         });
         let lost_followers = senders.lost_followers();
         let stop = CancellationToken::new();
@@ -170,7 +200,7 @@ impl Cluster {
             cluster,
             from: self.local_broker(from).identity(),
             to: NodeId::new(to),
-            lane: Lane::Live,
+            lane: Lane::Live(0),
         }
     }
 }
@@ -225,9 +255,84 @@ async fn each_follower_has_what_the_leader_appends_and_answers_as_itself() {
         .await;
 }
 
+/// Appends one record to each of the partitions 0 to 11, and waits until they are acknowledged.
+async fn append_to_twelve(leader: &Sender, base: i64) {
+    for index in 0..12 {
+        leader.leaders.append(index, batch(base, base + 1));
+    }
+    for index in 0..12 {
+        leader.leaders.wait_until_acked(index).await;
+    }
+}
+
+#[tokio::test]
+async fn partitions_share_several_live_lanes_on_several_threads() {
+    let threads = EventLoops::start("links", 2).expect("the test's machine has threads");
+    let mut cluster = Cluster::on(RealNetwork);
+    cluster.runtimes = threads.runtimes();
+    cluster.set_live_lanes(3);
+    let two = cluster.receiver(2, "127.0.0.1:0").await;
+    let one = cluster.sender(1, &[&two]);
+    (0..12).for_each(|index| one.leaders.lead(index, &[2]));
+    for base in 0..10 {
+        append_to_twelve(&one, base).await;
+    }
+    assert_eq!(cluster.live_lanes_up(), 3);
+    let records: Vec<_> = (0..10).map(|base| batch(base, base + 1)).collect();
+    for index in 0..12 {
+        let log = two.followers.log(index);
+        assert_eq!(log.records, records);
+    }
+}
+
+#[tokio::test]
+async fn the_number_of_live_lanes_follows_the_cluster_version_and_the_setting() {
+    let mut cluster = Cluster::at_version(RealNetwork, ClusterVersion::SECURITY);
+    cluster.set_live_lanes(3);
+    let two = cluster.receiver(2, "127.0.0.1:0").await;
+    let one = cluster.sender(1, &[&two]);
+    (0..12).for_each(|index| one.leaders.lead(index, &[2]));
+    append_to_twelve(&one, 0).await;
+    assert_eq!(cluster.live_lanes_up(), 1, "an earlier release may follow");
+
+    let newest = Cluster::on(RealNetwork).images.borrow().clone();
+    cluster.images.send_replace(newest);
+    for (base, lanes) in [(1, 3), (2, 2)] {
+        cluster.set_live_lanes(lanes as usize);
+        for index in 0..12 {
+            let is_reopened = |log: &FollowerLog| log.sessions.len() as i64 > base;
+            two.followers.wait_until(index, is_reopened).await;
+        }
+        append_to_twelve(&one, base).await;
+        assert_eq!(cluster.live_lanes_up(), lanes);
+    }
+    assert!((0..12).all(|index| two.followers.log(index).end().get() == 3));
+}
+
+#[tokio::test]
+async fn a_lane_beyond_the_limit_is_refused() {
+    let mut cluster = Cluster::on(RealNetwork);
+    let two = cluster.receiver(2, "127.0.0.1:0").await;
+    for (number, is_accepted) in [(MAX_LIVE_LANES - 1, true), (MAX_LIVE_LANES, false)] {
+        let hello = Hello {
+            lane: Lane::Live(number),
+            ..cluster.hello(1, 2)
+        };
+        let answer = request(&mut cluster.dial(&two).await, Frame::Hello(hello)).await;
+        assert_eq!(matches!(answer, Ok(Frame::HelloAck(_))), is_accepted);
+    }
+}
+
 #[tokio::test]
 async fn a_follower_far_behind_catches_up_on_its_own_lane_and_returns_to_the_live_lane() {
+    for live_lanes in [1, 8] {
+        catch_up_and_return(live_lanes).await;
+    }
+}
+
+async fn catch_up_and_return(live_lanes: usize) {
     let mut cluster = Cluster::on(RealNetwork);
+    cluster.set_live_lanes(live_lanes);
     let two = cluster.receiver(2, "127.0.0.1:0").await;
     let one = cluster.sender(1, &[&two]);
     one.leaders.lead(0, &[2]);

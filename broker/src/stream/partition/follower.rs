@@ -5,11 +5,13 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
+use parking_lot::MutexGuard;
 
 use super::Partition;
 use super::high_watermark::DueWaiters;
 use super::state::StreamingSession;
 use crate::log::{AppendError, LogError};
+use crate::stream::follower_session::FollowerSession;
 use crate::stream::replication::{
     AckSink, FollowerState, LeaderOffsets, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
 };
@@ -130,6 +132,27 @@ impl Partition {
         Ok(())
     }
 
+    /// Locks the session for a frame of `id`. A newer session may hold the lock for long, while it
+    /// truncates the log. The frame is outdated then, and the links on this thread must not wait.
+    fn lock_streaming_session(
+        &self,
+        id: SessionId,
+    ) -> Result<MutexGuard<'_, FollowerSession>, RejectReason> {
+        let is_streaming = || {
+            let mut state = self.state.lock();
+            let streaming = state.follower_mut().and_then(|it| it.streaming.as_ref());
+            streaming.is_some_and(|streaming| streaming.id == id)
+        };
+        loop {
+            if let Some(session) = self.session.try_lock_for(SESSION_LOCK_TIMEOUT) {
+                return Ok(session);
+            }
+            if !is_streaming() {
+                return Err(RejectReason::Stale);
+            }
+        }
+    }
+
     /// Appends one batch of the leader.
     pub(in crate::stream) fn append_from_leader(
         &self,
@@ -137,7 +160,7 @@ impl Partition {
         batch: ReplicatedBatch,
         admission: Admission,
     ) -> Result<(), RejectReason> {
-        let mut session = self.session.lock();
+        let mut session = self.lock_streaming_session(id)?;
         let (known_leader, is_streaming) = {
             let mut state = self.state.lock();
             let is_streaming = state
@@ -184,7 +207,7 @@ impl Partition {
         id: SessionId,
         offsets: LeaderOffsets,
     ) -> Result<(), RejectReason> {
-        let session = self.session.lock();
+        let session = self.lock_streaming_session(id)?;
         let mut state = self.state.lock();
         session.next_offset(state.known_leader(), id)?;
         let mut due = DueWaiters::default();

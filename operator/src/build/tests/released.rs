@@ -78,6 +78,7 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
         "num.network.threads": "3",
         "num.partitions": "3",
         "num.recovery.threads.per.data.dir": "2",
+        "num.replica.fetchers": "2",
     });
     let became_dynamic = [
         "log.roll.jitter.ms",

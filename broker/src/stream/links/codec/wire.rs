@@ -17,8 +17,8 @@ use uuid::Uuid;
 use super::error::FrameError;
 use crate::log::EpochEntry;
 use crate::stream::links::frame::{
-    BrokerIdentity, Frame, Hello, Lane, PROTOCOL_VERSION, PartitionAck, PartitionProgress,
-    PartitionSession,
+    BrokerIdentity, Frame, Hello, Lane, MAX_LIVE_LANES, PROTOCOL_VERSION, PartitionAck,
+    PartitionProgress, PartitionSession,
 };
 use crate::stream::replication::{
     FollowerOffsets, FollowerState, LeaderOffsets, RejectReason, ReplicatedBatch, ResumePoint,
@@ -83,6 +83,8 @@ enum WireFrame {
 enum WireLane {
     Live,
     CatchUp,
+    /// A live lane after the first, with its number.
+    FurtherLive(u8),
 }
 
 #[derive(Encode, Decode)]
@@ -147,7 +149,8 @@ impl From<&Frame> for WireFrame {
                 from: hello.from.into(),
                 to: hello.to.get(),
                 lane: match hello.lane {
-                    Lane::Live => WireLane::Live,
+                    Lane::Live(0) => WireLane::Live,
+                    Lane::Live(number) => WireLane::FurtherLive(number),
                     Lane::CatchUp => WireLane::CatchUp,
                 },
             },
@@ -212,7 +215,11 @@ impl WireFrame {
                 from: from.try_into()?,
                 to: NodeId::try_from(to)?,
                 lane: match lane {
-                    WireLane::Live => Lane::Live,
+                    WireLane::Live => Lane::Live(0),
+                    WireLane::FurtherLive(number @ 1..MAX_LIVE_LANES) => Lane::Live(number),
+                    WireLane::FurtherLive(_) => {
+                        return Err(FrameError::Inconsistent("no such lane"));
+                    }
                     WireLane::CatchUp => Lane::CatchUp,
                 },
             }),

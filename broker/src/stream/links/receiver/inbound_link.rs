@@ -11,13 +11,13 @@ use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_base::io::{blocking, propagate_panic};
 use futures::FutureExt;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::pending_acks::PendingAcks;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{Frame, PartitionSession};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter};
-use crate::stream::links::liveness::{LINK_TIMEOUT, Liveness};
+use crate::stream::links::liveness::{LINK_TIMEOUT, LinkTimer, Liveness};
 use crate::stream::links::metrics::LinkCounters;
 use crate::stream::replication::{
     AckSink, FollowerReplicas, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
@@ -36,6 +36,7 @@ pub(super) struct InboundLink {
     writer: FrameWriter,
     counters: LinkCounters,
     liveness: Liveness,
+    timer: LinkTimer,
     acks: Arc<PendingAcks>,
     truncations: JoinSet<(PartitionSession, Result<(), RejectReason>)>,
     /// The batch that waits for space in the WAL. No frame is read meanwhile.
@@ -58,13 +59,15 @@ impl InboundLink {
         writer: FrameWriter,
         counters: LinkCounters,
     ) -> Self {
+        let liveness = Liveness::new(Instant::now());
         Self {
             leader,
             followers,
             reader,
             writer,
             counters,
-            liveness: Liveness::new(Instant::now()),
+            timer: LinkTimer::new(liveness.deadline()),
+            liveness,
             acks: Arc::default(),
             truncations: JoinSet::new(),
             waiting_append: None,
@@ -112,7 +115,7 @@ impl InboundLink {
                 received?;
                 self.liveness.record_received(Instant::now());
             }
-            () = sleep_until(self.liveness.deadline()) => {}
+            () = self.timer.wait_at_most_until(self.liveness.deadline()) => {}
         }
         Ok(())
     }

@@ -6,6 +6,8 @@ mod inbound_link;
 mod pending_acks;
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +17,7 @@ use chronik_base::io::net::{Connection, Listener, PeerIdentity};
 use chronik_base::io::propagate_panic;
 use inbound_link::InboundLink;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -22,15 +25,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::codec::FrameError;
 use super::error::LinkError;
-use super::frame::{Frame, Hello, Lane};
+use super::frame::{Frame, Hello, Lane, MAX_LIVE_LANES};
 use super::frame_io::{FrameReader, FrameWriter, framed};
 use super::handshake::{BrokerRegistry, HANDSHAKE_TIMEOUT, LocalBroker, PeerVerifier};
 use super::metrics::LinkMetrics;
 use crate::metadata::Image;
 use crate::stream::replication::FollowerReplicas;
 
-/// While this many connections are open, no more are accepted. Each leader has two.
-const MAX_CONNECTIONS: usize = 1_024;
+/// While this many connections are open, besides the live lanes that the registered nodes may have,
+/// no more are accepted.
+const MAX_OTHER_CONNECTIONS: usize = 1_024;
 /// The pause after a connection could not be accepted. The process may be out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -74,17 +78,25 @@ impl WalReceiver {
         self.listener.local_addr()
     }
 
-    /// Serves until `stop`, which closes all links.
-    pub async fn serve(mut self, stop: CancellationToken) {
+    /// Serves until `stop`, which closes all links. The `runtimes` get the connections in turn. There
+    /// must be at least one.
+    pub async fn serve(mut self, runtimes: Vec<Handle>, stop: CancellationToken) {
         let mut connections = JoinSet::new();
+        let mut turn = 0;
         loop {
+            let runtime = &runtimes[turn];
+            let nodes = self.context.images.borrow().nodes().count();
+            let has_room =
+                connections.len() < MAX_OTHER_CONNECTIONS + nodes * usize::from(MAX_LIVE_LANES);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 Some(ended) = connections.join_next() => drop(propagate_panic(ended)),
-                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+                accepted = accept_on(runtime, &mut *self.listener), if has_room => match accepted {
                     Ok(connection) => {
-                        connections.spawn(serve_connection(Arc::clone(&self.context), connection));
+                        let link = serve_connection(Arc::clone(&self.context), connection);
+                        connections.spawn_on(link, runtime);
+                        turn = (turn + 1) % runtimes.len();
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection from a leader");
@@ -94,6 +106,17 @@ impl WalReceiver {
             }
         }
     }
+}
+
+/// Accepts a connection whose socket `runtime` polls, so that no other thread wakes up for its bytes.
+/// Cancel safe.
+async fn accept_on(runtime: &Handle, listener: &mut dyn Listener) -> io::Result<Connection> {
+    let mut accepting = listener.accept();
+    poll_fn(|context| {
+        let _entered = runtime.enter();
+        accepting.as_mut().poll(context)
+    })
+    .await
 }
 
 async fn serve_connection(context: Arc<ReceiverContext>, connection: Connection) {
@@ -187,18 +210,21 @@ mod tests {
     fn a_new_link_replaces_the_older_one_of_its_lane() {
         let links = NewestLinks::default();
         let leader = NodeId::new(2);
-        let first = links.register(leader, Lane::Live);
+        let first = links.register(leader, Lane::Live(0));
         let catch_up = links.register(leader, Lane::CatchUp);
-        let second = links.register(leader, Lane::Live);
+        let other_live = links.register(leader, Lane::Live(1));
+        let second = links.register(leader, Lane::Live(0));
         assert!(first.is_cancelled());
         assert!(!second.is_cancelled() && !catch_up.is_cancelled());
-        links.unregister(leader, Lane::Live, &first);
-        let third = links.register(leader, Lane::Live);
+        assert!(!other_live.is_cancelled());
+        links.unregister(leader, Lane::Live(1), &other_live);
+        links.unregister(leader, Lane::Live(0), &first);
+        let third = links.register(leader, Lane::Live(0));
         assert!(
             second.is_cancelled(),
             "the end of a replaced link leaves the newer one registered"
         );
-        links.unregister(leader, Lane::Live, &third);
+        links.unregister(leader, Lane::Live(0), &third);
         links.unregister(leader, Lane::CatchUp, &catch_up);
         assert!(links.0.lock().is_empty());
     }

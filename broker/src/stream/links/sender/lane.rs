@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::SenderContext;
 use super::connect::{FollowerConnection, Unreachable};
 use super::outbound_link::OutboundLink;
+use super::routes::LaneRoutes;
 use crate::stream::links::backoff::Backoff;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::Lane;
@@ -21,7 +22,7 @@ use crate::stream::replication::LedPartition;
 pub(super) enum LaneCommand {
     /// These are all partitions that this node leads and the follower replicates.
     SetPartitions(Arc<BTreeMap<TopicPartition, LedPartition>>),
-    /// The other lane hands over a partition.
+    /// Another lane hands over a partition.
     TakeOver(LedPartition),
 }
 
@@ -32,8 +33,8 @@ pub(super) struct LaneTask {
     /// Where to look for the follower. The handshake shows which node answers.
     addresses: Arc<[String]>,
     commands: mpsc::UnboundedReceiver<LaneCommand>,
-    other_lane: mpsc::UnboundedSender<LaneCommand>,
-    /// All partitions that the follower replicates, on either lane.
+    routes: Arc<LaneRoutes>,
+    /// All partitions that the follower replicates, on any lane.
     replicated: Arc<BTreeMap<TopicPartition, LedPartition>>,
     /// The partitions on this lane.
     assigned: BTreeMap<TopicPartition, LedPartition>,
@@ -50,7 +51,7 @@ impl LaneTask {
         follower: NodeId,
         addresses: Arc<[String]>,
         commands: mpsc::UnboundedReceiver<LaneCommand>,
-        other_lane: mpsc::UnboundedSender<LaneCommand>,
+        routes: Arc<LaneRoutes>,
     ) -> Self {
         assert!(!addresses.is_empty(), "a lane has at least one address");
         Self {
@@ -59,7 +60,7 @@ impl LaneTask {
             follower,
             addresses,
             commands,
-            other_lane,
+            routes,
             replicated: Arc::default(),
             assigned: BTreeMap::new(),
             link: None,
@@ -109,10 +110,10 @@ impl LaneTask {
         }
     }
 
-    /// The live lane is always needed, for the next append. The catch-up lane is needed while it
-    /// has partitions.
+    /// The first live lane is always needed, because it notices when the follower is gone. The others
+    /// are needed while they have partitions.
     async fn wait_until_needed(&mut self) -> Result<(), LaneClosed> {
-        while self.lane == Lane::CatchUp && self.assigned.is_empty() {
+        while self.lane != Lane::Live(0) && self.assigned.is_empty() {
             let command = self.commands.recv().await.ok_or(LaneClosed)?;
             self.handle_command(command);
         }
@@ -140,7 +141,7 @@ impl LaneTask {
         }
         // If a follower can't be reached right after its connection ended, its process is probably
         // gone.
-        if was_connected && lane == Lane::Live {
+        if was_connected && lane == Lane::Live(0) {
             // Fails while the node starts or stops, when there is no receiver.
             let _ = self.context.lost_followers.send(follower);
         }
@@ -148,7 +149,8 @@ impl LaneTask {
 
     /// Drives a link. Returns an error when the link ends, and `LaneClosed` when the lane is closed.
     async fn serve(&mut self, connection: FollowerConnection) -> Result<LaneClosed, LinkError> {
-        let mut link = OutboundLink::new(Arc::clone(&self.context), self.lane, connection);
+        let (context, budget) = (Arc::clone(&self.context), Arc::clone(&self.routes.budget));
+        let mut link = OutboundLink::new(context, self.lane, connection, budget);
         for led in self.assigned.values() {
             link.open_session(*led);
         }
@@ -166,12 +168,15 @@ impl LaneTask {
         }
     }
 
-    /// Moves partitions to the other lane.
+    /// Moves partitions from a live lane to the catch-up lane, or back.
     fn hand_over(&mut self, partitions: Vec<LedPartition>) {
         for led in partitions {
             self.assigned.remove(&led.partition);
-            // Fails only while both lanes are being stopped.
-            let _ = self.other_lane.send(LaneCommand::TakeOver(led));
+            let next_lane = match self.lane {
+                Lane::Live(_) => Lane::CatchUp,
+                Lane::CatchUp => self.routes.live_lane(led.partition),
+            };
+            self.routes.send(next_lane, LaneCommand::TakeOver(led));
         }
     }
 
@@ -187,7 +192,7 @@ impl LaneTask {
         }
     }
 
-    /// Removes partitions that this node no longer leads for the follower. New ones start on the
+    /// Removes partitions that this node no longer leads for the follower. New ones start on their
     /// live lane.
     fn set_partitions(&mut self, replicated: Arc<BTreeMap<TopicPartition, LedPartition>>) {
         let previous = std::mem::replace(&mut self.replicated, Arc::clone(&replicated));
@@ -199,11 +204,11 @@ impl LaneTask {
                 link.close_session(partition);
             }
         }
-        if self.lane == Lane::Live {
-            for (partition, led) in replicated.iter() {
-                if previous.get(partition) != Some(led) {
-                    self.assign(*led);
-                }
+        for (partition, led) in replicated.iter() {
+            if self.routes.live_lane(*partition) == self.lane
+                && previous.get(partition) != Some(led)
+            {
+                self.assign(*led);
             }
         }
     }

@@ -1,6 +1,8 @@
-//! The queue between appends and the live lane to one follower.
+//! The queue between appends and a live lane to one follower.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
@@ -8,13 +10,39 @@ use tokio::sync::Notify;
 
 use crate::stream::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
 
+/// The memory that the live queues to one follower share, so that it does not grow with the number
+/// of lanes, and a single busy partition can use all of it.
+#[derive(Debug)]
+pub(super) struct QueueBudget {
+    /// Bytes of record batches. An empty queue accepts one batch beyond this.
+    limit: usize,
+    used: AtomicUsize,
+}
+
+impl QueueBudget {
+    pub(super) fn new(limit: usize) -> Arc<Self> {
+        let used = AtomicUsize::new(0);
+        Arc::new(Self { limit, used })
+    }
+
+    /// Takes bytes if they fit, or if `is_forced`.
+    fn try_take(&self, bytes: usize, is_forced: bool) -> bool {
+        let take = |used| Some(used + bytes).filter(|used| is_forced || *used <= self.limit);
+        let order = Ordering::Relaxed;
+        self.used.fetch_update(order, order, take).is_ok()
+    }
+
+    fn give_back(&self, bytes: usize) {
+        self.used.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
+
 /// Receives the records that this node appends to any partition on a live lane.
 ///
 /// Its size is limited, and appends never wait for it. When a batch does not fit, the partition
 /// overflows: its queued records are dropped, and the catch-up lane reads them from the log.
 pub(super) struct LiveQueue {
-    /// Bytes of record batches. A single larger batch fits an empty queue.
-    limit: usize,
+    budget: Arc<QueueBudget>,
     content: Mutex<QueueContent>,
     added: Notify,
 }
@@ -42,9 +70,9 @@ pub(super) struct LiveUpdates {
 }
 
 impl LiveQueue {
-    pub(super) fn new(limit: usize) -> Self {
+    pub(super) fn new(budget: Arc<QueueBudget>) -> Self {
         Self {
-            limit,
+            budget,
             content: Mutex::default(),
             added: Notify::new(),
         }
@@ -75,7 +103,7 @@ impl LiveQueue {
         let leader_offsets = std::mem::take(&mut content.leader_offsets);
         let overflowed = std::mem::take(&mut content.overflowed);
         // The next session of such a partition would see a gap before the records still queued.
-        content.drop_records_of(&overflowed);
+        content.drop_records_of(&overflowed, &self.budget);
         LiveUpdates {
             batches,
             leader_offsets: leader_offsets.into_values().collect(),
@@ -96,7 +124,7 @@ impl LiveQueue {
     pub(super) fn drop_unsubscribed(&self) {
         let mut content = self.content.lock();
         let unsubscribed = std::mem::take(&mut content.unsubscribed);
-        content.drop_records_of(&unsubscribed);
+        content.drop_records_of(&unsubscribed, &self.budget);
     }
 
     /// Frees the space of records that were taken, once they are sent or discarded.
@@ -106,6 +134,7 @@ impl LiveQueue {
             .bytes
             .checked_sub(bytes)
             .expect("only bytes that were taken are released");
+        self.budget.give_back(bytes);
     }
 
     /// Bytes of records that are queued, or taken and not released.
@@ -114,17 +143,25 @@ impl LiveQueue {
     }
 }
 
+impl Drop for LiveQueue {
+    fn drop(&mut self) {
+        self.budget.give_back(self.content.get_mut().bytes);
+    }
+}
+
 impl QueueContent {
-    fn drop_records_of(&mut self, partitions: &BTreeSet<TopicPartition>) {
+    fn drop_records_of(&mut self, partitions: &BTreeSet<TopicPartition>, budget: &QueueBudget) {
         if partitions.is_empty() {
             return;
         }
-        let bytes = &mut self.bytes;
+        let mut dropped = 0;
         self.batches.retain(|(led, batch)| {
             let kept = !partitions.contains(&led.partition);
-            *bytes -= if kept { 0 } else { batch.bytes.len() };
+            dropped += if kept { 0 } else { batch.bytes.len() };
             kept
         });
+        self.bytes -= dropped;
+        budget.give_back(dropped);
     }
 }
 
@@ -134,12 +171,11 @@ impl AppendSubscriber for LiveQueue {
         if content.overflowed.contains(&led.partition) {
             return;
         }
-        let bytes = content.bytes + batch.bytes.len();
-        if bytes > self.limit && content.bytes > 0 {
-            content.overflowed.insert(led.partition);
-        } else {
-            content.bytes = bytes;
+        if self.budget.try_take(batch.bytes.len(), content.bytes == 0) {
+            content.bytes += batch.bytes.len();
             content.batches.push_back((led, batch));
+        } else {
+            content.overflowed.insert(led.partition);
         }
         drop(content);
         self.added.notify_one();
@@ -171,7 +207,7 @@ mod tests {
 
     #[test]
     fn records_are_taken_in_order_and_only_the_newest_offsets() {
-        let queue = LiveQueue::new(1_000);
+        let queue = LiveQueue::new(QueueBudget::new(1_000));
         let offsets = |high_watermark: i64| LeaderOffsets {
             high_watermark: Offset::new(high_watermark),
             log_start: Offset::FIRST,
@@ -188,7 +224,7 @@ mod tests {
     #[test]
     fn a_partition_that_does_not_fit_overflows_and_loses_its_queued_records() {
         let size = batch(0, 1).bytes.len();
-        let queue = LiveQueue::new(2 * size);
+        let queue = LiveQueue::new(QueueBudget::new(2 * size));
         queue.appended(led_partition(0), batch(0, 1));
         queue.appended(led_partition(1), batch(0, 1));
         queue.appended(led_partition(1), batch(1, 2));
@@ -207,8 +243,34 @@ mod tests {
     }
 
     #[test]
+    fn the_queues_to_a_follower_share_their_limit() {
+        let budget = QueueBudget::new(3 * batch(0, 1).bytes.len());
+        let [one, other] = [(); 2].map(|()| LiveQueue::new(Arc::clone(&budget)));
+        for base in 0..2 {
+            one.appended(led_partition(0), batch(base, base + 1));
+            other.appended(led_partition(1), batch(base, base + 1));
+        }
+        assert_eq!(one.take(usize::MAX).overflowed.len(), 0);
+        assert_eq!(other.take(usize::MAX).overflowed.len(), 1);
+        drop((one, other));
+        assert_eq!(budget.used.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_new_subscription_finds_no_records_of_the_one_before() {
+        let queue = LiveQueue::new(QueueBudget::new(1_000));
+        queue.appended(led_partition(0), batch(1, 2));
+        queue.appended(led_partition(1), batch(4, 5));
+        queue.mark_unsubscribed(led_partition(0).partition);
+        queue.drop_unsubscribed();
+        queue.appended(led_partition(0), batch(0, 1));
+        queue.drop_unsubscribed();
+        assert_eq!(ends(&queue.take(usize::MAX)), [5, 1]);
+    }
+
+    #[test]
     fn a_single_record_larger_than_the_queue_goes_through() {
-        let queue = LiveQueue::new(1);
+        let queue = LiveQueue::new(QueueBudget::new(1));
         queue.appended(led_partition(0), batch(0, 1));
         let taken = queue.take(1);
         assert_eq!((ends(&taken), taken.overflowed.len()), (vec![1], 0));

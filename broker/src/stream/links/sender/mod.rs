@@ -1,13 +1,16 @@
 //! The leader's end of links: sends the records of the partitions that this node leads.
 //!
-//! Reading order: `lane` keeps a link established, with the help of `connect`; `outbound_link`
-//! drives the link; `session_manager` decides what to send; `session` is the state of one partition
-//! on the link; `live_queue` brings appended records to it; `throttle` slows reassignments down.
+//! Reading order: `routes` gives each partition its lane; `lane` keeps a link established, with the
+//! help of `connect`; `outbound_link` drives the link; `session_manager` decides what to send;
+//! `session` is the state of one partition on the link; `live_queue` brings appended records to it;
+//! `progress_delay` saves sends; `throttle` slows reassignments down.
 
 mod connect;
 mod lane;
 mod live_queue;
 mod outbound_link;
+mod progress_delay;
+mod routes;
 mod session;
 mod session_manager;
 #[cfg(test)]
@@ -21,21 +24,26 @@ use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_base::io::net::Network;
 use chronik_base::io::propagate_panic;
 use lane::{LaneCommand, LaneTask};
+use routes::LaneRoutes;
 use session::SessionNumbers;
 use throttle::CatchUpThrottle;
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::runtime::Handle;
+use tokio::sync::{broadcast, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::frame::Lane;
+use super::frame::{Lane, MAX_LIVE_LANES};
 use super::handshake::{BrokerRegistration, BrokerRegistry, LocalBroker};
 use super::metrics::LinkMetrics;
-use crate::metadata::Image;
+use crate::metadata::{ClusterVersion, Image};
 use crate::stream::replication::{LeaderReplicas, LedPartition};
 
 /// Reports of lost followers that are kept for a slow receiver.
 const LOST_FOLLOWERS_CAPACITY: usize = 64;
+
+/// The wanted number of live lanes to each follower, by the settings in an image.
+pub type LiveLaneCount = Box<dyn Fn(&Image) -> usize + Send + Sync>;
 
 pub struct WalSenderOptions {
     pub local_broker: LocalBroker,
@@ -45,10 +53,13 @@ pub struct WalSenderOptions {
     /// `CHRONIK_REPLICATION_FOLLOWERS`: unless empty, these addresses replace those in the metadata
     /// image. Each follower may be at any of them.
     pub override_addresses: Vec<String>,
-    /// Bytes of record batches in the live queue of each follower. A partition that does not fit
+    /// Bytes of record batches in the live queues to each follower. A partition that does not fit
     /// moves to the catch-up lane.
     pub live_queue_bytes: usize,
     pub metrics: LinkMetrics,
+    pub live_lanes: LiveLaneCount,
+    /// The runtimes of the live lanes. At least one.
+    pub runtimes: Vec<Handle>,
 }
 
 /// What all lanes of this node share.
@@ -59,6 +70,7 @@ struct SenderContext {
     images: watch::Receiver<Arc<Image>>,
     metrics: LinkMetrics,
     live_queue_bytes: usize,
+    runtimes: Vec<Handle>,
     throttle: CatchUpThrottle,
     session_numbers: Arc<SessionNumbers>,
     /// Followers that could not be reached right after their link ended. The controller probes
@@ -66,26 +78,35 @@ struct SenderContext {
     lost_followers: broadcast::Sender<NodeId>,
 }
 
-/// Sends records to all followers of this node, over two lanes to each.
+/// Sends records to all followers of this node, over several lanes to each.
 pub struct WalSenders {
     context: Arc<SenderContext>,
     override_addresses: Option<Arc<[String]>>,
+    live_lanes: LiveLaneCount,
     followers: BTreeMap<NodeId, FollowerLanes>,
     lane_tasks: JoinSet<()>,
 }
 
+/// What an image says about the lanes.
+#[derive(PartialEq, Eq)]
+struct LanePlan {
+    registry: BrokerRegistry,
+    /// The number of live lanes to each follower.
+    live_lanes: u8,
+}
+
 struct FollowerLanes {
     registration: BrokerRegistration,
+    live_lanes: u8,
     /// The partitions that this node leads and the follower replicates.
     replicated: Arc<BTreeMap<TopicPartition, LedPartition>>,
-    live: mpsc::UnboundedSender<LaneCommand>,
-    catch_up: mpsc::UnboundedSender<LaneCommand>,
-    tasks: [AbortHandle; 2],
+    routes: Arc<LaneRoutes>,
+    tasks: Vec<AbortHandle>,
 }
 
 impl Drop for FollowerLanes {
     fn drop(&mut self) {
-        // Each lane holds a command sender of the other one, so neither would end by itself.
+        // Each lane holds the command senders of all lanes, so none would end by itself.
         self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
@@ -100,6 +121,7 @@ impl WalSenders {
             images: options.images,
             metrics: options.metrics,
             live_queue_bytes: options.live_queue_bytes,
+            runtimes: options.runtimes,
             throttle: CatchUpThrottle::new(Instant::now()),
             session_numbers: Arc::default(),
             lost_followers: broadcast::Sender::new(LOST_FOLLOWERS_CAPACITY),
@@ -107,6 +129,7 @@ impl WalSenders {
         Self {
             context: Arc::new(context),
             override_addresses: (!override_addresses.is_empty()).then(|| override_addresses.into()),
+            live_lanes: options.live_lanes,
             followers: BTreeMap::new(),
             lane_tasks: JoinSet::new(),
         }
@@ -122,15 +145,16 @@ impl WalSenders {
     pub async fn run(mut self, stop: CancellationToken) {
         let mut images = self.context.images.clone();
         let mut leadership_changes = self.context.leaders.changes();
-        let mut registry = BrokerRegistry::from_image(&images.borrow_and_update());
+        let mut plan = LanePlan::new(&images.borrow_and_update(), &self.live_lanes);
         loop {
             leadership_changes.mark_unchanged();
-            self.update_lanes(&registry);
-            // Most images leave the registrations as they are.
-            let registry_changed = async {
+            self.update_lanes(&plan);
+            // Most images leave the plan as it is.
+            let live_lanes = &self.live_lanes;
+            let plan_changed = async {
                 while images.changed().await.is_ok() {
-                    let updated = BrokerRegistry::from_image(&images.borrow_and_update());
-                    if updated != registry {
+                    let updated = LanePlan::new(&images.borrow_and_update(), live_lanes);
+                    if updated != plan {
                         return updated;
                     }
                 }
@@ -140,18 +164,20 @@ impl WalSenders {
                 biased;
                 () = stop.cancelled() => return,
                 Some(ended) = self.lane_tasks.join_next() => drop(propagate_panic(ended)),
-                updated = registry_changed => registry = updated,
+                updated = plan_changed => plan = updated,
                 Ok(()) = leadership_changes.changed() => {}
             }
         }
     }
 
     /// Starts and ends lanes, and updates their partitions.
-    fn update_lanes(&mut self, registry: &BrokerRegistry) {
+    fn update_lanes(&mut self, plan: &LanePlan) {
+        let (registry, live_lanes) = (&plan.registry, plan.live_lanes);
         // A follower that registered again gets new lanes, because acknowledgements belong to a
         // registration.
-        self.followers
-            .retain(|node, lanes| registry.get(*node) == Some(&lanes.registration));
+        self.followers.retain(|node, lanes| {
+            registry.get(*node) == Some(&lanes.registration) && lanes.live_lanes == live_lanes
+        });
         let local_node = self.context.local_broker.node;
         for (node, registration) in registry.iter().filter(|(node, _)| *node != local_node) {
             let led_partitions = self.context.leaders.led_partitions_for(node).into_iter();
@@ -169,9 +195,25 @@ impl WalSenders {
             self.followers
                 .entry(node)
                 .or_insert_with(|| {
-                    FollowerLanes::start(context, tasks, node, registration.clone(), &addresses)
+                    let registration = registration.clone();
+                    FollowerLanes::start(context, tasks, node, registration, &addresses, live_lanes)
                 })
                 .set_partitions(replicated);
+        }
+    }
+}
+
+impl LanePlan {
+    fn new(image: &Image, live_lanes: &LiveLaneCount) -> Self {
+        // Nodes of earlier releases accept one live lane from each leader.
+        let most = if image.cluster_version() >= ClusterVersion::OPERATIONS {
+            MAX_LIVE_LANES
+        } else {
+            1
+        };
+        Self {
+            registry: BrokerRegistry::from_image(image),
+            live_lanes: live_lanes(image).clamp(1, usize::from(most)) as u8,
         }
     }
 }
@@ -183,30 +225,34 @@ impl FollowerLanes {
         follower: NodeId,
         registration: BrokerRegistration,
         addresses: &Arc<[String]>,
+        live_lanes: u8,
     ) -> Self {
-        let (live, live_commands) = mpsc::unbounded_channel();
-        let (catch_up, catch_up_commands) = mpsc::unbounded_channel();
-        let mut start = |lane, commands, other_lane: &mpsc::UnboundedSender<LaneCommand>| {
+        let (routes, inboxes) = LaneRoutes::new(live_lanes, context.live_queue_bytes);
+        let start = |(lane, commands)| {
             let task = LaneTask::new(
                 Arc::clone(context),
                 lane,
                 follower,
                 Arc::clone(addresses),
                 commands,
-                other_lane.clone(),
+                Arc::clone(&routes),
             );
-            tasks.spawn(task.run())
+            match lane {
+                // The lanes of a partition to all followers share a thread, which so wakes up once
+                // for an append.
+                Lane::Live(number) => {
+                    let runtimes = &context.runtimes;
+                    tasks.spawn_on(task.run(), &runtimes[usize::from(number) % runtimes.len()])
+                }
+                Lane::CatchUp => tasks.spawn(task.run()),
+            }
         };
-        let tasks = [
-            start(Lane::Live, live_commands, &catch_up),
-            start(Lane::CatchUp, catch_up_commands, &live),
-        ];
         Self {
             registration,
+            live_lanes,
             replicated: Arc::default(),
-            live,
-            catch_up,
-            tasks,
+            tasks: inboxes.into_iter().map(start).collect(),
+            routes,
         }
     }
 
@@ -215,11 +261,7 @@ impl FollowerLanes {
             return;
         }
         self.replicated = Arc::new(replicated);
-        // The catch-up lane first, because it ignores partitions from the live lane that it does
-        // not know.
-        for lane in [&self.catch_up, &self.live] {
-            // Fails if the lane panicked, which `run` propagates.
-            let _ = lane.send(LaneCommand::SetPartitions(Arc::clone(&self.replicated)));
-        }
+        let command = LaneCommand::SetPartitions(Arc::clone(&self.replicated));
+        self.routes.broadcast(&command);
     }
 }

@@ -8,17 +8,18 @@ use std::task::Poll;
 
 use chronik_base::ids::TopicPartition;
 use chronik_base::io::blocking;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::SenderContext;
 use super::connect::FollowerConnection;
-use super::live_queue::LiveQueue;
+use super::live_queue::{LiveQueue, QueueBudget};
+use super::progress_delay::ProgressDelay;
 use super::session_manager::{LogRead, READ_BYTES, SessionManager, SessionOutput};
 use super::throttle::FollowerThrottle;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{Frame, Lane};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter};
-use crate::stream::links::liveness::{LINK_TIMEOUT, Liveness};
+use crate::stream::links::liveness::{LINK_TIMEOUT, LinkTimer, Liveness};
 use crate::stream::links::metrics::LinkCounters;
 use crate::stream::replication::{LedPartition, LogChunk, NotLeading};
 
@@ -32,6 +33,8 @@ pub(super) struct OutboundLink {
     writer: FrameWriter,
     counters: LinkCounters,
     liveness: Liveness,
+    timer: LinkTimer,
+    progress_delay: ProgressDelay,
     live_queue: Arc<LiveQueue>,
     sessions: SessionManager,
     /// The read of the log that is running.
@@ -49,13 +52,14 @@ impl OutboundLink {
         context: Arc<SenderContext>,
         lane: Lane,
         connection: FollowerConnection,
+        budget: Arc<QueueBudget>,
     ) -> Self {
         let FollowerConnection {
             follower,
             reader,
             writer,
         } = connection;
-        let live_queue = Arc::new(LiveQueue::new(context.live_queue_bytes));
+        let live_queue = Arc::new(LiveQueue::new(budget));
         let sessions = SessionManager::new(
             lane,
             follower,
@@ -72,6 +76,8 @@ impl OutboundLink {
             reader,
             writer,
             liveness: Liveness::new(now),
+            timer: LinkTimer::new(now),
+            progress_delay: ProgressDelay::default(),
             live_queue,
             sessions,
             log_read: None,
@@ -112,7 +118,7 @@ impl OutboundLink {
                 self.liveness.record_sent(Instant::now());
             }
             () = self.live_queue.added(), if self.has_room_to_send() => {}
-            () = sleep_until(deadline) => {}
+            () = self.timer.wait_at_most_until(deadline) => {}
         }
         Ok(Vec::new())
     }
@@ -124,12 +130,10 @@ impl OutboundLink {
         }
         self.sessions.reopen_sessions(now, &mut output);
         if self.has_room_to_send() {
-            let updates = self.live_queue.take(MAX_UNSENT_BYTES);
-            self.sessions.handle_live_updates(updates, now, &mut output);
-            self.sessions.send_progress(&mut output);
+            self.send_live_updates(now, &mut output);
         }
         self.push_all(output.frames);
-        if self.log_read.is_none() && self.has_room_to_send() {
+        if self.log_read.is_none() && self.has_room_to_send() && self.sessions.has_reads() {
             let image = self.context.images.borrow();
             let is_throttled = now < self.throttled_until;
             let read = self.sessions.next_read(|partition| {
@@ -144,6 +148,16 @@ impl OutboundLink {
         self.liveness.keep_alive(&mut self.writer, now);
         self.update_metrics();
         Ok(output.hand_over)
+    }
+
+    fn send_live_updates(&mut self, now: Instant, output: &mut SessionOutput) {
+        let updates = self.live_queue.take(MAX_UNSENT_BYTES);
+        self.sessions.handle_live_updates(updates, now, output);
+        let is_needed = self.sessions.has_progress();
+        let is_sending = !output.frames.is_empty() || !self.writer.is_idle();
+        if self.progress_delay.is_due(is_needed, is_sending, now) {
+            self.sessions.send_progress(output);
+        }
     }
 
     fn has_room_to_send(&self) -> bool {
@@ -187,10 +201,18 @@ impl OutboundLink {
     fn next_deadline(&self) -> Instant {
         let throttle_ends = (self.log_read.is_none() && self.throttled_until > Instant::now())
             .then_some(self.throttled_until);
-        [self.sessions.next_reopen_at(), throttle_ends]
-            .into_iter()
-            .flatten()
-            .fold(self.liveness.deadline(), Instant::min)
+        let progress_is_due = self
+            .progress_delay
+            .deadline()
+            .filter(|_| self.has_room_to_send());
+        [
+            self.sessions.next_reopen_at(),
+            throttle_ends,
+            progress_is_due,
+        ]
+        .into_iter()
+        .flatten()
+        .fold(self.liveness.deadline(), Instant::min)
     }
 
     fn update_metrics(&mut self) {

@@ -30,6 +30,8 @@ fn context(leaders: Arc<FakeLeaders>) -> Arc<SenderContext> {
         override_addresses: vec![],
         live_queue_bytes: 32 << 20,
         metrics: LinkMetrics::default(),
+        live_lanes: Box::new(|_| 1),
+        runtimes: vec![Handle::current()],
     });
     senders.context
 }
@@ -47,7 +49,8 @@ async fn answers_are_read_while_there_is_always_more_to_send() {
         reader,
         writer,
     };
-    let mut link = OutboundLink::new(context(leaders.clone()), Lane::Live, connection);
+    let budget = live_queue::QueueBudget::new(1 << 20);
+    let mut link = OutboundLink::new(context(leaders.clone()), Lane::Live(0), connection, budget);
     for index in 0..10 {
         leaders.lead(index, &[2]);
         link.open_session(led_partition(index));
@@ -82,7 +85,7 @@ async fn answers_are_read_while_there_is_always_more_to_send() {
 async fn a_follower_that_is_not_reached_is_reported_with_each_address() {
     let context = context(Arc::default());
     let addresses = ["10.0.0.2:9291", "10.0.0.3:9291"].map(str::to_owned);
-    let connected = context.connect(NodeId::new(2), &addresses, Lane::Live);
+    let connected = context.connect(NodeId::new(2), &addresses, Lane::Live(0));
     let error = connected.await.err().expect("nobody listens there");
     assert_eq!(
         error.to_string(),

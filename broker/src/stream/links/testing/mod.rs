@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_base::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
 };
-pub(crate) use followers::FakeFollowers;
+pub(crate) use followers::{FakeFollowers, FollowerLog};
 pub(crate) use leaders::{FakeLeaders, LeaderEvent};
 pub(crate) use network::MemoryNetwork;
 use uuid::Uuid;

@@ -198,7 +198,7 @@ impl SessionManager {
         let (led, leaders) = (current.led, &self.leaders);
         self.queue.drop_unsubscribed();
         let live_from = match self.lane {
-            Lane::Live => leaders
+            Lane::Live(_) => leaders
                 .subscribe(led, self.follower.node, self.queue.clone())
                 .map(Some),
             Lane::CatchUp => Ok(None),

@@ -116,6 +116,11 @@ impl SessionManager {
             .push(Frame::Append(PartitionSession { partition, id }, batch));
     }
 
+    /// Whether any session reads the log.
+    pub(crate) fn has_reads(&self) -> bool {
+        !self.read_order.is_empty()
+    }
+
     /// Chooses the next read. Partitions take turns, except those for which `must_wait` is true.
     /// `handle_read` is called with the result before the next call.
     pub(crate) fn next_read(
@@ -176,7 +181,7 @@ impl SessionManager {
             self.send(partition, batch, output);
         }
         match self.lane {
-            Lane::Live => self.continue_live_session(partition, bytes, now, output),
+            Lane::Live(_) => self.continue_live_session(partition, bytes, now, output),
             Lane::CatchUp => {
                 let nearly_caught_up = is_last && bytes < NEARLY_CAUGHT_UP_BYTES;
                 self.continue_catch_up_session(partition, nearly_caught_up, now, output);
@@ -251,6 +256,11 @@ impl SessionManager {
                 }
             }
         }
+    }
+
+    /// Whether `send_progress` has something to send.
+    pub(crate) fn has_progress(&self) -> bool {
+        !self.unsent_offsets.is_empty()
     }
 
     /// Sends the high watermarks and log starts that have moved.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::stream::links::frame::PartitionProgress;
+use crate::stream::links::sender::live_queue::QueueBudget;
 use crate::stream::links::testing::{
     FakeLeaders, LeaderEvent, batch, identity, large_batch, led_partition, session,
 };
@@ -18,7 +19,7 @@ struct Leader {
 impl Leader {
     fn new(lane: Lane, queue_bytes: usize) -> Self {
         let leaders = Arc::new(FakeLeaders::default());
-        let queue = Arc::new(LiveQueue::new(queue_bytes));
+        let queue = Arc::new(LiveQueue::new(QueueBudget::new(queue_bytes)));
         let sessions = SessionManager::new(
             lane,
             identity(2, 7),
@@ -129,7 +130,7 @@ fn sent_ends(output: &SessionOutput) -> Vec<i64> {
 
 #[test]
 fn a_follower_that_has_all_records_needs_no_read() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     let output = leader.start_session(session(0, 1), 3);
     assert!(
         matches!(&output.frames[..], [Frame::Progress(_)]),
@@ -145,7 +146,7 @@ fn a_follower_that_has_all_records_needs_no_read() {
 
 #[test]
 fn records_from_the_log_and_live_batches_join_without_gap_or_overlap() {
-    let mut leader = Leader::with_records(Lane::Live, 4);
+    let mut leader = Leader::with_records(Lane::Live(0), 4);
     leader.start_session(session(0, 1), 1);
     leader.leaders.append(0, batch(4, 5));
     assert_eq!(
@@ -169,7 +170,7 @@ fn records_from_the_log_and_live_batches_join_without_gap_or_overlap() {
 
 #[test]
 fn a_partition_far_behind_moves_to_the_catch_up_lane() {
-    let mut leader = Leader::new(Lane::Live, 1 << 20);
+    let mut leader = Leader::new(Lane::Live(0), 1 << 20);
     leader.leaders.lead(0, &[2]);
     for base in 0..7 {
         leader.leaders.append(0, large_batch(base, READ_BYTES));
@@ -263,7 +264,7 @@ fn partitions_take_turns_to_read() {
 
 #[test]
 fn a_partition_that_overflows_the_live_queue_moves_to_the_catch_up_lane() {
-    let mut leader = Leader::new(Lane::Live, 10);
+    let mut leader = Leader::new(Lane::Live(0), 10);
     leader.leaders.lead(0, &[2]);
     leader.open_session(0);
     leader.start_session(session(0, 1), 0);
@@ -279,7 +280,7 @@ fn a_partition_that_overflows_the_live_queue_moves_to_the_catch_up_lane() {
 
 #[test]
 fn rule_5_acks_of_another_session_are_dropped() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     leader.start_session(session(0, 1), 3);
     leader.open_session(0);
     leader.receive_ack(session(0, 1), 3).unwrap();
@@ -290,7 +291,7 @@ fn rule_5_acks_of_another_session_are_dropped() {
 
 #[test]
 fn an_acknowledgement_of_records_that_were_never_sent_closes_the_link() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     assert!(
         matches!(
             leader.receive_ack(session(0, 1), 0),
@@ -309,7 +310,7 @@ fn an_acknowledgement_of_records_that_were_never_sent_closes_the_link() {
 
 #[test]
 fn a_rejected_session_is_reported_and_opened_again_after_a_delay() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     leader.start_session(session(0, 1), 3);
     leader.receive(Frame::RejectSession(session(0, 1), RejectReason::DiskFull));
     assert_eq!(
@@ -343,7 +344,7 @@ fn a_rejected_session_is_reported_and_opened_again_after_a_delay() {
 
 #[test]
 fn a_session_ends_with_the_leadership() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     leader.start_session(session(0, 1), 1);
     leader.leaders.resign(0);
     assert_eq!(sent_ends(&leader.read_log()), [] as [i64; 0]);
@@ -360,7 +361,7 @@ fn a_session_ends_with_the_leadership() {
 
 #[test]
 fn only_the_newest_leader_offsets_are_sent_and_only_to_a_ready_follower() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     let offsets = |high_watermark| LeaderOffsets {
         high_watermark: Offset::new(high_watermark),
         log_start: Offset::FIRST,
@@ -382,7 +383,7 @@ fn only_the_newest_leader_offsets_are_sent_and_only_to_a_ready_follower() {
 
 #[test]
 fn a_lost_link_is_reported_for_each_partition() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     leader.start_session(session(0, 1), 3);
     let leaders = leader.leaders.clone();
     drop(leader);
@@ -392,11 +393,11 @@ fn a_lost_link_is_reported_for_each_partition() {
 
 #[test]
 fn a_link_that_ends_late_leaves_the_next_one_subscribed() {
-    let mut leader = Leader::with_records(Lane::Live, 3);
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
     leader.start_session(session(0, 1), 3);
-    let queue = Arc::new(LiveQueue::new(1 << 20));
+    let queue = Arc::new(LiveQueue::new(QueueBudget::new(1 << 20)));
     let sessions = SessionManager::new(
-        Lane::Live,
+        Lane::Live(0),
         identity(2, 7),
         leader.leaders.clone(),
         Arc::default(),
@@ -413,7 +414,7 @@ fn a_link_that_ends_late_leaves_the_next_one_subscribed() {
 
 #[test]
 fn frames_that_only_leaders_send_close_the_link() {
-    let mut leader = Leader::with_records(Lane::Live, 0);
+    let mut leader = Leader::with_records(Lane::Live(0), 0);
     let frame = Frame::OpenSession(session(0, 1));
     let result = leader
         .sessions
