@@ -16,12 +16,16 @@ use tokio_util::sync::CancellationToken;
 use super::inline_commit::run_event_loop;
 
 const STACK_BYTES: usize = 1 << 20;
+/// A shared thread gets this many assignments more than the others. So a few connections all run on
+/// it, and many use all threads.
+const SHARED_HEAD_START: usize = 4;
 
 struct EventLoop {
     handle: Handle,
     /// Each assignment to this thread holds a clone, so the reference count is their number.
     assignments: Arc<()>,
-    thread: JoinHandle<()>,
+    /// `None` if the thread belongs to another group.
+    thread: Option<JoinHandle<()>>,
 }
 
 /// Counts a task as running on its thread until it is dropped.
@@ -45,9 +49,21 @@ pub struct EventLoops {
 impl EventLoops {
     /// Starts `count` threads, at least one.
     pub fn start(name: &str, count: usize) -> io::Result<Self> {
+        Self::start_sharing(name, count, None)
+    }
+
+    /// Like `start`, but the first of the threads is the event loop `shared` of another group, which
+    /// must stop later. Tasks on the same thread wake each other without a context switch, and share
+    /// their commit rounds.
+    pub fn start_sharing(name: &str, count: usize, shared: Option<Handle>) -> io::Result<Self> {
+        let shared = shared.map(|handle| EventLoop {
+            handle,
+            assignments: Arc::new(()),
+            thread: None,
+        });
         let mut loops = Self {
             name: name.to_owned(),
-            threads: Vec::new(),
+            threads: shared.into_iter().collect(),
             active: 0,
             parent: Handle::try_current().ok(),
             stop: CancellationToken::new(),
@@ -77,7 +93,7 @@ impl EventLoops {
             self.threads.push(EventLoop {
                 handle,
                 assignments: Arc::new(()),
-                thread,
+                thread: Some(thread),
             });
         }
         self.active = count;
@@ -93,7 +109,10 @@ impl EventLoops {
     pub fn least_loaded(&self) -> (&Handle, ThreadAssignment) {
         let thread = self.threads[..self.active]
             .iter()
-            .min_by_key(|thread| Arc::strong_count(&thread.assignments))
+            .min_by_key(|it| {
+                let handicap = it.thread.as_ref().map_or(0, |_| SHARED_HEAD_START);
+                Arc::strong_count(&it.assignments) + handicap
+            })
             .expect("there is at least one thread");
         (
             &thread.handle,
@@ -106,8 +125,9 @@ impl EventLoops {
     /// Stops the threads, and waits until they have ended.
     pub async fn stop(mut self) {
         self.stop.cancel();
-        for event_loop in std::mem::take(&mut self.threads) {
-            if let Err(panic) = blocking(move || event_loop.thread.join()).await {
+        let loops = std::mem::take(&mut self.threads);
+        for thread in loops.into_iter().filter_map(|it| it.thread) {
+            if let Err(panic) = blocking(move || thread.join()).await {
                 std::panic::resume_unwind(panic);
             }
         }
@@ -164,6 +184,25 @@ mod tests {
                 assert_eq!(used.expect("the task runs"), shared);
             }
         });
+    }
+
+    #[tokio::test]
+    async fn a_shared_thread_gets_the_first_assignments_and_outlives_the_group() {
+        let links = EventLoops::start("links", 1).expect("the test's machine has threads");
+        let loops = EventLoops::start_sharing("kafka", 2, links.runtimes().pop());
+        let loops = loops.expect("the test's machine has threads");
+        let mut assignments = Vec::new();
+        for (count, expected) in [(4, [4, 0]), (6, [7, 3])] {
+            assignments.extend((0..count).map(|_| loops.least_loaded().1));
+            let threads = loops.threads.iter();
+            let loads = threads.map(|thread| Arc::strong_count(&thread.assignments) - 1);
+            assert_eq!(loads.collect::<Vec<_>>(), expected);
+        }
+        let first = loops.runtimes().remove(0);
+        loops.stop().await;
+        let name = first.spawn(async { std::thread::current().name().map(str::to_owned) });
+        let name = name.await.expect("the thread still runs");
+        assert_eq!(name.as_deref(), Some("links-0"));
     }
 
     #[test]

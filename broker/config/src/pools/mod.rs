@@ -294,6 +294,12 @@ impl PoolSizes {
         sizes
     }
 
+    /// Whether the link thread of a node in a cluster is also its first network thread. A small machine
+    /// has no core for it, and would spend much of its time switching between the two.
+    pub fn shares_link_thread(&self) -> bool {
+        self.resources.busy_threads() < BUSY_THREADS_PER_LINK_THREAD
+    }
+
     /// The name and the number of threads of each pool.
     pub fn threads(&self) -> [(&'static str, usize); 9] {
         [

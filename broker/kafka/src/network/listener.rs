@@ -13,6 +13,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_config::BrokerConfig;
 use chronik_core::wal::EventLoops;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -82,6 +83,14 @@ impl Listener {
     }
 }
 
+/// The event loops that serve connections.
+pub struct NetworkThreads {
+    /// Their number, which may change.
+    pub count: watch::Receiver<usize>,
+    /// An event loop that runs already, and counts as the first of them.
+    pub shared: Option<Handle>,
+}
+
 /// A connection that was accepted and is not served yet.
 struct Accepted {
     stream: TcpStream,
@@ -100,14 +109,15 @@ pub async fn serve<H: ApiRequestHandler>(
     handler: H,
     limits: ConnectionLimits,
     quotas: Arc<ConnectionQuotas>,
-    mut threads: watch::Receiver<usize>,
+    threads: NetworkThreads,
     metrics: Arc<ListenerMetrics>,
     stop: CancellationToken,
 ) -> io::Result<()> {
+    let (mut threads, shared) = (threads.count, threads.shared);
     let thread_count = *threads.borrow_and_update();
     let mut connections = Connections {
         tasks: JoinSet::new(),
-        threads: EventLoops::start("kafka", thread_count)?,
+        threads: EventLoops::start_sharing("kafka", thread_count, shared)?,
         pending: PendingConnections::new(limits.max_pending_connections),
         held: Arc::new(Semaphore::new(MAX_HELD_CONNECTIONS)),
         quotas: Arc::clone(&quotas),

@@ -19,17 +19,19 @@ use std::io;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::connection_quotas::ConnectionQuotas;
 use self::limits::ConnectionLimits;
-use self::listener::Listener;
+use self::listener::{Listener, NetworkThreads};
 use crate::Broker;
 use crate::metrics::ListenerMetrics;
 
 /// Serves the clients of `broker` until `stop` is cancelled. Changes of the dynamic settings apply
 /// at once. `max_connections` is the number of connections for which there are file descriptors.
+/// `shared_thread` is an event loop that serves as the first network thread.
 ///
 /// The future is boxed, so that the code of connections is compiled with this crate and at its
 /// optimisation level. The body of an `async fn` is compiled in the crate that awaits it.
@@ -37,12 +39,17 @@ pub fn serve(
     listeners: Vec<Listener>,
     broker: Arc<Broker>,
     max_connections: usize,
+    shared_thread: Option<Handle>,
     metrics: Arc<ListenerMetrics>,
     stop: CancellationToken,
 ) -> BoxFuture<'static, io::Result<()>> {
     Box::pin(async move {
         let sizes = broker.settings.pool_sizes(&broker.metadata.image());
-        let (thread_count, threads) = watch::channel(sizes.network_threads);
+        let (thread_count, count) = watch::channel(sizes.network_threads);
+        let threads = NetworkThreads {
+            count,
+            shared: shared_thread,
+        };
         let limits = ConnectionLimits {
             max_descriptors: max_connections,
             max_queued_bytes: sizes.request_bytes,

@@ -292,7 +292,10 @@ impl Server {
             handler.clone(),
             limits,
             Arc::clone(&quotas),
-            tokio::sync::watch::channel(2).1,
+            listener::NetworkThreads {
+                count: tokio::sync::watch::channel(2).1,
+                shared: None,
+            },
             Arc::clone(&metrics),
             stop.clone(),
         ));

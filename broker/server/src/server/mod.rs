@@ -198,6 +198,8 @@ impl Server {
         let transaction_threads =
             wal::EventLoops::start("txn", sizes.transaction_threads).map_err(failed)?;
         let link_threads = wal::EventLoops::start("links", sizes.link_threads).map_err(failed)?;
+        let is_shared = sizes.shares_link_thread() && !settings.config().cluster.is_standalone();
+        let shared_thread = link_threads.runtimes().pop().filter(|_| is_shared);
         let planes = Planes::start(PlanesOptions {
             io: Io {
                 disk,
@@ -228,7 +230,14 @@ impl Server {
             });
         let mut kafka_tasks = TaskGroup::new();
         kafka_tasks.spawn("serve Kafka clients", |stop| {
-            serve_kafka(kafka_listeners, broker, kafka_metrics, files, stop)
+            serve_kafka(
+                kafka_listeners,
+                broker,
+                kafka_metrics,
+                files,
+                shared_thread,
+                stop,
+            )
         });
         readiness.set(BrokerState::Ready);
         Ok(Self {
@@ -341,11 +350,19 @@ async fn serve_kafka(
     broker: Arc<Broker>,
     metrics: Arc<ListenerMetrics>,
     files: system::FileBudget,
+    shared_thread: Option<tokio::runtime::Handle>,
     stop: CancellationToken,
 ) -> TaskResult {
-    chronik_kafka::serve(listeners, broker, files.connections, metrics, stop)
-        .await
-        .map_err(|error| format!("cannot start the threads for connections: {error}").into())
+    chronik_kafka::serve(
+        listeners,
+        broker,
+        files.connections,
+        shared_thread,
+        metrics,
+        stop,
+    )
+    .await
+    .map_err(|error| format!("cannot start the threads for connections: {error}").into())
 }
 
 #[cfg(test)]

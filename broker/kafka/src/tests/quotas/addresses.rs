@@ -23,7 +23,7 @@ async fn a_connection_beyond_the_quota_of_its_address_is_held_and_closed() {
     let listener = listener.unwrap();
     let (addr, stop) = (listener.local_addr(), CancellationToken::new());
     let (broker, metrics) = (Arc::clone(&test.broker), Arc::default());
-    let serving = crate::serve(vec![listener], broker, 10, metrics, stop.clone());
+    let serving = crate::serve(vec![listener], broker, 10, None, metrics, stop.clone());
     let clients = async {
         let ask_for_versions = async || {
             let stream = TcpStream::connect(addr).await.unwrap();
