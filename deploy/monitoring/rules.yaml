@@ -81,6 +81,13 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.namespace }}/{{ $labels.pod }} is full'
           description: The node rejects writes until there is free space. Enlarge the volume (in spec.pools[].storage), or shorten the retention.
+      - alert: ChronikDataDirectoryOffline
+        expr: max by (namespace, chronik_cluster, pod, path) (chronik_log_dir_offline) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The data directory {{ $labels.path }} of {{ $labels.namespace }}/{{ $labels.pod }} is offline'
+          description: Its replicas are out of sync, and the node serves from its other disks. Repair or replace the volume, and restart the pod.
       - alert: ChronikDiskStalled
         expr: max by (namespace, chronik_cluster, pod) (chronik_disk_stalled) > 0
         labels: {severity: critical}

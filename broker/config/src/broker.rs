@@ -178,9 +178,9 @@ settings! {
         log_cleanup_policy: Vec<String> = List "log.cleanup.policy", Some("delete"), OneOf(&["compact", "delete"]), ClusterWide,
             "What happens to old segments: `delete`, `compact` or both. Default of `cleanup.policy`.";
         log_dir: Vec<String> = List "log.dir", Some("/tmp/kafka-logs"), Any, ReadOnly,
-            "The data directory. The same as `data_dir`.";
+            "The same as `log.dirs`.";
         log_dirs: Option<Vec<String>> = List "log.dirs", None, Any, ReadOnly,
-            "The data directory. The same as `data_dir`. Unlike Kafka, Chronik has only one.";
+            "The data directories, one for each disk. On a new node the first one also gets the metadata. `data_dir` names a single one.";
         log_index_interval_bytes: i32 = Int "log.index.interval.bytes", Some("4096"), AtLeast(0), ClusterWide,
             "Bytes of log between two entries of the offset index.";
         log_message_timestamp_after_max_ms: i64 = Long "log.message.timestamp.after.max.ms", Some("3600000"), AtLeast(0), ClusterWide,
@@ -333,8 +333,10 @@ const QUOTAS: &[ConfigDefinition] = &[
         replication_quota::FOLLOWER_RATE,
         "Rate at which the broker receives throttled replicas, in bytes per second.",
     ),
-    // Chronik has one data directory, so there is nothing to limit.
-    quota("replica.alter.log.dirs.io.max.bytes.per.second", ""),
+    quota(
+        replication_quota::LOG_DIR_RATE,
+        "Rate at which the broker copies replicas between its data directories, in bytes per second.",
+    ),
 ];
 
 const fn quota(name: &'static str, documentation: &'static str) -> ConfigDefinition {

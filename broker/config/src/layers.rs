@@ -73,7 +73,8 @@ impl ConfigLayers {
             items.collect::<Vec<_>>().join(",")
         };
         static_config.insert("listeners", list(|it| Some(&it.address)));
-        static_config.insert("log.dirs", config.data_dir.display().to_string());
+        let dirs = config.data_dirs.iter().map(|dir| dir.to_string_lossy());
+        static_config.insert("log.dirs", dirs.collect::<Vec<_>>().join(","));
         let advertised = list(|it| it.advertised.as_ref());
         if !advertised.is_empty() {
             static_config.insert("advertised.listeners", advertised);

@@ -90,7 +90,8 @@ pub struct NodeConfig {
     pub http_addr: HostPort,
     /// The directory with the certificate of the HTTP port. `None` if it is plaintext.
     pub http_tls_dir: Option<PathBuf>,
-    pub data_dir: PathBuf,
+    /// The data directories, at least one.
+    pub data_dirs: Vec<PathBuf>,
     pub node_id: NodeId,
     /// A file that contains the rack. Replaces `broker.rack`.
     pub rack_file: Option<PathBuf>,
@@ -203,8 +204,9 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "data_dir",
         default: "./data",
-        documentation: "Directory in which the node stores all of its data. In a container the default may also be the \
-                        directory of one of Kafka's images, if that has the node's data or a volume.",
+        documentation: "Directory in which the node stores its data. Under Kafka's names it is a list, separated by \
+                        commas, with a directory for each disk. In a container the default may also be the directory of \
+                        one of Kafka's images, if that has the node's data or a volume.",
         synonyms: &["log.dirs", "log.dir"],
     },
     NodeSetting {

@@ -7,11 +7,10 @@ use chronik_base::io::clock::Clock;
 use chronik_config::Settings;
 use chronik_coordinator::producer_ids::ProducerIds;
 use chronik_coordinator::{GroupCoordinator, ShareGroups, TransactionCoordinator};
-use chronik_core::log::LogManager;
+use chronik_core::log::LogDirs;
 use chronik_core::metadata::MetadataPlane;
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::stream::ReplicaManager;
-use chronik_core::wal::GroupCommitWal;
 use chronik_protocol::response_memory::ResponseMemory;
 use tokio::sync::watch;
 
@@ -32,10 +31,8 @@ pub struct Broker {
     pub quorum: Arc<dyn QuorumView>,
     /// The replicas on this node.
     pub partitions: Arc<ReplicaManager>,
-    /// The logs on this node.
-    pub logs: Arc<LogManager>,
-    /// The WAL of the data plane. A Produce request waits until it has room.
-    pub wal: Arc<GroupCommitWal>,
+    /// The data directories of this node, with their logs.
+    pub logs: Arc<LogDirs>,
     /// True while the node serves no clients, because its disk has stalled and other nodes have taken
     /// over.
     pub withdrawn: watch::Receiver<bool>,

@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("admin", "config stream metadata security io ids"),
     ("client", "security protocol record io ids"),
     ("config", "stream log wal metadata security record io ids"),
-    ("datadir", "wal io ids"),
+    ("datadir", "log wal io ids"),
     ("logging", "io"),
     ("stream", "log wal metadata record io ids"),
     ("raft", "metadata io ids"),

@@ -49,25 +49,26 @@ impl TopicTotals {
     }
 }
 
-/// The counters of all topics that have logs on this node.
+/// The counters of all topics that have logs on this node, each with the number of these logs.
 #[derive(Debug, Default)]
-pub(super) struct BrokerTopicStats(Mutex<BTreeMap<Arc<str>, Arc<BrokerTopicMetrics>>>);
+pub(super) struct BrokerTopicStats(Mutex<BTreeMap<Arc<str>, (Arc<BrokerTopicMetrics>, usize)>>);
 
 impl BrokerTopicStats {
-    /// The counters of a topic. They begin at zero.
+    /// The counters for a new log of a topic. Those of its first log begin at zero.
     pub(super) fn topic(&self, name: &str) -> Arc<BrokerTopicMetrics> {
         let mut topics = self.0.lock();
-        if let Some(metrics) = topics.get(name) {
-            return Arc::clone(metrics);
-        }
-        let metrics = Arc::default();
-        topics.insert(name.into(), Arc::clone(&metrics));
-        metrics
+        let (metrics, logs) = topics.entry(name.into()).or_default();
+        *logs += 1;
+        Arc::clone(metrics)
     }
 
-    /// Removes the counters of a topic that has no logs here any more.
-    pub(super) fn remove(&self, name: &str) {
-        self.0.lock().remove(name);
+    /// Notes that a log is gone. The counters of a topic go with its last log.
+    pub(super) fn remove_log(&self, name: &str) {
+        let mut topics = self.0.lock();
+        match topics.get_mut(name) {
+            Some((_, logs @ 2..)) => *logs -= 1,
+            _ => drop(topics.remove(name)),
+        }
     }
 
     /// The traffic of each topic, ordered by name.
@@ -75,7 +76,7 @@ impl BrokerTopicStats {
         let topics = self.0.lock();
         let totals = topics
             .iter()
-            .map(|(name, metrics)| (Arc::clone(name), metrics.totals()));
+            .map(|(name, (metrics, _))| (Arc::clone(name), metrics.totals()));
         totals.collect()
     }
 }
@@ -98,7 +99,9 @@ mod tests {
             stats.topic(topic).add(TopicCounter::BytesIn, count);
         }
         assert_eq!(bytes(), [("a".to_owned(), 101), ("b".to_owned(), 10)]);
-        stats.remove("a");
+        stats.remove_log("a");
+        assert_eq!(bytes()[0].1, 101, "the topic has another log");
+        stats.remove_log("a");
         stats.topic("a");
         assert_eq!(bytes(), [("a".to_owned(), 0), ("b".to_owned(), 10)]);
     }

@@ -1,4 +1,4 @@
-//! What all logs of a node share.
+//! What all logs of a data directory share.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,18 +10,21 @@ use parking_lot::Mutex;
 
 use super::broker_topic_stats::BrokerTopicStats;
 use super::checkpoint::CheckpointFile;
+use super::dir_status::DirStatus;
+pub(super) use super::dir_status::LogCounters;
 use super::error::LogError;
 use super::read_ahead::ReadAheadPool;
 use super::shutdown::ShutdownSignal;
 use crate::wal::{GroupCommitWal, WalError};
 
-/// The disk, the WAL and the bookkeeping that all logs of a node share.
+/// The disk, the WAL and the bookkeeping that all logs of a data directory share.
 pub(super) struct LogContext {
     pub disk: Arc<dyn Disk>,
     pub wal: Arc<GroupCommitWal>,
     pub clock: Arc<dyn Clock>,
     pub counters: Arc<LogCounters>,
-    pub topic_stats: BrokerTopicStats,
+    pub topic_stats: Arc<BrokerTopicStats>,
+    pub status: Arc<DirStatus>,
     pub checkpoints: CheckpointFile,
     /// Directory for the logs of partitions that this node should not have.
     pub stray_dir: PathBuf,
@@ -68,32 +71,11 @@ impl LogContext {
         });
     }
 
-    /// Ends the node because a log's files were left half changed. They no longer match the state
-    /// in memory, and only recovery at the next start can repair that.
+    /// Fails the data directory because a log's files were left half changed. They no longer match
+    /// the state in memory, and only recovery at the next start can repair that.
     pub(super) fn fail_half_done(&self, error: &LogError) -> LogError {
         let fatal = WalError::HalfDone(error.to_string());
         self.wal.fail(&fatal);
         fatal.into()
-    }
-}
-
-/// Totals of all logs of a node since its start.
-#[derive(Debug, Default)]
-pub struct LogCounters {
-    /// Bytes appended as a follower.
-    pub replication_bytes_in: AtomicU64,
-    /// New segments.
-    pub segments_rolled: AtomicU64,
-    /// Segments removed by retention and DeleteRecords.
-    pub segments_deleted: AtomicU64,
-    pub compaction_bytes_read: AtomicU64,
-    pub compaction_bytes_written: AtomicU64,
-    /// Appends that were taken back because the disk was full.
-    pub appends_refused: AtomicU64,
-}
-
-impl LogCounters {
-    pub(super) fn add(counter: &AtomicU64, count: u64) {
-        counter.fetch_add(count, Ordering::Relaxed);
     }
 }

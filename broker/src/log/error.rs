@@ -119,6 +119,9 @@ pub enum LogError {
          or delete the other one and wait for file.delete.delay.ms"
     )]
     FolderTaken { topic: String, other: String },
+    /// The data directory has failed or stalled, or was replaced or removed.
+    #[error("the data directory {0} is offline")]
+    DirOffline(PathBuf),
     #[error(transparent)]
     Wal(#[from] WalError),
 }
@@ -143,16 +146,18 @@ impl LogError {
         match self {
             Self::Corrupt { .. } => true,
             Self::Io { action, .. } => *action == "reading" && !self.is_retriable(),
-            Self::Replaced(_) | Self::FolderTaken { .. } | Self::Wal(_) => false,
+            Self::Replaced(_) | Self::FolderTaken { .. } | Self::DirOffline(_) | Self::Wal(_) => {
+                false
+            }
         }
     }
 
-    /// Whether the disk was full, no file descriptor was free, or another topic has the directory. The
-    /// operation may succeed later.
+    /// Whether the disk was full, no file descriptor was free, another topic has the directory, or the
+    /// data directory is offline. The operation may succeed later.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Io { source, .. } => is_full_error(source) || is_out_of_descriptors(source),
-            Self::FolderTaken { .. } => true,
+            Self::FolderTaken { .. } | Self::DirOffline(_) => true,
             Self::Corrupt { .. } | Self::Replaced(_) | Self::Wal(_) => false,
         }
     }

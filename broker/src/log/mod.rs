@@ -1,13 +1,14 @@
 //! The partitions' logs on disk, as in Kafka: segments of record batches with indexes, leader
 //! epochs, producer state, retention and compaction.
 //!
-//! [`LogManager`] has all logs of a node, and [`Log`] is one of them. The modules, each of which
-//! uses only those above it:
+//! [`LogDirs`] has the data directories of a node, [`LogManager`] all logs in one of them, and [`Log`]
+//! is one log. The modules, each of which uses only those above it:
 //!
 //! - `config`, `error`, `types`, `files`: settings, errors, requests and answers, file names
 //! - `broker_topic_stats`: the traffic of clients by topic
 //! - `read_ahead`: which readers are sequential, and how far the disk is read ahead of them
-//! - `shutdown`, `context`: the signal that ends background work, and what all logs of a node share
+//! - `shutdown`, `dir_status`, `context`: the signal that ends background work, whether a data
+//!   directory works, and what all its logs share
 //! - `codec`: the encoding of checkpoints and producer snapshots
 //! - `leader_epochs`, `checkpoint`: what the next start needs to know of a log
 //! - `checkpoint_policy`: when checkpoints and producer snapshots are written
@@ -18,7 +19,8 @@
 //! - `validation`: the checks of produced batches
 //! - `partition_log`: [`Log`] itself: appends, reads, truncation, retention
 //! - `compaction`: `cleanup.policy=compact`
-//! - `manager`: all logs, and their background work
+//! - `manager`: all logs of a data directory, and their background work
+//! - `dirs`: all data directories: which one has a replica, and moves between them
 
 mod broker_topic_stats;
 pub mod checkpoint;
@@ -27,6 +29,8 @@ mod codec;
 mod compaction;
 mod config;
 mod context;
+mod dir_status;
+mod dirs;
 mod error;
 mod files;
 mod leader_epochs;
@@ -45,7 +49,10 @@ pub mod validation;
 
 pub use broker_topic_stats::{BrokerTopicMetrics, TopicCounter, TopicTotals};
 pub use config::{CleanupPolicy, LogConfig, LogManagerOptions, TopicCompression};
-pub use context::LogCounters;
+pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
+pub use dirs::{
+    Assignments, CopyStep, DiskSpace, FutureReplica, LogCopy, LogDir, LogDirs, MoveError,
+};
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEntry, LeaderEpochCache};
 pub use manager::LogManager;

@@ -69,6 +69,17 @@ pub struct Move {
     pub partition_epoch: Option<PartitionEpoch>,
 }
 
+/// What a node found in its data directories when it started.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DirectoryReport {
+    /// The ids of the directories that work.
+    pub online: Vec<Uuid>,
+    /// The replicas in directories that don't. Their logs may come back.
+    pub offline: Vec<TopicPartition>,
+    /// The replicas whose directory was replaced or removed, each with the id of that directory.
+    pub lost: Vec<(TopicPartition, Uuid)>,
+}
+
 /// A change of the metadata. Proposed on any node, ordered by Raft, and applied by every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
@@ -79,6 +90,27 @@ pub enum Command {
         /// Whether the node's logs may lack acknowledged records, because it acknowledged before it
         /// flushed (`chronik.durability=os`) and then stopped uncleanly.
         acked_may_be_lost: bool,
+    },
+    /// `RegisterNode` for a node that has, or had, several data directories. It is one command, so
+    /// that no replica is elected before its state is known.
+    RegisterWithDirectories {
+        node: Node,
+        acked_may_be_lost: bool,
+        directories: DirectoryReport,
+    },
+    /// Replaces the list of a node's replicas whose data directory has failed or stalled. They leave
+    /// the ISRs, and are not elected.
+    SetOfflineReplicas {
+        node: NodeId,
+        /// The node's registration. An older registration is refused.
+        epoch: BrokerEpoch,
+        partitions: Vec<TopicPartition>,
+    },
+    /// Begins a new leader epoch with the same leader, which has reopened its replica (rule 14).
+    RenewLeaderEpoch {
+        partition: TopicPartition,
+        /// The epoch to end. The command is refused in any other.
+        leader_epoch: LeaderEpoch,
     },
     /// Fences a node that is considered dead. It leaves all ISRs, and leads nothing until it is
     /// unfenced or registers again.
@@ -254,7 +286,10 @@ impl Command {
             | Self::AlterPartition(AlterPartition {
                 ends_leader_epoch: true,
                 ..
-            }) => ClusterVersion::OPERATIONS,
+            })
+            | Self::RegisterWithDirectories { .. }
+            | Self::SetOfflineReplicas { .. }
+            | Self::RenewLeaderEpoch { .. } => ClusterVersion::OPERATIONS,
             Self::SetEndpoints { .. }
             | Self::AlterAcls { .. }
             | Self::AlterScramCredentials { .. }

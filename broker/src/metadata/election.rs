@@ -46,6 +46,7 @@ pub(super) fn initial_registration(
         replicas: replicas.to_vec(),
         isr,
         elr: Vec::new(),
+        offline: Vec::new(),
         leader: Some(leader),
         leader_broker_epoch: alive(leader).map(|candidate| candidate.epoch),
         leader_epoch: chronik_base::ids::LeaderEpoch::FIRST,
@@ -70,7 +71,7 @@ fn next_leader(
         partition
             .replicas
             .iter()
-            .filter(|replica| eligible.contains(replica))
+            .filter(|replica| eligible.contains(replica) && !partition.offline.contains(replica))
             .filter_map(|&replica| alive(replica).map(|candidate| (replica, candidate)))
             .min_by_key(|(replica, candidate)| {
                 let rank = candidate.rank();
@@ -154,7 +155,8 @@ pub(super) fn unclean_order(
         .filter(|last| partition.replicas.contains(last));
     let replicas = partition.replicas.iter().copied();
     let filled = replicas.clone().filter(|&it| partition.was_filled(it));
-    last.into_iter().chain(filled).chain(replicas)
+    let order = last.into_iter().chain(filled).chain(replicas);
+    order.filter(|replica| !partition.offline.contains(replica))
 }
 
 /// Rule 11: elects a replica whose log may lack acknowledged records, if the partition has no
@@ -216,6 +218,23 @@ pub(super) fn replace_isr(partition: &mut PartitionRegistration, isr: Vec<NodeId
     partition.isr = isr;
     partition.elr.extend(left);
     clear_elr_if_unneeded(partition, minimum);
+}
+
+/// Records whether a replica's data directory is offline. If so, it leaves the ISR as after a fence.
+pub(super) fn set_offline(
+    partition: &mut PartitionRegistration,
+    node: NodeId,
+    is_offline: bool,
+    minimum: usize,
+) {
+    if !is_offline {
+        partition.offline.retain(|&replica| replica != node);
+    } else if !partition.offline.contains(&node) {
+        partition.offline.push(node);
+        let mut rest = partition.isr.clone();
+        rest.retain(|&member| member != node);
+        replace_isr(partition, rest, minimum);
+    }
 }
 
 /// Removes a node whose log may lack acknowledged records from the ISR and the ELR.

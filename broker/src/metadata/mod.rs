@@ -53,7 +53,9 @@ mod tests;
 pub mod topic_names;
 pub mod topology;
 
-pub use command::{AlterPartition, Command, ConfigChange, ElectionKind, Move, NewTopic};
+pub use command::{
+    AlterPartition, Command, ConfigChange, DirectoryReport, ElectionKind, Move, NewTopic,
+};
 pub use endpoints::{ListenerEndpoints, ListenerId};
 pub use features::{Feature, FeatureUpdate};
 pub use heartbeat::{

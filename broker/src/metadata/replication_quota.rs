@@ -12,6 +12,8 @@ use super::{ConfigResource, Image};
 pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
 /// The rate at which a throttled follower receives, bytes per second.
 pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+/// The rate at which a node copies replicas between its data directories, bytes per second.
+pub const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The replicas whose leaders are throttled: `*`, or a list of `partition:broker`.
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 /// The replicas that are throttled as followers, in the same form.

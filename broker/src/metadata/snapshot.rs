@@ -250,6 +250,7 @@ fn partition_to(partition: &PartitionRegistration) -> proto::Partition {
         replicas: replicas_to(&partition.replicas),
         isr: replicas_to(&partition.isr),
         elr: replicas_to(&partition.elr),
+        offline: replicas_to(&partition.offline),
         leader: partition.leader.map(NodeId::get),
         leader_broker_epoch: partition.leader_broker_epoch.map(BrokerEpoch::get),
         leader_epoch: partition.leader_epoch.get(),
@@ -276,6 +277,7 @@ fn partition_from(message: &proto::Partition) -> Result<PartitionRegistration, D
         replicas: replicas_from(&message.replicas)?,
         isr: replicas_from(&message.isr)?,
         elr: replicas_from(&message.elr)?,
+        offline: replicas_from(&message.offline)?,
         leader: message.leader.map(TryInto::try_into).transpose()?,
         leader_broker_epoch: message
             .leader_broker_epoch

@@ -138,6 +138,9 @@ pub struct PartitionRegistration {
     pub isr: Vec<NodeId>,
     /// The eligible leader replicas, which are outside the ISR (KIP-966).
     pub elr: Vec<NodeId>,
+    /// The replicas whose data directory has failed or stalled. They are not in the ISR, and are not
+    /// elected. They may be in the ELR, because the directory may come back.
+    pub offline: Vec<NodeId>,
     pub leader: Option<NodeId>,
     /// The leader's broker epoch when it was elected.
     pub leader_broker_epoch: Option<BrokerEpoch>,

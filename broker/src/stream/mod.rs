@@ -34,7 +34,9 @@ use chronik_base::ids::{LeaderEpoch, PartitionIndex};
 pub use error::PartitionError;
 pub use isr_maintenance::maintain_isrs;
 pub use partition::{Acks, AppendReceipt, AppendRequest, Partition, ReadRequest};
-pub use replica_manager::{ReplicaManager, resign_offline_replicas};
+pub use replica_manager::{
+    ReplicaManager, move_replicas, report_directories, resign_offline_replicas,
+};
 pub use waiters::{AckWaiter, DataWaiter};
 
 use crate::log::LogConfig;

@@ -175,8 +175,9 @@ pub trait FollowerReplicas: Send + Sync + 'static {
         resume_point: &ResumePoint,
     ) -> Result<(), RejectReason>;
 
-    /// Waits until the WAL has room for the next batch. Meanwhile the link reads no more frames.
-    fn admit(&self, bytes: usize) -> BoxFuture<'_, Admission>;
+    /// Waits until the partition's WAL has room for the next batch. Meanwhile the link reads no more
+    /// frames.
+    fn admit(&self, partition: TopicPartition, bytes: usize) -> BoxFuture<'_, Admission>;
 
     /// Appends one batch. `AckSink::flushed` acknowledges it later. An error ends the session.
     fn append(

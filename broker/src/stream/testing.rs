@@ -20,7 +20,7 @@ use super::{
     ReadRequest, ReplicaManager, TopicSettings,
 };
 use crate::log::{
-    AppendOrigin, LogConfig, LogManager, LogManagerOptions, Offloadable, ReadBatches,
+    AppendOrigin, LogConfig, LogDirs, LogManager, LogManagerOptions, Offloadable, ReadBatches,
 };
 use crate::metadata::testing::InMemoryMetadata;
 use crate::metadata::{
@@ -57,6 +57,8 @@ pub struct TestNode {
     pub disk: SimDisk,
     pub wal: Arc<GroupCommitWal>,
     pub logs: Arc<LogManager>,
+    /// Has only `logs`.
+    pub dirs: Arc<LogDirs>,
     pub plane: Arc<InMemoryMetadata>,
     pub settings: Arc<FixedSettings>,
     pub partitions: Arc<ReplicaManager>,
@@ -89,17 +91,18 @@ impl TestNode {
             log: Mutex::new(Arc::new(LogConfig::default())),
             min_insync: AtomicUsize::new(1),
         });
+        let dirs = only_dir(&logs);
         let partitions = ReplicaManager::new(
             NODE,
             broker_epoch(&plane),
-            Arc::clone(&logs),
-            Arc::clone(&wal),
+            Arc::clone(&dirs),
             settings.clone(),
         );
         Self {
             disk,
             wal,
             logs,
+            dirs,
             plane,
             settings,
             partitions,
@@ -186,8 +189,16 @@ pub fn open_logs(disk: &SimDisk, wal: &Arc<GroupCommitWal>) -> Arc<LogManager> {
         clock,
         options,
         false,
+        Arc::default(),
     )
     .expect("the logs can be opened")
+}
+
+/// The data directories of a node that has only the one with these logs.
+pub fn only_dir(logs: &Arc<LogManager>) -> Arc<LogDirs> {
+    let dir =
+        crate::log::LogDir::open(uuid::Uuid::nil(), "/data".into(), logs).expect("the disk works");
+    LogDirs::new(vec![dir], crate::log::Assignments::default())
 }
 
 fn wal_dir() -> PathBuf {
@@ -225,6 +236,7 @@ pub fn registration(epoch: i32, replicas: &[i32], isr: &[i32]) -> PartitionRegis
         replicas: nodes(replicas),
         isr: nodes(isr),
         elr: Vec::new(),
+        offline: Vec::new(),
         leader: Some(NODE),
         leader_broker_epoch: Some(BrokerEpoch::FIRST),
         leader_epoch: LeaderEpoch::new(epoch),

@@ -12,6 +12,7 @@ mod consume;
 mod consumer_groups;
 mod containers;
 mod damage;
+mod data_dirs;
 mod deletion;
 mod dev;
 mod disks;

@@ -151,6 +151,9 @@ fn effective_settings(settings: Vec<RawSetting>) -> Result<EffectiveSettings, Co
 /// Returns whether two values of a setting mean the same. Their syntax may differ, because it
 /// depends on the name under which they were given.
 fn is_same_value(canonical_name: &str, one: &RawSetting, other: &RawSetting) -> bool {
+    if canonical_name == "data_dir" {
+        return is_same_data_dirs(one, other);
+    }
     let (one, other) = (one.value.trim(), other.value.trim());
     let is_same_listener = |(one, other): (&NamedAddress, &NamedAddress)| {
         let (a, b) = (&one.address, &other.address);
@@ -165,9 +168,24 @@ fn is_same_value(canonical_name: &str, one: &RawSetting, other: &RawSetting) -> 
     };
     match canonical_name {
         "kafka_addr" | "advertised_addr" => one == other || is_same_address(),
-        "data_dir" => Path::new(one) == Path::new(other),
         _ => one == other,
     }
+}
+
+/// `data_dir` agrees with a list that begins with it. The list applies then, because its names sort
+/// after `data_dir`.
+fn is_same_data_dirs(one: &RawSetting, other: &RawSetting) -> bool {
+    match [one, other].map(|raw| parse::data_dirs(&raw.name, &raw.value)) {
+        [Ok(ones), Ok(others)] if one.name == "data_dir" || other.name == "data_dir" => {
+            ones[0] == others[0]
+        }
+        [ones, others] => ones == others,
+    }
+}
+
+fn data_dirs(settings: &EffectiveSettings) -> Result<Vec<PathBuf>, ConfigError> {
+    let name = settings.get("data_dir").map_or("data_dir", |raw| &raw.name);
+    setting(settings, "data_dir", |text| parse::data_dirs(name, text))
 }
 
 fn build_config(
@@ -201,7 +219,7 @@ fn build_config(
         )?,
         http_tls_dir: optional_setting(&settings, "http_tls_dir", parse::folder)?,
         http_addr: setting(&settings, "http_addr", str::parse)?,
-        data_dir: setting(&settings, "data_dir", parse::data_dir)?,
+        data_dirs: data_dirs(&settings)?,
         node_id: node_id(&settings)?,
         rack_file: rack_file(&settings)?,
         cluster_id: optional_setting(&settings, "cluster_id", parse::cluster_id)?,

@@ -81,11 +81,13 @@ pub(super) fn cluster_id(text: &str) -> Result<String, String> {
     }
 }
 
-pub(super) fn data_dir(text: &str) -> Result<PathBuf, String> {
-    if text.contains(',') {
-        return Err("must be one directory, because Chronik has one data directory".to_owned());
+/// Parses the data directories. `name` is the one under which the setting was given: only Kafka's
+/// names take a list, so that the path in `data_dir` may have a comma.
+pub(super) fn data_dirs(name: &str, text: &str) -> Result<Vec<PathBuf>, String> {
+    if name == "data_dir" {
+        return Ok(vec![folder(text.trim())?]);
     }
-    folder(text)
+    text.split(',').map(|item| folder(item.trim())).collect()
 }
 
 pub(super) fn folder(text: &str) -> Result<PathBuf, String> {

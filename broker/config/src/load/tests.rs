@@ -25,7 +25,7 @@ fn defaults() {
     let config = load(None, [], []).expect("the defaults are valid");
     assert_eq!(config.listeners[0].address.to_string(), "0.0.0.0:9092");
     assert_eq!(config.http_addr.to_string(), "0.0.0.0:9491");
-    assert_eq!(config.data_dir, Path::new("./data"));
+    assert_eq!(config.data_dirs, [Path::new("./data")]);
     assert_eq!(config.node_id, NodeId::new(0));
     assert_eq!(config.durability, Durability::Fsync);
     assert_eq!(config.max_decompressed_batch_bytes, 64 << 20);
@@ -61,7 +61,7 @@ fn chroniks_own_settings_can_be_given_by_kafkas_names() {
             .as_deref(),
         Some("broker:1")
     );
-    assert_eq!(config.data_dir, Path::new("/d"));
+    assert_eq!(config.data_dirs, [Path::new("/d")]);
     assert_eq!(config.durability, Durability::Os);
 }
 
@@ -465,7 +465,7 @@ fn equal_values_and_overrides_of_the_same_name_are_no_contradiction() {
     assert_eq!(
         overridden
             .expect("the variable overrides the file")
-            .data_dir,
+            .data_dirs[0],
         Path::new("/b")
     );
 }
@@ -486,4 +486,25 @@ proptest::proptest! {
             let _: Result<NodeConfig, ConfigError> = build_config(settings, &BlankMachine);
         }
     }
+}
+
+#[test]
+fn only_kafkas_names_take_a_list_of_data_directories() {
+    let dirs = |settings: &[(&str, &str)]| {
+        let settings = settings
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        load(None, [], settings).map(|config| config.data_dirs).ok()
+    };
+    let both = Some(vec!["/a".into(), "/b".into()]);
+    assert_eq!(dirs(&[("log.dirs", "/a, /b")]), both);
+    assert_eq!(dirs(&[("log.dirs", "/a,/b"), ("data_dir", "/a/")]), both);
+    assert_eq!(dirs(&[("data_dir", "/a,/b")]), Some(vec!["/a,/b".into()]));
+    assert_eq!(dirs(&[("log.dirs", "/a,/b"), ("data_dir", "/b")]), None);
+    assert_eq!(dirs(&[("log.dirs", "/a,,/b")]), None);
+    let variable = [("CHRONIK_LOG_DIRS".to_owned(), "/a,/b".to_owned())];
+    assert_eq!(
+        load(None, variable, []).map(|config| config.data_dirs).ok(),
+        both
+    );
 }

@@ -1,9 +1,11 @@
-//! AlterReplicaLogDirs (KIP-113): moves replicas to another log directory of their node. A node of Chronik has
-//! one directory, so a replica is either there already, or the directory does not exist.
+//! AlterReplicaLogDirs (KIP-113): asks for replicas to be moved to another data directory of their node.
+//! `DescribeLogDirs` shows the progress.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use chronik_base::ids::{PartitionIndex, TopicPartition};
+use chronik_core::log::MoveError;
 use chronik_protocol::message;
 use chronik_protocol::{ErrorCode, StrBytes};
 use kafka_wire::alter_replica_log_dirs_response::{
@@ -11,10 +13,8 @@ use kafka_wire::alter_replica_log_dirs_response::{
 };
 use kafka_wire::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
-use super::describe_log_dirs::log_dir;
 use crate::RequestContext;
 use crate::common::errors::ApiError;
-use crate::common::replica_lookup::find_replica_by_name;
 
 pub async fn handle(
     context: &RequestContext,
@@ -67,15 +67,28 @@ fn respond(
 }
 
 fn move_replica(context: &RequestContext, topic: &str, partition: i32, dir: &str) -> ErrorCode {
-    if Path::new(dir) != log_dir(&context.broker) {
-        return ErrorCode::LogDirNotFound;
-    }
-    match find_replica_by_name(&context.broker, topic, partition) {
-        Ok(_) => ErrorCode::None,
-        // Kafka keeps this answer for clients from before KIP-392.
-        Err(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
-        Err(error) => error,
-    }
+    let (logs, dir) = (&context.broker.logs, Path::new(dir));
+    let image = context.broker.metadata.image();
+    let id = image.topic(topic).and_then(|topic| {
+        let partition = PartitionIndex::try_from(partition).ok()?;
+        Some(TopicPartition {
+            topic: topic.id,
+            partition,
+        })
+    });
+    let outcome = match id.filter(|id| image.partition(id).is_some()) {
+        Some(id) => logs.request_move(id, dir).map(|()| ErrorCode::None),
+        None => logs
+            .check_target(dir)
+            .map(|()| ErrorCode::UnknownTopicOrPartition),
+    };
+    outcome.unwrap_or_else(|error| match error {
+        MoveError::UnknownDir => ErrorCode::LogDirNotFound,
+        MoveError::Offline => ErrorCode::KafkaStorageError,
+        MoveError::ClusterVersionTooOld => ErrorCode::UnsupportedVersion,
+        // `kafka-reassign-partitions` asks again until the reassignment has created the replica.
+        MoveError::NoReplica => ErrorCode::ReplicaNotAvailable,
+    })
 }
 
 #[cfg(test)]
@@ -90,7 +103,7 @@ mod tests {
         let broker = TestBroker::start();
         broker.node.partition("t");
         let context = broker.context::<AlterReplicaLogDirsRequest>(2);
-        let here = log_dir(&context.broker).display().to_string();
+        let here = context.broker.logs.dirs()[0].path().display().to_string();
         let errors = async |dir: &str, topic: &str| {
             let topic = message!(AlterReplicaLogDirTopic {
                 name: StrBytes::from(topic.to_owned()),

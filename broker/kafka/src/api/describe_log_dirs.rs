@@ -1,8 +1,10 @@
-//! DescribeLogDirs (KIP-113, KIP-827): the data directory, its disk space, and the size of its logs.
+//! DescribeLogDirs (KIP-113, KIP-827): the data directories, their disk space, and the size of their logs.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
+use chronik_core::log::{DiskSpace, Log};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use kafka_wire::describe_log_dirs_response::{
@@ -10,8 +12,8 @@ use kafka_wire::describe_log_dirs_response::{
 };
 use kafka_wire::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
+use crate::RequestContext;
 use crate::common::errors::ApiError;
-use crate::{Broker, RequestContext};
 
 /// Stands for an unknown disk space, as in Kafka.
 const UNKNOWN: i64 = -1;
@@ -20,22 +22,53 @@ const UNKNOWN: i64 = -1;
 struct ReplicaInfo {
     topic: String,
     partition: i32,
-    bytes: i64,
+    bytes: u64,
+    /// For the copy of a replica that is moving here, how many offsets it lacks.
+    future_lag: Option<u64>,
+}
+
+impl ReplicaInfo {
+    fn new(log: &Log, bytes: u64, future_lag: Option<u64>) -> Self {
+        Self {
+            topic: log.topic().to_string(),
+            partition: log.id().partition.get(),
+            bytes,
+            future_lag,
+        }
+    }
 }
 
 pub async fn handle(
     context: &RequestContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let replicas = context.broker.partitions.all();
-    let replicas = replicas.iter().map(|replica| ReplicaInfo {
-        topic: replica.topic().to_string(),
-        partition: replica.id().partition.get(),
-        bytes: replica.log().size_bytes() as i64,
+    let logs = &context.broker.logs;
+    // First, so that a replica whose move ends meanwhile is not shown as staying in its old directory.
+    let futures = logs.future_replicas();
+    let with_dir = |id| Some((logs.dir_of(&id)?, logs.get(&id)?));
+    let current: Vec<_> = logs.replicas().into_iter().filter_map(with_dir).collect();
+    let results = logs.dirs().iter().map(|dir| {
+        if dir.status().is_offline() {
+            return message!(DescribeLogDirsResult {
+                error_code: ErrorCode::KafkaStorageError.code(),
+                log_dir: dir.path().display().to_string().into(),
+            });
+        }
+        let current = current.iter().filter(|(of, _)| Arc::ptr_eq(of, dir));
+        let current = current.map(|(_, log)| ReplicaInfo::new(log, log.size_bytes(), None));
+        let futures = futures.iter().filter(|it| Arc::ptr_eq(&it.target, dir));
+        let futures = futures.map(|it| ReplicaInfo::new(&it.log, it.copied_bytes, Some(it.lag)));
+        describe(
+            &request,
+            current.chain(futures),
+            dir.path(),
+            dir.space(),
+            context.version,
+        )
     });
-    let folder = log_dir(&context.broker);
-    let disk_space = disk_space(&folder);
-    respond(&request, replicas, &folder, disk_space, context.version)
+    message!(DescribeLogDirsResponse {
+        results: results.collect()
+    })
 }
 
 pub(super) fn error_response(
@@ -51,35 +84,18 @@ pub(super) fn error_response(
     response
 }
 
-/// The absolute path of the data directory. Clients know it as the node's only log directory.
-pub(super) fn log_dir(broker: &Broker) -> PathBuf {
-    let folder = &broker.settings.config().data_dir;
-    std::path::absolute(folder).unwrap_or_else(|_| folder.clone())
+fn signed(count: u64) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Returns the total and the free bytes of the file system.
-fn disk_space(folder: &Path) -> (i64, i64) {
-    match rustix::fs::statvfs(folder) {
-        Ok(found) => {
-            let bytes = |blocks: u64| {
-                i64::try_from(blocks.saturating_mul(found.f_frsize)).unwrap_or(i64::MAX)
-            };
-            (bytes(found.f_blocks), bytes(found.f_bavail))
-        }
-        Err(error) => {
-            tracing::warn!(folder = %folder.display(), %error, "failed to read the disk space of the data directory");
-            (UNKNOWN, UNKNOWN)
-        }
-    }
-}
-
-fn respond(
+/// Describes a directory that is online.
+fn describe(
     request: &DescribeLogDirsRequest,
     replicas: impl Iterator<Item = ReplicaInfo>,
     folder: &Path,
-    (total_bytes, usable_bytes): (i64, i64),
+    space: Option<DiskSpace>,
     version: i16,
-) -> DescribeLogDirsResponse {
+) -> DescribeLogDirsResult {
     let mut requested: HashMap<&str, HashSet<i32>> = HashMap::new();
     for topic in request.topics.iter().flatten() {
         requested
@@ -96,7 +112,9 @@ fn respond(
         if is_requested {
             let partition = message!(DescribeLogDirsPartition {
                 partition_index: log.partition,
-                partition_size: log.bytes
+                partition_size: signed(log.bytes),
+                offset_lag: signed(log.future_lag.unwrap_or(0)),
+                is_future_key: log.future_lag.is_some(),
             });
             topics.entry(log.topic).or_default().push(partition);
         }
@@ -113,12 +131,10 @@ fn respond(
         topics: topics.into_iter().map(topic).collect(),
     });
     if version >= 4 {
-        result.total_bytes = total_bytes;
-        result.usable_bytes = usable_bytes;
+        result.total_bytes = space.map_or(UNKNOWN, |it| signed(it.total_bytes));
+        result.usable_bytes = space.map_or(UNKNOWN, |it| signed(it.free_bytes));
     }
-    message!(DescribeLogDirsResponse {
-        results: vec![result]
-    })
+    result
 }
 
 #[cfg(test)]
@@ -133,6 +149,7 @@ mod tests {
             topic: topic.to_owned(),
             partition,
             bytes: 7,
+            future_lag: None,
         };
         let replicas = [log("b", 0), log("a", 0), log("a", 1)];
         let topic = |(topic, partitions): &(&str, &[i32])| {
@@ -144,13 +161,19 @@ mod tests {
         let request = message!(DescribeLogDirsRequest {
             topics: topics.map(|topics| topics.iter().map(topic).collect())
         });
-        let response = respond(
+        let result = describe(
             &request,
             replicas.into_iter(),
             Path::new("/data"),
-            (100, 50),
+            Some(DiskSpace {
+                total_bytes: 100,
+                free_bytes: 50,
+            }),
             version,
         );
+        let response = message!(DescribeLogDirsResponse {
+            results: vec![result]
+        });
         response
             .clone()
             .encode(version)

@@ -53,7 +53,10 @@ impl<'a> ListenerView<'a> {
     }
 
     pub(crate) fn offline_replicas(self, partition: &PartitionRegistration) -> Vec<i32> {
-        let offline = partition.replicas.iter().filter(|id| !self.is_online(**id));
+        let offline = partition
+            .replicas
+            .iter()
+            .filter(|id| !self.is_online(**id) || partition.offline.contains(id));
         offline.map(|id| id.get()).collect()
     }
 

@@ -57,8 +57,8 @@ fn find_topic<'a>(image: &'a Image, topic: &TopicRef) -> Option<&'a Arc<Topic>> 
     }
 }
 
-/// The error for a partition without a replica on this node. The partition may not exist, the disk
-/// may be too full for the replica, or only other nodes have replicas.
+/// The error for a partition without a replica on this node. The partition may not exist, the replica
+/// may be offline, or only other nodes have replicas.
 fn missing_replica_error(broker: &Broker, topic: Option<&Arc<Topic>>, index: i32) -> ErrorCode {
     let Some(topic) = topic.filter(|topic| registration(topic, index).is_some()) else {
         return ErrorCode::UnknownTopicOrPartition;

@@ -91,6 +91,7 @@ pub fn nodes(image: &Image, leader: Option<NodeId>, full_disks: &FullDisks) -> V
             replicas: count.replicas,
             out_of_sync: count.out_of_sync,
             adding: count.adding,
+            offline_replicas: count.offline,
             disk_full: full_disks.contains(&node.id),
             supported_cluster_version: node.newest_version.get(),
         }
@@ -106,6 +107,7 @@ struct ReplicaCounts {
     replicas: u32,
     out_of_sync: u32,
     adding: u32,
+    offline: u32,
 }
 
 fn count_replicas(image: &Image) -> BTreeMap<NodeId, ReplicaCounts> {
@@ -120,6 +122,7 @@ fn count_replicas(image: &Image) -> BTreeMap<NodeId, ReplicaCounts> {
         for replica in &partition.replicas {
             let count = counts.entry(*replica).or_default();
             count.replicas += 1;
+            count.offline += u32::from(partition.offline.contains(replica));
             count.out_of_sync += u32::from(!partition.isr.contains(replica));
         }
         for replica in partition.adding() {

@@ -14,6 +14,8 @@ use super::{DataDirError, WAL_DIR};
 
 /// The format of a directory until its cluster has version 2. Every release can read it.
 const FIRST_FORMAT: u32 = 1;
+/// The first format that has further data directories.
+const FURTHER_DIR_FORMAT: u32 = 4;
 /// The newest format that this binary can read. A directory has the format with the number of its
 /// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
 pub const FORMAT_VERSION: u32 = 4;
@@ -40,6 +42,19 @@ struct IdentityFile {
     /// Whether the node has formed or joined a cluster. If so, the directory must contain its
     /// metadata.
     formed: bool,
+    /// In a further data directory, the id of the one that has its node's metadata.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    metadata_directory_id: Option<Uuid>,
+}
+
+/// The contents of a `node.json` that was read.
+#[derive(Debug, Clone)]
+pub(super) struct StoredIdentity {
+    pub identity: DataDirIdentity,
+    /// Whether the node has formed or joined a cluster.
+    pub formed: bool,
+    /// In a further data directory, the id of the one that has its node's metadata.
+    pub metadata_directory: Option<Uuid>,
 }
 
 /// The part of `node.json` that is the same in all versions.
@@ -99,24 +114,24 @@ pub(super) fn check_identity(
     }
 }
 
-/// Reads `node.json`, if it exists. Returns the identity, and whether the node has formed or joined
-/// a cluster.
+/// Reads `node.json`, if it exists.
 pub(super) fn read_identity(
     disk: &dyn Disk,
     dir: &Path,
-) -> Result<Option<(DataDirIdentity, bool)>, DataDirError> {
+) -> Result<Option<StoredIdentity>, DataDirError> {
     let Some(file) = read_file(disk, dir)? else {
         return Ok(None);
     };
     let node = NodeId::try_from(file.node_id).map_err(|error| damaged(dir, error))?;
-    Ok(Some((
-        DataDirIdentity {
+    Ok(Some(StoredIdentity {
+        identity: DataDirIdentity {
             cluster_id: file.cluster_id,
             node,
             directory: file.directory_id,
         },
-        file.formed,
-    )))
+        formed: file.formed,
+        metadata_directory: file.metadata_directory_id,
+    }))
 }
 
 fn read_file(disk: &dyn Disk, dir: &Path) -> Result<Option<IdentityFile>, DataDirError> {
@@ -142,15 +157,17 @@ fn damaged(dir: &Path, what: impl std::fmt::Display) -> DataDirError {
     }
 }
 
-/// Replaces `node.json` atomically and durably.
+/// Replaces `node.json` atomically and durably. A further directory has format 4 from the beginning.
 pub(super) fn write_identity(
     disk: &dyn Disk,
     dir: &Path,
     identity: &DataDirIdentity,
     formed: bool,
+    metadata_directory_id: Option<Uuid>,
 ) -> Result<(), DataDirError> {
     let file = IdentityFile {
-        format_version: FIRST_FORMAT,
+        format_version: metadata_directory_id.map_or(FIRST_FORMAT, |_| FURTHER_DIR_FORMAT),
+        metadata_directory_id,
         cluster_id: identity.cluster_id.clone(),
         node_id: identity.node.get(),
         directory_id: identity.directory,

@@ -4,9 +4,13 @@
 //! the cluster to which the directory belongs, and whether the node has been part of a cluster. The
 //! directory is refused if it belongs to another node or cluster, has the format of a newer version,
 //! or is in use.
+//!
+//! A node may have several data directories (`list`). One has the metadata. The *further* ones have
+//! only logs, and their `node.json` names that one.
 
 mod files;
 mod identity;
+mod list;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +23,10 @@ use uuid::Uuid;
 
 use self::files::{is_empty, read, replace};
 pub use self::identity::{DataDirIdentity, FORMAT_VERSION, raise_format};
-use self::identity::{IDENTITY_FILE, check_identity, new_identity, read_identity, write_identity};
+use self::identity::{
+    IDENTITY_FILE, StoredIdentity, check_identity, new_identity, read_identity, write_identity,
+};
+pub use self::list::{DataDirs, DataDirsOptions, FurtherDir};
 
 const LOCK_FILE: &str = ".lock";
 const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
@@ -62,6 +69,32 @@ pub enum DataDirError {
         "the data directory {0} holds no metadata, but its node was part of a cluster: the data was lost or is not mounted"
     )]
     NoMetadata(PathBuf),
+    #[error(
+        "the data directories {0} and {1} are the same, or one is inside the other: give each a directory of its own"
+    )]
+    Overlap(PathBuf, PathBuf),
+    #[error(
+        "the data directories {0} and {1} have the same id: one is a copy of the other, or the same disk is mounted twice"
+    )]
+    Duplicate(PathBuf, PathBuf),
+    #[error(
+        "the data directories {0} and {1} both hold the metadata of a node: remove the one that is not this node's from log.dirs"
+    )]
+    TwoWithMetadata(PathBuf, PathBuf),
+    #[error(
+        "the data directory {0} has only partitions, and the directory with its node's metadata is not in log.dirs or not \
+         mounted; if that disk is lost, a node of a cluster can start with an empty directory as the first of log.dirs"
+    )]
+    OnlyPartitions(PathBuf),
+    #[error(
+        "the data directory {0} does not exist: its disk is not mounted, or was replaced and needs an empty directory"
+    )]
+    Missing(PathBuf),
+    #[error("the data directory {0} does not answer within chronik.disk.stall.timeout.ms")]
+    Stalled(PathBuf),
+    /// The file that says which directory has which replica can't be read.
+    #[error(transparent)]
+    Assignments(#[from] chronik_core::log::LogError),
     /// A file in the directory is damaged.
     #[error("{path} is damaged: {what}")]
     Damaged { path: PathBuf, what: String },
@@ -112,6 +145,8 @@ pub struct DataDir {
     path: PathBuf,
     identity: DataDirIdentity,
     formed: bool,
+    /// In a further directory, the id of the one with the metadata.
+    metadata_directory: Option<Uuid>,
     clean_shutdown: Option<BrokerEpoch>,
     identity_state: IdentityState,
     /// Whether an earlier run may have left acknowledged records unflushed: the `unflushed` file was
@@ -146,17 +181,18 @@ impl DataDir {
         cluster_id: Option<&str>,
         new_uuid: impl FnMut() -> Uuid,
     ) -> Result<Self, DataDirError> {
-        let made = !disk.exists(path).map_err(io_error("look for", path))?;
-        create_dir_durably(disk.as_ref(), path).map_err(io_error("create", path))?;
-        let lock_path = path.join(LOCK_FILE);
-        let lock = disk.lock(&lock_path).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => DataDirError::InUse(path.to_owned()),
-            _ => io_error("lock", &lock_path)(error),
-        })?;
+        let (lock, unwritten) = create_and_lock(disk.as_ref(), path)?;
         let (identity, formed, identity_state) = match read_identity(disk.as_ref(), path)? {
+            Some(found) if found.metadata_directory.is_some() => {
+                return Err(DataDirError::OnlyPartitions(path.to_owned()));
+            }
             // The node was never part of a cluster, so its ids may change: the ones before may have
             // been a mistake.
-            Some((found, false)) if is_empty(disk.as_ref(), &path.join(WAL_DIR))? => {
+            Some(StoredIdentity {
+                identity: found,
+                formed: false,
+                ..
+            }) if is_empty(disk.as_ref(), &path.join(WAL_DIR))? => {
                 let cluster_id = cluster_id.map_or(found.cluster_id, str::to_owned);
                 (
                     DataDirIdentity {
@@ -168,42 +204,101 @@ impl DataDir {
                     IdentityState::Unwritten,
                 )
             }
-            Some((identity, formed)) => {
+            Some(StoredIdentity {
+                identity, formed, ..
+            }) => {
                 check_identity(path, &identity, node, cluster_id)?;
                 (identity, formed, IdentityState::Written)
             }
             None => {
                 let identity = new_identity(disk.as_ref(), path, node, cluster_id, new_uuid)?;
-                (
-                    identity,
-                    false,
-                    if made {
-                        IdentityState::NewFolder
-                    } else {
-                        IdentityState::Unwritten
-                    },
-                )
+                (identity, false, unwritten)
             }
         };
-        let path = path.to_owned();
-        let unflushed = disk
-            .exists(&path.join(UNFLUSHED_FILE))
-            .map_err(io_error("look in", &path))?;
-        let mut dir = Self {
-            disk,
-            path,
+        let stored = StoredIdentity {
             identity,
             formed,
+            metadata_directory: None,
+        };
+        let dir = Self::locked(disk, path, stored, identity_state, lock)?;
+        if formed && is_empty(dir.disk.as_ref(), &dir.meta_dir())? {
+            return Err(DataDirError::NoMetadata(dir.path.clone()));
+        }
+        Ok(dir)
+    }
+
+    /// Like `open`, for a further directory of the node whose metadata is in `owner`. `new_id` is the
+    /// id that it gets if it needs one.
+    fn open_further(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        owner: &DataDirIdentity,
+        new_id: Uuid,
+    ) -> Result<Self, DataDirError> {
+        let (lock, unwritten) = create_and_lock(disk.as_ref(), path)?;
+        let cluster_id = Some(owner.cluster_id.as_str());
+        let (identity, identity_state) = match read_identity(disk.as_ref(), path)? {
+            Some(found) => {
+                check_identity(path, &found.identity, owner.node, cluster_id)?;
+                if found.metadata_directory == Some(owner.directory) {
+                    (found.identity, IdentityState::Written)
+                } else {
+                    // The directory with the metadata was replaced. Should the old one come back, it
+                    // must not take these logs for the ones that it knew.
+                    (
+                        DataDirIdentity {
+                            directory: new_id,
+                            ..found.identity
+                        },
+                        IdentityState::Unwritten,
+                    )
+                }
+            }
+            None => (
+                new_identity(disk.as_ref(), path, owner.node, cluster_id, || new_id)?,
+                unwritten,
+            ),
+        };
+        let stored = StoredIdentity {
+            identity,
+            formed: true,
+            metadata_directory: Some(owner.directory),
+        };
+        Self::locked(disk, path, stored, identity_state, lock)
+    }
+
+    fn locked(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        stored: StoredIdentity,
+        identity_state: IdentityState,
+        lock: Box<dyn Send + Sync>,
+    ) -> Result<Self, DataDirError> {
+        let unflushed = disk
+            .exists(&path.join(UNFLUSHED_FILE))
+            .map_err(io_error("look in", path))?;
+        let mut dir = Self {
+            disk,
+            path: path.to_owned(),
+            identity: stored.identity,
+            formed: stored.formed,
+            metadata_directory: stored.metadata_directory,
             clean_shutdown: None,
             identity_state,
             unflushed,
             _lock: lock,
         };
-        if formed && is_empty(dir.disk.as_ref(), &dir.meta_dir())? {
-            return Err(DataDirError::NoMetadata(dir.path.clone()));
-        }
         dir.clean_shutdown = dir.read_clean_shutdown()?;
         Ok(dir)
+    }
+
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
+    }
+
+    /// Replaces the disk by one that wraps it.
+    pub fn set_disk(&mut self, disk: Arc<dyn Disk>) {
+        self.disk = disk;
     }
 
     /// Must be called before anything else is written to the directory. Writes the identity of a new
@@ -211,7 +306,7 @@ impl DataDir {
     /// shutdown, which is valid for one start only.
     pub fn begin_use(&mut self, durability: Durability) -> Result<(), DataDirError> {
         if self.identity_state != IdentityState::Written {
-            write_identity(self.disk.as_ref(), &self.path, &self.identity, false)?;
+            self.write_identity()?;
             self.identity_state = IdentityState::Written;
         }
         if durability == Durability::Os && !self.unflushed {
@@ -245,7 +340,17 @@ impl DataDir {
     /// metadata, so call this only after the metadata is durable.
     pub fn set_formed(&mut self) -> Result<(), DataDirError> {
         self.formed = true;
-        write_identity(self.disk.as_ref(), &self.path, &self.identity, true)
+        self.write_identity()
+    }
+
+    fn write_identity(&self) -> Result<(), DataDirError> {
+        write_identity(
+            self.disk.as_ref(),
+            &self.path,
+            &self.identity,
+            self.formed,
+            self.metadata_directory,
+        )
     }
 
     /// Records whether the node finds its cluster by the quorum variables of Kafka's images. Without the
@@ -353,6 +458,28 @@ impl DataDir {
         };
         epoch.ok_or_else(damaged).map(Some)
     }
+}
+
+/// Returns the lock, and the state of an identity that is still to be written.
+fn create_and_lock(
+    disk: &dyn Disk,
+    path: &Path,
+) -> Result<(Box<dyn Send + Sync>, IdentityState), DataDirError> {
+    let exists = disk.exists(path).map_err(io_error("look for", path))?;
+    create_dir_durably(disk, path).map_err(io_error("create", path))?;
+    let lock_path = path.join(LOCK_FILE);
+    let lock = disk.lock(&lock_path).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => DataDirError::InUse(path.to_owned()),
+        _ => io_error("lock", &lock_path)(error),
+    })?;
+    Ok((
+        lock,
+        if exists {
+            IdentityState::Unwritten
+        } else {
+            IdentityState::NewFolder
+        },
+    ))
 }
 
 impl Drop for DataDir {

@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chronik_base::io::net::tls::acceptor::ReloadingAcceptor;
 use chronik_base::logging::LogLevelHandle;
+use chronik_core::log::{DirState, LogDirs};
 use connections::HttpLimits;
 use metrics::{ExpositionFormat, NodeMetrics};
 use tokio::net::TcpListener;
@@ -62,6 +63,8 @@ pub struct HttpState {
     pub metrics: Arc<OnceLock<NodeMetrics>>,
     /// Empty while the node starts.
     pub disk: Arc<OnceLock<Arc<DiskWatchdog>>>,
+    /// Empty while the node starts.
+    pub logs: Arc<OnceLock<Arc<LogDirs>>>,
     pub log_level: LogLevelHandle,
 }
 
@@ -89,12 +92,34 @@ fn router(state: HttpState) -> Router {
 async fn get_readiness(State(state): State<HttpState>) -> Response {
     match state.readiness.get() {
         BrokerState::Ready => match state.disk.get().and_then(|disk| disk.problem()) {
-            None => "ready\n".into_response(),
+            None => ready_text(state.logs.get()).into_response(),
             Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n").into_response(),
         },
         BrokerState::Starting => (StatusCode::SERVICE_UNAVAILABLE, "starting\n").into_response(),
         BrokerState::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response(),
     }
+}
+
+/// A node with an offline data directory is still ready, because it serves from the others.
+fn ready_text(logs: Option<&Arc<LogDirs>>) -> String {
+    let offline = logs
+        .into_iter()
+        .flat_map(|logs| logs.dirs())
+        .filter_map(|dir| {
+            let path = dir.path().display();
+            match dir.status().state() {
+                DirState::Online => None,
+                DirState::Stalled => Some(format!(
+                    "the data directory {path} is offline: its disk has stalled\n"
+                )),
+                DirState::Failed(why) => {
+                    Some(format!("the data directory {path} is offline: {why}\n"))
+                }
+            }
+        });
+    std::iter::once("ready\n".to_owned())
+        .chain(offline)
+        .collect()
 }
 
 async fn get_metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {

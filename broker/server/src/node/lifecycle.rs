@@ -6,19 +6,22 @@ use std::time::Duration;
 
 use chronik_base::ids::BrokerEpoch;
 use chronik_config::{HostPort, Settings};
+use chronik_core::log::LogDirs;
 use chronik_core::metadata::controller::{
-    self, ControllerOptions, ControllerService, LeaveError, LocalDisk, RegisterError, register_node,
+    self, ControllerOptions, ControllerService, LeaveError, LocalDisk, RegisterError,
+    register_with_directories,
 };
 use chronik_core::metadata::{
-    ClusterVersion, DiskState, Endpoint, Membership as _, MetadataPlane as _, Node,
+    ClusterVersion, DirectoryReport, DiskState, Endpoint, Membership as _, MetadataPlane as _, Node,
 };
 use chronik_core::raft::{ProbeDialler, RaftNode};
 use chronik_core::stream::ReplicaManager;
-use chronik_core::wal::{Durability, GroupCommitWal};
+use chronik_core::wal::Durability;
 use chronik_kafka::common::configs::initial_settings;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AdvertisedAddresses;
+use super::storage::Storage;
 use super::tasks::TaskResult;
 use super::{DiskWatchdog, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
 use crate::datadir::DataDir;
@@ -81,9 +84,17 @@ pub(super) async fn register(
     raft: &RaftNode,
     node: Node,
     dir: &mut DataDir,
+    storage: &mut Storage,
     settings: &Settings,
 ) -> Result<BrokerEpoch, NodeError> {
-    let epoch = register_node(raft, node, dir.acked_may_be_lost())
+    let logs = &storage.logs;
+    let directories = logs.uses_all_dirs().then(|| DirectoryReport {
+        online: logs.online_ids(),
+        offline: logs.offline_replicas(),
+        lost: logs.lost_replicas().to_vec(),
+    });
+    let acked_may_be_lost = dir.acked_may_be_lost() || storage.acked_may_be_lost();
+    let epoch = register_with_directories(raft, node, acked_may_be_lost, directories)
         .await
         .map_err(|error| match error {
             RegisterError::Refused { .. } => refused(error),
@@ -93,6 +104,7 @@ pub(super) async fn register(
     // node flushes before it acknowledges.
     if settings.config().durability == Durability::Fsync {
         dir.set_flushed().map_err(failed)?;
+        storage.set_flushed();
     }
     if let Some(command) = initial_settings(
         &raft.image(),
@@ -104,15 +116,16 @@ pub(super) async fn register(
     Ok(epoch)
 }
 
-/// What this node knows about its disk.
+/// What this node knows about its disks.
 pub(super) struct NodeDisk {
-    pub(super) wal: Arc<GroupCommitWal>,
+    pub(super) logs: Arc<LogDirs>,
+    /// Of the disk with the metadata.
     pub(super) watchdog: Arc<DiskWatchdog>,
 }
 
 impl LocalDisk for NodeDisk {
     fn is_full(&self) -> bool {
-        self.wal.was_full()
+        self.logs.is_full()
     }
 
     fn state(&self) -> DiskState {

@@ -9,7 +9,8 @@
 //! - `addresses` listens for other nodes.
 //! - `grpc` serves the gRPC port.
 //! - `raft_group` forms the Raft group, or joins it.
-//! - `storage` opens the message WAL and the logs.
+//! - `storage` opens the message WAL and the logs of each data directory, and `maintenance` runs their
+//!   background work.
 //! - `rack` finds out in which rack the node is.
 //! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
 //! - `upgrade` raises the cluster version of a standalone node, and the format of the data directory.
@@ -21,6 +22,7 @@ mod disk_watchdog;
 mod endpoints;
 mod grpc;
 mod lifecycle;
+mod maintenance;
 mod rack;
 mod raft_group;
 mod replication;
@@ -44,14 +46,14 @@ use chronik_base::io::rng::Rng;
 use chronik_config::{HostPort, PoolSizes, Settings};
 use chronik_coordinator::peers::Peers;
 use chronik_coordinator::{CoordinatorContext, CoordinatorTasks, Coordinators};
-use chronik_core::log::LogManager;
+use chronik_core::log::LogDirs;
 use chronik_core::metadata::controller::{ControllerOptions, ControllerService};
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::metadata::{Image, ListenerEndpoints, MetadataPlane};
 use chronik_core::raft::{LocalNode, ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
-use chronik_core::stream::ReplicaManager;
 use chronik_core::stream::links::LinkMetrics;
-use chronik_core::wal::{self, GroupCommitWal, WalOptions};
+use chronik_core::stream::{ReplicaManager, move_replicas};
+use chronik_core::wal::{self, WalOptions};
 use chronik_kafka::Broker;
 use chronik_kafka::authorization::AuditLog;
 use chronik_kafka::common::fenced_brokers::FencedBrokers;
@@ -62,17 +64,20 @@ use chronik_kafka::throttling::Throttler;
 use chronik_protocol::response_memory::ResponseMemory;
 pub use disk_watchdog::DiskWatchdog;
 use endpoints::EndpointPublisher;
+use futures::TryFutureExt as _;
 use grpc::GrpcServer;
+use storage::Storage;
 pub use storage::{JOURNAL_DIR, wal_options};
 use tasks::{TaskGroup, TaskResult};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::datadir::DataDir;
+use crate::datadir::{DataDir, DataDirs};
 
 /// Everything outside of the process that a node uses. The simulation replaces it.
 #[derive(Clone)]
 pub struct Io {
+    /// The disk with the metadata.
     pub disk: Arc<dyn Disk>,
     pub clock: Arc<dyn Clock>,
     pub network: Arc<dyn Network>,
@@ -107,9 +112,10 @@ pub(crate) fn failed(reason: impl std::fmt::Display) -> NodeError {
 /// Arguments of [`Planes::start`].
 pub struct PlanesOptions {
     pub io: Io,
+    /// The limits of memory and of open files are for all data directories together.
     pub wal: WalOptions,
     pub raft: RaftLimits,
-    pub dir: DataDir,
+    pub dirs: DataDirs,
     pub settings: Arc<Settings>,
     /// The address that clients of the first listener use to connect to this node.
     pub advertised_addr: HostPort,
@@ -127,9 +133,10 @@ pub struct Planes {
     pub quorum: Arc<dyn QuorumView>,
     /// Checks whether the process of another node is alive.
     prober: Arc<ProbeDialler>,
+    /// Of the disk with the metadata.
     pub disk: Arc<DiskWatchdog>,
-    pub wal: Arc<GroupCommitWal>,
-    pub logs: Arc<LogManager>,
+    pub logs: Arc<LogDirs>,
+    storage: Storage,
     pub partitions: Arc<ReplicaManager>,
     pub coordinators: Coordinators,
     shares: Arc<SharePartitions>,
@@ -163,14 +170,19 @@ impl Planes {
             mut io,
             wal,
             raft: limits,
-            mut dir,
+            dirs:
+                DataDirs {
+                    metadata: mut dir,
+                    further,
+                    assignments,
+                },
             settings,
             advertised_addr,
             endpoints,
         } = options;
         let disk_monitor = DiskMonitor::new(io.clock.clone());
         io.disk = Arc::new(WatchedDisk::new(io.disk, disk_monitor.clone()));
-        let disk = DiskWatchdog::new(disk_monitor);
+        let disk = DiskWatchdog::new(disk_monitor, None);
         let (fatal_sender, mut fatal_errors) = mpsc::channel(1);
         let MetadataServices {
             local_node,
@@ -191,28 +203,39 @@ impl Planes {
         )
         .await
         .map_err(|error| actual_reason(error, &mut fatal_errors))?;
-        metadata_tasks.spawn("watch the disk", |stop| {
-            let (disk, clock) = (disk.clone(), io.clock.clone());
-            let timeout = settings.config().disk_stall_timeout;
-            async move {
-                stop.run_until_cancelled(disk.run(&*clock, timeout)).await;
-                Ok(())
-            }
-        });
+        disk.spawn(
+            &io.clock,
+            settings.config().disk_stall_timeout,
+            &mut metadata_tasks,
+        );
         // The dynamic settings are those that the node knew when it stopped.
         let log_options = settings.log_manager_options(&raft.image());
-        let (storage, (), rack) = tokio::try_join!(
-            storage::open(&io, wal, &dir, settings.clone(), log_options, fatal_sender),
+        let opener =
+            storage::Opener::new(&io, wal, log_options, 1 + further.len(), settings.config());
+        let (mut storage, (), rack) = tokio::try_join!(
+            opener.open(
+                &dir,
+                further,
+                assignments,
+                fatal_sender,
+                &mut metadata_tasks
+            ),
             raft_group::catch_up(&raft, &settings.config().cluster, &io),
             rack::rack(&settings),
         )
         .map_err(|error| actual_reason(error, &mut fatal_errors))?;
-        let storage::Storage { wal, logs } = storage;
+        let logs = storage.logs.clone();
         let registration =
             lifecycle::registration(&dir, &settings, &advertised_addr, &addresses, rack);
-        let epoch = lifecycle::register(&raft, registration.clone(), &mut dir, &settings)
-            .await
-            .map_err(|error| actual_reason(error, &mut fatal_errors))?;
+        let epoch = lifecycle::register(
+            &raft,
+            registration.clone(),
+            &mut dir,
+            &mut storage,
+            &settings,
+        )
+        .await
+        .map_err(|error| actual_reason(error, &mut fatal_errors))?;
         let mut registration_tasks = TaskGroup::new();
         registration_tasks.spawn("send heartbeats to the controller", |stop| {
             lifecycle::send_heartbeats(
@@ -221,7 +244,7 @@ impl Planes {
                 epoch,
                 controller_options(&settings),
                 lifecycle::NodeDisk {
-                    wal: wal.clone(),
+                    logs: logs.clone(),
                     watchdog: disk.clone(),
                 },
                 stop,
@@ -240,25 +263,16 @@ impl Planes {
             },
         );
 
-        let partitions = ReplicaManager::new(
-            local_node.node,
-            epoch,
-            logs.clone(),
-            wal.clone(),
-            settings.clone(),
-        );
+        upgrade::prepare_further_dirs(&io.disk, &logs, raft.image().cluster_version()).await?;
+        let partitions =
+            ReplicaManager::new(local_node.node, epoch, logs.clone(), settings.clone());
         let mut replica_tasks = TaskGroup::new();
         replica_tasks.spawn("raise the format of the data directory", |stop| {
-            upgrade::raise_data_format(
-                io.disk.clone(),
-                dir.path().to_owned(),
-                raft.subscribe(),
-                stop,
-            )
+            upgrade::raise_data_format(io.disk.clone(), logs.clone(), raft.subscribe(), stop)
         });
         let images = raft.subscribe();
         replica_tasks.spawn("apply the metadata to the replicas", |stop| {
-            apply_images(partitions.clone(), images, stop)
+            apply_images(partitions.clone(), images, logs.changes(), stop)
         });
         let index = raft.image().index();
         tokio::select! {
@@ -269,13 +283,10 @@ impl Planes {
             }
         }
         // Only now do all logs have the settings of their topics.
-        storage::spawn_maintenance(
-            &io.disk,
-            &logs,
-            &settings,
-            raft.subscribe(),
-            &mut replica_tasks,
-        );
+        maintenance::spawn(&storage, &settings, raft.subscribe(), &mut replica_tasks);
+        replica_tasks.spawn("move replicas between data directories", |stop| {
+            move_replicas(partitions.clone(), stop).err_into()
+        });
         let mut link_tasks = TaskGroup::new();
         let link_metrics = LinkMetrics::default();
         let replication = replication::ReplicationServices {
@@ -313,8 +324,8 @@ impl Planes {
             quorum,
             prober,
             disk,
-            wal,
             logs,
+            storage,
             partitions,
             coordinators,
             shares,
@@ -353,7 +364,6 @@ impl Planes {
             quorum: self.quorum.clone(),
             partitions: self.partitions.clone(),
             logs: self.logs.clone(),
-            wal: self.wal.clone(),
             withdrawn: self.disk.withdrawn(),
             audit: AuditLog::default(),
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
@@ -364,6 +374,15 @@ impl Planes {
             settings: self.settings.clone(),
             clock: self.clock.clone(),
         })
+    }
+
+    /// The watchdogs of the disks of all data directories.
+    pub fn disk_watchdogs(&self) -> Vec<Arc<DiskWatchdog>> {
+        let further = self.storage.watchdogs.iter();
+        std::iter::once(&self.disk)
+            .chain(further)
+            .cloned()
+            .collect()
     }
 
     /// Waits until the node can no longer run, and returns the reason.
@@ -387,9 +406,9 @@ impl Planes {
 
     /// The second step of an orderly shutdown, after the node has stopped to serve clients. The
     /// node leaves the ISRs, transfers the Raft leadership, writes everything to disk, and marks
-    /// the shutdown as clean if nothing has failed. The data directory stays locked until the
+    /// the shutdown as clean if nothing has failed. The data directories stay locked until the
     /// returned value is dropped.
-    pub async fn stop(self) -> Result<DataDir, NodeError> {
+    pub async fn stop(self) -> Result<Vec<DataDir>, NodeError> {
         self.coordinators.stop().await;
         self.registration_tasks.stop().await;
         if self.cluster_reachable {
@@ -398,8 +417,7 @@ impl Planes {
         self.link_tasks.stop().await;
         self.logs.stop_background();
         self.replica_tasks.stop().await;
-        let (wal, logs) = (self.wal, self.logs);
-        blocking(move || storage::close(&wal, &logs)).await?;
+        let mut dirs = self.storage.close(self.epoch).await?;
         if self.cluster_reachable {
             lifecycle::transfer_raft_leadership(&self.raft).await;
         }
@@ -414,7 +432,8 @@ impl Planes {
                 return Err(failed(reason));
             }
             dir.set_clean_shutdown(epoch).map_err(failed)?;
-            Ok(dir)
+            dirs.push(dir);
+            Ok(dirs)
         })
         .await
     }
@@ -508,13 +527,16 @@ fn controller_options(settings: &Settings) -> ControllerOptions {
 /// How long a replica stays offline after its disk was full, before it is started again.
 const OFFLINE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Applies each new metadata image to the replicas of this node.
+/// Applies each new metadata image to the replicas of this node, and the same one again when a data
+/// directory goes offline or comes back.
 async fn apply_images(
     partitions: Arc<ReplicaManager>,
     mut images: watch::Receiver<Arc<Image>>,
+    mut dir_changes: watch::Receiver<()>,
     stop: CancellationToken,
 ) -> TaskResult {
     loop {
+        dir_changes.mark_unchanged();
         let image = images.borrow_and_update().clone();
         let replicas = partitions.clone();
         blocking(move || replicas.apply(&image)).await?;
@@ -522,6 +544,7 @@ async fn apply_images(
             biased;
             () = stop.cancelled() => return Ok(()),
             changed = images.changed() => changed.map_err(|_| METADATA_PLANE_ENDED)?,
+            changed = dir_changes.changed() => changed?,
             () = tokio::time::sleep(OFFLINE_RETRY_DELAY), if partitions.has_offline() => {}
         }
     }

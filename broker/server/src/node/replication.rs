@@ -12,7 +12,9 @@ use chronik_core::raft::{LocalNode, RaftNode};
 use chronik_core::stream::links::{
     LinkMetrics, LocalBroker, WalReceiver, WalSenderOptions, WalSenders,
 };
-use chronik_core::stream::{ReplicaManager, maintain_isrs, resign_offline_replicas};
+use chronik_core::stream::{
+    ReplicaManager, maintain_isrs, report_directories, resign_offline_replicas,
+};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
@@ -102,6 +104,11 @@ impl ReplicationServices<'_> {
         );
         tasks.spawn("maintain the ISRs", |stop| async move {
             stop.run_until_cancelled(isr_maintenance).await;
+            Ok(())
+        });
+        let reports = report_directories(self.partitions.clone(), self.raft.clone());
+        tasks.spawn("report on the data directories", |stop| async move {
+            stop.run_until_cancelled(reports).await;
             Ok(())
         });
         let resignations = resign_offline_replicas(self.partitions.clone(), self.raft.clone());

@@ -1,80 +1,30 @@
-//! Opens, maintains and closes the message WAL and the logs of a node.
+//! Opens and closes the message WAL and the logs of each data directory.
+//!
+//! An error in the directory with the metadata ends the node. One in a further directory takes only
+//! that directory offline.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::BrokerEpoch;
 use chronik_base::io::blocking;
 use chronik_base::io::disk::Disk;
-use chronik_config::{NodeConfig, Settings};
-use chronik_core::log::{LogManager, LogManagerOptions};
-use chronik_core::metadata::Image;
-use chronik_core::wal::{GroupCommitWal, WalError, WalOptions, WalRunMode};
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use tokio::sync::{mpsc, watch};
-use tokio_util::sync::CancellationToken;
+use chronik_base::io::disk::watched::{DiskMonitor, WatchedDisk};
+use chronik_config::NodeConfig;
+use chronik_core::log::{
+    Assignments, DirStatus, LogDir, LogDirs, LogManager, LogManagerOptions, NodeLogState,
+};
+use chronik_core::wal::{GroupCommitWal, OnFatal, WalError, WalOptions, WalRunMode};
+use futures::future::join_all;
+use tokio::sync::mpsc;
 
-use super::tasks::{TaskGroup, TaskResult};
-use super::{Io, METADATA_PLANE_ENDED, NodeError, failed};
-use crate::datadir::DataDir;
+use super::tasks::TaskGroup;
+use super::{DiskWatchdog, Io, NodeError, failed};
+use crate::datadir::{DataDir, DataDirError, FurtherDir};
 
 /// The directory of the journal, next to the directories of the topics.
 pub const JOURNAL_DIR: &str = "__commit";
-/// How often the log manager checks whether maintenance is due. Each kind of maintenance has its
-/// own, longer interval.
-const MAINTENANCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-pub(super) struct Storage {
-    pub(super) wal: Arc<GroupCommitWal>,
-    pub(super) logs: Arc<LogManager>,
-}
-
-/// Opens the message WAL and the logs. Recovers them if the last shutdown was not clean. In the
-/// simulation, `fatal_errors` receives the reason if the WAL can no longer run.
-pub(super) async fn open(
-    io: &Io,
-    options: WalOptions,
-    dir: &DataDir,
-    settings: Arc<Settings>,
-    log_options: LogManagerOptions,
-    fatal_errors: mpsc::Sender<String>,
-) -> Result<Storage, NodeError> {
-    let (disk, clock, run_mode) = (io.disk.clone(), io.clock.clone(), io.wal_run_mode.clone());
-    let journal_dir = dir.wal_dir().join(JOURNAL_DIR);
-    let was_clean_shutdown = dir.clean_shutdown().is_some();
-    blocking(move || {
-        let wal = match run_mode {
-            // After a disk error this ends the process at once.
-            WalRunMode::Threads => GroupCommitWal::open(disk.clone(), journal_dir, options),
-            WalRunMode::Task(_) => {
-                // If the channel is full, it already has a reason.
-                let on_fatal_error = Box::new(move |error: &WalError| {
-                    drop(fatal_errors.try_send(error.to_string()));
-                });
-                GroupCommitWal::open_with(
-                    disk.clone(),
-                    journal_dir,
-                    options,
-                    run_mode,
-                    on_fatal_error,
-                )
-            }
-        };
-        let wal = wal.map_err(failed)?;
-        let data_dir = settings.config().data_dir.clone();
-        let logs = LogManager::open(
-            disk,
-            data_dir,
-            wal.clone(),
-            clock,
-            log_options,
-            was_clean_shutdown,
-        )
-        .map_err(failed)?;
-        Ok(Storage { wal, logs })
-    })
-    .await
-}
 
 /// Returns the options of the message WAL. `open_files` is the maximum number of log files that it
 /// keeps open.
@@ -94,99 +44,223 @@ pub fn wal_options(config: &NodeConfig, open_files: usize) -> WalOptions {
     }
 }
 
-/// Starts the background maintenance of the logs: retention, checkpoints and compaction. Changes of
-/// the dynamic settings apply at once.
-pub(super) fn spawn_maintenance(
-    disk: &Arc<dyn Disk>,
-    logs: &Arc<LogManager>,
-    settings: &Arc<Settings>,
-    images: watch::Receiver<Arc<Image>>,
-    tasks: &mut TaskGroup,
-) {
-    tasks.spawn("apply the settings of the logs", |stop| {
-        follow_settings(logs.clone(), settings.clone(), images, stop)
-    });
-    tasks.spawn("maintain the logs", |stop| {
-        maintain(disk.clone(), logs.clone(), stop)
-    });
-    tasks.spawn("compact the logs", |stop| {
-        compact(disk.clone(), logs.clone(), stop)
-    });
+/// The open data directories of a node.
+pub(super) struct Storage {
+    pub(super) logs: Arc<LogDirs>,
+    /// Of the further directories.
+    pub(super) watchdogs: Vec<Arc<DiskWatchdog>>,
+    metadata_disk: Arc<dyn Disk>,
+    /// The further directories that could be opened.
+    further: Vec<(Arc<LogDir>, DataDir)>,
+    has_wal_threads: bool,
 }
 
-/// Writes everything to disk, so that the next start has nothing to recover. Blocks.
-pub(super) fn close(wal: &GroupCommitWal, logs: &LogManager) -> Result<(), NodeError> {
-    wal.sync_all().map_err(failed)?;
-    logs.close().map_err(failed)?;
-    wal.shutdown().map_err(failed)
+/// What all directories are opened with.
+#[derive(Clone)]
+pub(super) struct Opener {
+    io: Io,
+    wal: WalOptions,
+    logs: LogManagerOptions,
+    stall_timeout: Duration,
+    node: NodeLogState,
 }
 
-async fn follow_settings(
-    logs: Arc<LogManager>,
-    settings: Arc<Settings>,
-    mut images: watch::Receiver<Arc<Image>>,
-    stop: CancellationToken,
-) -> TaskResult {
-    loop {
-        let image = images.borrow_and_update().clone();
-        logs.set_options(settings.log_manager_options(&image));
-        match stop.run_until_cancelled(images.changed()).await {
-            None => return Ok(()),
-            Some(changed) => changed.map_err(|_| METADATA_PLANE_ENDED)?,
+impl Opener {
+    /// Divides the limits of `wal` between `count` directories.
+    pub(super) fn new(
+        io: &Io,
+        wal: WalOptions,
+        logs: LogManagerOptions,
+        count: usize,
+        config: &NodeConfig,
+    ) -> Self {
+        Self {
+            io: io.clone(),
+            wal: WalOptions {
+                queue_bytes: wal.queue_bytes.div_ceil(count),
+                deferred_bytes: wal.deferred_bytes.div_ceil(count as u64),
+                open_files: wal.open_files.div_ceil(count),
+                ..wal
+            },
+            logs,
+            stall_timeout: config.disk_stall_timeout,
+            node: NodeLogState::default(),
+        }
+    }
+
+    /// Opens all directories at once. Recovers those whose last shutdown was not clean. In the
+    /// simulation, `fatal_errors` receives the reason if the WAL beside the metadata can no longer run.
+    /// `tasks` get the watchdogs of the further directories.
+    pub(super) async fn open(
+        &self,
+        dir: &DataDir,
+        further: Vec<FurtherDir>,
+        assignments: Assignments,
+        fatal_errors: mpsc::Sender<String>,
+        tasks: &mut TaskGroup,
+    ) -> Result<Storage, NodeError> {
+        // Without a handler a disk error ends the process at once.
+        let has_wal_threads = matches!(self.io.wal_run_mode, WalRunMode::Threads);
+        // If the channel is full, it already has a reason.
+        let report = move |error: &WalError| drop(fatal_errors.try_send(error.to_string()));
+        let on_fatal = (!has_wal_threads).then(|| Box::new(report) as OnFatal);
+        let first = self.job(
+            dir,
+            self.io.disk.clone(),
+            DirStatus::new(&self.node),
+            on_fatal,
+        );
+        let mut watchdogs = Vec::new();
+        let further = further.into_iter().map(|dir| {
+            let (status, monitor) = (
+                DirStatus::new(&self.node),
+                DiskMonitor::new(self.io.clock.clone()),
+            );
+            let watchdog = DiskWatchdog::new(monitor.clone(), Some(status.clone()));
+            watchdog.spawn(&self.io.clock, self.stall_timeout, tasks);
+            watchdogs.push(watchdog);
+            self.open_further(dir, status, monitor)
+        });
+        let further = join_all(further);
+        let (first, further) = tokio::join!(biased; blocking(first), further);
+        let (further, data_dirs): (Vec<_>, Vec<_>) = further.into_iter().unzip();
+        let logs = LogDirs::new(
+            std::iter::once(first?).chain(further).collect(),
+            assignments,
+        );
+        let further = logs.dirs()[1..].iter().zip(data_dirs);
+        let further = further
+            .filter_map(|(dir, data_dir)| Some((dir.clone(), data_dir?)))
+            .collect();
+        Ok(Storage {
+            logs,
+            watchdogs,
+            metadata_disk: self.io.disk.clone(),
+            further,
+            has_wal_threads,
+        })
+    }
+
+    async fn open_further(
+        &self,
+        dir: FurtherDir,
+        status: Arc<DirStatus>,
+        monitor: Arc<DiskMonitor>,
+    ) -> (LogDir, Option<DataDir>) {
+        let FurtherDir { path, id, opened } = dir;
+        let opening = async {
+            let mut dir = opened.map_err(failed)?;
+            dir.set_disk(Arc::new(WatchedDisk::new(dir.disk().clone(), monitor)));
+            let (failing, failing_path) = (status.clone(), path.clone());
+            let on_fatal = Box::new(move |error: &WalError| failing.fail(&failing_path, error));
+            let mut opener = self.clone();
+            // An event loop that hangs in a commit could never be stopped.
+            opener.wal.inline_commit_time = Duration::ZERO;
+            let open = opener.job(&dir, dir.disk().clone(), status.clone(), Some(on_fatal));
+            blocking(move || {
+                dir.begin_use(opener.wal.durability).map_err(failed)?;
+                Ok((open()?, Some(dir)))
+            })
+            .await
+        };
+        let opened = tokio::select! {
+            biased;
+            opened = opening => opened,
+            () = status.offline() => Err(failed(DataDirError::Stalled(path.clone()))),
+        };
+        opened.unwrap_or_else(|why: NodeError| {
+            status.fail(&path, &why);
+            (LogDir::failed(id, path, status), None)
+        })
+    }
+
+    /// Returns the blocking work that opens a directory.
+    fn job(
+        &self,
+        dir: &DataDir,
+        disk: Arc<dyn Disk>,
+        status: Arc<DirStatus>,
+        on_fatal: Option<OnFatal>,
+    ) -> impl FnOnce() -> Result<LogDir, NodeError> + use<> {
+        let Self { io, wal, logs, .. } = self.clone();
+        let (id, path) = (dir.identity().directory, dir.path().to_owned());
+        let journal_dir = dir.wal_dir().join(JOURNAL_DIR);
+        let was_clean_shutdown = dir.clean_shutdown().is_some();
+        move || {
+            let wal = match on_fatal {
+                None => GroupCommitWal::open(disk.clone(), journal_dir, wal),
+                Some(on_fatal) => GroupCommitWal::open_with(
+                    disk.clone(),
+                    journal_dir,
+                    wal,
+                    io.wal_run_mode,
+                    on_fatal,
+                ),
+            };
+            let (wal, absolute) = (wal.map_err(failed)?, absolute(&path)?);
+            let logs =
+                LogManager::open(disk, path, wal, io.clock, logs, was_clean_shutdown, status);
+            LogDir::open(id, absolute, &logs.map_err(failed)?).map_err(failed)
         }
     }
 }
 
-/// Like `blocking`, but in the simulation it first waits for a disk that is slow or hangs.
-async fn on_disk<T: Send + 'static>(
-    disk: &dyn Disk,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> T {
-    if let Some(delay) = disk.simulated_delay() {
-        delay.await;
-    }
-    blocking(work).await
+fn absolute(path: &Path) -> Result<PathBuf, NodeError> {
+    std::path::absolute(path).map_err(failed)
 }
 
-async fn maintain(
-    disk: Arc<dyn Disk>,
-    logs: Arc<LogManager>,
-    stop: CancellationToken,
-) -> TaskResult {
-    loop {
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(MAINTENANCE_CHECK_INTERVAL) => {}
-        }
-        let logs = logs.clone();
-        on_disk(&*disk, move || logs.maintain()).await?;
+impl Storage {
+    /// The directories that could be opened, with their disks.
+    pub(super) fn opened_dirs(&self) -> impl Iterator<Item = (&Arc<LogDir>, &Arc<dyn Disk>)> {
+        let further = self
+            .further
+            .iter()
+            .map(|(dir, data_dir)| (dir, data_dir.disk()));
+        std::iter::once((&self.logs.dirs()[0], &self.metadata_disk)).chain(further)
     }
-}
 
-/// Looks for due compactions on one more thread each second, up to the limit. A thread that finds
-/// none ends at once.
-async fn compact(
-    disk: Arc<dyn Disk>,
-    logs: Arc<LogManager>,
-    stop: CancellationToken,
-) -> TaskResult {
-    let mut running = FuturesUnordered::new();
-    loop {
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => break,
-            Some(outcome) = running.next() => outcome?,
-            () = tokio::time::sleep(MAINTENANCE_CHECK_INTERVAL) => {
-                if running.len() < logs.compaction_threads() {
-                    let logs = logs.clone();
-                    running.push(on_disk(&*disk, move || logs.compact_due()));
-                }
+    /// [`DataDir::acked_may_be_lost`] of any further directory.
+    pub(super) fn acked_may_be_lost(&self) -> bool {
+        self.further.iter().any(|(_, dir)| dir.acked_may_be_lost())
+    }
+
+    /// [`DataDir::set_flushed`] of the further directories.
+    pub(super) fn set_flushed(&mut self) {
+        for (dir, data_dir) in &mut self.further {
+            if let Err(error) = data_dir.set_flushed() {
+                dir.status().fail(dir.path(), &error);
             }
         }
     }
-    while let Some(outcome) = running.next().await {
-        outcome?;
+
+    /// Writes everything to disk, so that the next start has nothing to recover. Returns the further
+    /// directories, which are marked as shut down cleanly. One that is offline is left as after a crash.
+    pub(super) async fn close(self, epoch: BrokerEpoch) -> Result<Vec<DataDir>, NodeError> {
+        let further = self.further.into_iter().map(|(dir, data_dir)| async move {
+            let closing = dir.clone();
+            let closing = blocking(move || {
+                closing.close().map_err(failed)?;
+                data_dir.set_clean_shutdown(epoch).map_err(failed)?;
+                Ok(data_dir)
+            });
+            let closed = tokio::select! {
+                biased;
+                closed = closing => closed,
+                () = dir.status().offline() => Err(failed("it is offline")),
+            };
+            let closed = closed.inspect_err(|why: &NodeError| {
+                tracing::warn!(data_dir = %dir.path().display(), %why, "a data directory was not shut down cleanly");
+            });
+            if closed.is_err() && self.has_wal_threads {
+                // Dropping its WAL would wait for threads that may wait for the disk.
+                std::mem::forget(dir);
+            }
+            closed.ok()
+        });
+        let first = self.logs.dirs()[0].clone();
+        let (first, further) =
+            tokio::join!(biased; blocking(move || first.close()), join_all(further));
+        first.map_err(failed)?;
+        Ok(further.into_iter().flatten().collect())
     }
-    Ok(())
 }

@@ -65,7 +65,11 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
             reserve_bytes: 0,
             ..RaftLimits::default()
         },
-        dir,
+        dirs: DataDirs {
+            metadata: dir,
+            further: Vec::new(),
+            assignments: Default::default(),
+        },
         settings: Arc::new(Settings::new(config)),
         advertised_addr: "localhost:9092".parse().expect("an address"),
     })

@@ -1,12 +1,12 @@
 //! What a node does when its cluster gets a newer version.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::blocking;
 use chronik_base::io::disk::{Disk, is_full_error, is_out_of_descriptors};
 use chronik_config::ClusterConfig;
+use chronik_core::log::LogDirs;
 use chronik_core::metadata::{ClusterVersion, Command, Image, MetadataPlane};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -45,11 +45,60 @@ pub(super) async fn raise_version_if_alone(
     Ok(())
 }
 
+/// Lets a node with several data directories use them from its first replica on, if the cluster's
+/// version allows that.
+pub(super) async fn prepare_further_dirs(
+    disk: &Arc<dyn Disk>,
+    logs: &Arc<LogDirs>,
+    version: ClusterVersion,
+) -> Result<(), NodeError> {
+    if logs.dirs().len() == 1 {
+        return Ok(());
+    }
+    if version < ClusterVersion::OPERATIONS {
+        tracing::warn!(
+            "only the data directory with the metadata gets replicas until the cluster version is {}",
+            ClusterVersion::OPERATIONS
+        );
+        return Ok(());
+    }
+    write_format(disk, logs, version)
+        .await
+        .map(drop)
+        .map_err(failed)
+}
+
+/// Returns false if it must be tried again. Further directories get replicas only once the releases
+/// that would not look there refuse the directory with the metadata.
+async fn write_format(
+    disk: &Arc<dyn Disk>,
+    logs: &Arc<LogDirs>,
+    version: ClusterVersion,
+) -> Result<bool, DataDirError> {
+    let (disk, logs) = (disk.clone(), logs.clone());
+    let written = blocking(move || {
+        raise_format(disk.as_ref(), logs.dirs()[0].path(), version.get())?;
+        if version >= ClusterVersion::OPERATIONS {
+            logs.use_all_dirs()?;
+        }
+        Ok(true)
+    });
+    match written.await {
+        Err(DataDirError::Io { source, .. })
+            if is_full_error(&source) || is_out_of_descriptors(&source) =>
+        {
+            tracing::warn!(error = %source, "could not write the format of the data directory; retrying");
+            Ok(false)
+        }
+        written => written,
+    }
+}
+
 /// Raises the format of the data directory with the cluster version. The cluster refuses the
 /// registration of an older release anyway, but by then that release has opened the logs.
 pub(super) async fn raise_data_format(
     disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    logs: Arc<LogDirs>,
     mut images: watch::Receiver<Arc<Image>>,
     stop: CancellationToken,
 ) -> TaskResult {
@@ -62,19 +111,14 @@ pub(super) async fn raise_data_format(
             }
             () = stop.cancelled() => return Ok(()),
         };
-        let (disk, dir) = (disk.clone(), dir.clone());
-        match blocking(move || raise_format(disk.as_ref(), &dir, version.get())).await {
-            Ok(()) => written = version,
-            Err(DataDirError::Io { source, .. })
-                if is_full_error(&source) || is_out_of_descriptors(&source) =>
-            {
-                tracing::warn!(error = %source, "could not write the format of the data directory; retrying");
-                let pause = stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY));
-                if pause.await.is_none() {
-                    return Ok(());
-                }
-            }
-            Err(error) => return Err(error.into()),
+        if write_format(&disk, &logs, version).await? {
+            written = version;
+        } else if stop
+            .run_until_cancelled(tokio::time::sleep(RETRY_DELAY))
+            .await
+            .is_none()
+        {
+            return Ok(());
         }
         if written == ClusterVersion::NEWEST {
             stop.cancelled().await;

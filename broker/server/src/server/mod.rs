@@ -12,7 +12,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use chronik_base::io::blocking;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::real;
@@ -32,7 +31,7 @@ pub use machine::ThisMachine;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::datadir::{DataDir, DataDirError};
+use crate::datadir::{DataDirError, DataDirs, DataDirsOptions};
 use crate::http::metrics::NodeMetrics;
 use crate::http::{self, BrokerState, HttpState, Readiness};
 use crate::node::tasks::{TaskGroup, TaskResult};
@@ -153,7 +152,8 @@ struct Server {
 impl Server {
     async fn start(config: NodeConfig, log_level: LogLevelHandle) -> Result<Self, NodeError> {
         let disk = real::from_environment().map_err(refused)?;
-        let dir = open_data_dir(&disk, &config).await?;
+        let dirs = open_data_dirs(&disk, &config).await?;
+        let dir = &dirs.metadata;
         let kafka_listeners = listeners::bind_kafka(&config).await?;
         let http_listener = listeners::bind_http(&config).await?;
         let kafka_addr = kafka_listeners[0].local_addr();
@@ -167,8 +167,10 @@ impl Server {
         let readiness = Arc::new(Readiness::default());
         let metrics = Arc::new(OnceLock::new());
         let disk_watchdog = Arc::new(OnceLock::new());
+        let logs = Arc::new(OnceLock::new());
         let http_state = HttpState {
             disk: disk_watchdog.clone(),
+            logs: logs.clone(),
             readiness: readiness.clone(),
             metrics: metrics.clone(),
             log_level,
@@ -213,7 +215,7 @@ impl Server {
             },
             wal: wal_options(settings.config(), files.log_files),
             raft: raft::RaftLimits::default(),
-            dir,
+            dirs,
             settings,
             advertised_addr: advertised_addr.clone(),
             endpoints,
@@ -221,6 +223,7 @@ impl Server {
         .await?;
 
         disk_watchdog.get_or_init(|| planes.disk.clone());
+        logs.get_or_init(|| planes.logs.clone());
         let kafka_metrics = Arc::new(ListenerMetrics::default());
         let broker = planes.broker();
         metrics
@@ -293,33 +296,37 @@ impl Server {
         self.planes.move_leaders_away().await;
         self.planes.coordinators.groups.release();
         self.kafka_tasks.stop().await;
-        let dir = self.planes.stop().await?;
+        let dirs = self.planes.stop().await?;
         self.transaction_threads.stop().await;
         self.link_threads.stop().await;
         self.http_tasks.stop().await;
-        // This unlocks the data directory. All ports are free by now, so the next process can start.
-        drop(dir);
+        // This unlocks the data directories. All ports are free by now, so the next process can start.
+        drop(dirs);
         Ok(())
     }
 }
 
-async fn open_data_dir(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<DataDir, NodeError> {
-    let open = || {
-        let (disk, path, node, cluster_id) = (
-            disk.clone(),
-            config.data_dir.clone(),
-            config.node_id,
-            config.cluster_id.clone(),
-        );
-        blocking(move || DataDir::open(disk, &path, node, cluster_id.as_deref(), Uuid::new_v4))
+async fn open_data_dirs(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<DataDirs, NodeError> {
+    let dirs = config
+        .data_dirs
+        .iter()
+        .map(|path| (path.clone(), disk.clone()));
+    let options = DataDirsOptions {
+        dirs: dirs.collect(),
+        node: config.node_id,
+        cluster_id: config.cluster_id.clone(),
+        can_rejoin: !config.cluster.is_standalone(),
+        timeout: config.disk_stall_timeout,
     };
+    let open = || DataDirs::open(&options, Uuid::new_v4);
     retry_while_in_use(open).await.map_err(|error| match &error {
-        DataDirError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied => {
+        DataDirError::Io { source, path, .. } if source.kind() == ErrorKind::PermissionDenied => {
+            let dir = config.data_dirs.iter().find(|dir| path.starts_with(dir));
             refused(format!(
                 "{error}; this process runs as user {}, who must be able to write to the data directory {}: change its \
                  owner, or run the node as its owner",
                 rustix::process::geteuid().as_raw(),
-                config.data_dir.display()
+                dir.unwrap_or(path).display()
             ))
         }
         _ => refused(error),

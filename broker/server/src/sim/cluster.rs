@@ -311,7 +311,7 @@ impl Cluster {
         }
     }
 
-    /// Reports a read error as a violation, unless the node has ended.
+    /// Reports a read error as a violation, unless the node has ended or one of its disks has failed.
     pub(super) fn report_read_error(
         &self,
         node: &ServingNode,
@@ -319,7 +319,7 @@ impl Cluster {
         error: &dyn std::fmt::Display,
     ) {
         let machine = &self.machines[node.process.machine as usize];
-        if !node.has_ended() && !machine.has_lost_power() {
+        if !node.has_ended() && !machine.has_lost_power() && !machine.has_failed_disk() {
             self.checker.report_violation(format!(
                 "node {} cannot read {partition:?}: {error}",
                 machine.id
@@ -380,6 +380,15 @@ impl Cluster {
             return Some(format!(
                 "node {} has an old metadata image",
                 late.process.machine
+            ));
+        }
+        if let Some(node) = nodes.iter().find(|node| {
+            let logs = &node.broker.logs;
+            logs.has_offline_dir() || !logs.future_replicas().is_empty()
+        }) {
+            return Some(format!(
+                "node {} has an offline data directory, or moves a replica",
+                node.process.machine
             ));
         }
         if let Some(fenced) = image.nodes().find(|node| node.fenced) {

@@ -1,6 +1,5 @@
 //! A machine of the simulation: a disk, clocks, and the node that runs on it from time to time.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,10 +22,11 @@ use tracing::Instrument as _;
 
 use super::clock::SimClock;
 use super::coordinators::plan::CoordinatorPlan;
+use super::data_dirs::{FurtherDisks, further_path};
 use super::network::{ProcessId, SimNetwork};
 use super::scenario::Scenario;
 use super::trace::{Trace, note};
-use crate::datadir::DataDir;
+use crate::datadir::{DataDirs, DataDirsOptions};
 use crate::node::{Io, NodeError, Planes, PlanesOptions, failed};
 
 /// Maximum duration of an orderly stop.
@@ -79,7 +79,9 @@ struct RunningProcess {
 }
 
 struct MachineState {
+    /// With the metadata.
     disk: SimDisk,
+    further: FurtherDisks,
     /// The number of times that the node was started.
     starts: u64,
     running: Option<RunningProcess>,
@@ -117,6 +119,7 @@ impl Machine {
         let clock = Arc::new(SimClock::new());
         let state = MachineState {
             disk: SimDisk::new().with_clock(Some(clock.clone())),
+            further: FurtherDisks::new(env.scenario.further_dirs, clock.clone()),
             starts: 0,
             running: None,
             restart_at: None,
@@ -184,6 +187,41 @@ impl Machine {
         self.set_clock_offset(0);
         self.state.lock().disk.set_speed(Speed::Normal);
         self.state.lock().disk.cancel_crash();
+        self.state.lock().further.end_faults();
+        let has_failed = |node: Arc<ServingNode>| {
+            node.broker
+                .logs
+                .dirs()
+                .iter()
+                .any(|it| it.status().has_failed())
+        };
+        if self.has_failed_disk() || self.serving_node().is_some_and(has_failed) {
+            self.stop();
+        }
+    }
+
+    /// Changes the disks of the further data directories.
+    pub(super) fn with_further_disks<T>(&self, change: impl FnOnce(&mut FurtherDisks) -> T) -> T {
+        change(&mut self.state.lock().further)
+    }
+
+    pub(super) fn has_failed_disk(&self) -> bool {
+        self.state.lock().further.has_failed()
+    }
+
+    /// Describes a data directory that has failed although its disk never had a fault.
+    pub(super) fn unexplained_dir_failure(&self) -> Option<String> {
+        let node = self.serving_node()?;
+        let mut further = node.broker.logs.dirs()[1..].iter().enumerate();
+        let (_, dir) = further.find(|(at, dir)| {
+            dir.status().has_failed() && !self.state.lock().further.had_fault(*at)
+        })?;
+        Some(format!(
+            "node {}: {} is {:?}",
+            self.id,
+            dir.path().display(),
+            dir.status().state()
+        ))
     }
 
     /// Starts the node, unless it is running.
@@ -212,6 +250,7 @@ impl Machine {
             machine: self.clone(),
             id,
             disk: state.disk.clone(),
+            further: state.further.mounted(),
             stop: stop.clone(),
             seed,
         };
@@ -274,10 +313,13 @@ impl Machine {
         self.clean_up(&running, power_loss);
     }
 
-    /// Kills the node, and replaces the disk by an empty one.
+    /// Kills the node, and replaces the disk with the metadata by an empty one. Sometimes the others
+    /// too.
     pub(super) fn wipe(&self) {
         self.kill(true);
-        self.state.lock().disk = SimDisk::new().with_clock(Some(self.clock.clone()));
+        let state = &mut *self.state.lock();
+        state.disk = SimDisk::new().with_clock(Some(self.clock.clone()));
+        state.further.on_wipe(&mut state.rng);
         note!(self.env.trace, "node {} gets an empty disk", self.id);
     }
 
@@ -355,10 +397,12 @@ impl Machine {
         let id = self.id;
         // Node 1 has room for about 20 keys, so its compactions end within segments.
         let dedupe_bytes = if id == 1 { 700 } else { 65_536 };
+        let dirs = (0..scenario.further_dirs).map(further_path);
+        let dirs: Vec<_> = std::iter::once(DATA_DIR.to_owned()).chain(dirs).collect();
         let settings = [
             ("node_id", id.to_string()),
             ("cluster_id", "simulated-cluster-0001".to_owned()),
-            ("data_dir", DATA_DIR.to_owned()),
+            ("log.dirs", dirs.join(",")),
             ("kafka_addr", format!("node{id}:9092")),
             ("grpc_addr", format!("node{id}:9391")),
             ("wal_receiver_addr", format!("node{id}:9291")),
@@ -397,6 +441,7 @@ impl MachineState {
         } else {
             self.disk.kill()
         };
+        self.further.reset(power_loss, &mut self.rng);
     }
 }
 
@@ -405,6 +450,7 @@ struct NodeProcess {
     machine: Arc<Machine>,
     id: ProcessId,
     disk: SimDisk,
+    further: Vec<SimDisk>,
     stop: CancellationToken,
     seed: u64,
 }
@@ -421,23 +467,28 @@ impl NodeProcess {
             machine,
             id,
             disk,
+            further,
             stop,
             seed,
         } = self;
         let rng = Rng::seeded(seed);
         let node = NodeId::new(machine.id);
-        let disk = Arc::new(disk);
         let config = machine.config();
-        let cluster = config.cluster_id.clone();
-        let new_directory_id = || rng.uuid();
-        let dir = DataDir::open(
-            disk.clone(),
-            Path::new(DATA_DIR),
+        let disks = std::iter::once(disk)
+            .chain(further)
+            .map(|disk| Arc::new(disk) as _);
+        let options = DataDirsOptions {
+            dirs: config.data_dirs.iter().cloned().zip(disks).collect(),
             node,
-            cluster.as_deref(),
-            new_directory_id,
-        )
-        .map_err(failed)?;
+            cluster_id: config.cluster_id.clone(),
+            can_rejoin: true,
+            timeout: config.disk_stall_timeout,
+        };
+        let ids = rng.clone();
+        let dirs = DataDirs::open(&options, move || ids.uuid())
+            .await
+            .map_err(failed)?;
+        let disk = dirs.metadata.disk().clone();
         let (flush_rng, max_flush_us) = (
             Mutex::new(SmallRng::seed_from_u64(seed ^ 1)),
             machine.max_flush_us.clone(),
@@ -477,7 +528,7 @@ impl NodeProcess {
                     ..raft::RaftLimits::default()
                 }
             },
-            dir,
+            dirs,
             settings: Arc::new(Settings::new(config)),
             endpoints: Default::default(),
             advertised_addr: HostPort {

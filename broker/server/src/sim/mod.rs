@@ -19,6 +19,7 @@
 //! - `checker` and `views`: the rules that must hold
 //! - `absences`: runs in which a node is away for longer than records and producers are kept
 //! - `disk_faults`: disks that are slow or hang, and what the cluster must do then
+//! - `data_dirs`: nodes with several data directories, which fail and exchange replicas
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
 //! - `panics`: a panic in any task fails the run
 //! - `trace`: the events of a run, for the report of a failed seed
@@ -30,6 +31,7 @@ mod clock;
 mod cluster;
 mod consumers;
 mod coordinators;
+mod data_dirs;
 mod disk_faults;
 mod fault_sequences;
 mod machine;
@@ -185,6 +187,9 @@ async fn monitor(cluster: &Cluster) -> String {
                 machine.restart_in(cluster.rng.below(3_000));
             }
             machine.start_if_due();
+            if let Some(failure) = machine.unexplained_dir_failure() {
+                return failure;
+            }
         }
         if let Some(violation) = cluster.checker.violation().or_else(panics::first) {
             return violation;

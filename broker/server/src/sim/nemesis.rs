@@ -123,6 +123,9 @@ impl Nemesis {
                 self.after_random_delay(3_000, move |_| machine.set_max_flush_us(normal_us));
             }
             Fault::StalledDisk => self.stall_disks(),
+            Fault::MoveReplica => self.move_replicas(),
+            Fault::FurtherDir => self.disturb_further_dir(),
+            Fault::ReplaceDir => self.replace_further_dir(),
             Fault::FullDisk => {
                 let machine = cluster.random_machine().clone();
                 machine.set_free_bytes(Some(rng.below(20_000)));

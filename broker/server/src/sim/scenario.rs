@@ -33,6 +33,12 @@ pub(super) enum Fault {
     /// All operations of a disk are slow or hang, or those of all disks.
     StalledDisk,
     FullDisk,
+    /// A replica moves to another data directory of its node.
+    MoveReplica,
+    /// A further data directory fails, hangs, is full, or is missing after a restart.
+    FurtherDir,
+    /// A further data directory is replaced by an empty one.
+    ReplaceDir,
     ClockJump,
     Reassign,
     CancelReassignments,
@@ -128,6 +134,8 @@ pub(super) struct Scenario {
     pub(super) faults: Vec<Fault>,
     pub(super) fault_sequence: Option<FaultSequence>,
     pub(super) disk_faults: DiskFaultPlan,
+    /// How many data directories each node has beside the one with the metadata.
+    pub(super) further_dirs: usize,
     /// If set, transactions and groups are the load, instead of `producers` and `consumers`.
     pub(super) coordinators: Option<CoordinatorPlan>,
     /// Whether the writers of `absences` are the load instead.
@@ -142,6 +150,7 @@ impl Scenario {
         let mut scenario = Self::from_seed_v3(seed);
         scenario.draw_disk_faults(seed);
         scenario.draw_replication_options(seed);
+        scenario.draw_data_dirs(seed);
         scenario
     }
 
@@ -210,6 +219,7 @@ impl Scenario {
             faults,
             fault_sequence: None,
             disk_faults: DiskFaultPlan::default(),
+            further_dirs: 0,
             coordinators: None,
             has_key_writers: false,
             delete_retention_ms: None,

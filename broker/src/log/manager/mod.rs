@@ -1,5 +1,6 @@
-//! All logs of a node: opening, creating and deleting them, and their background work.
+//! All logs of a data directory: opening, creating and deleting them, and their background work.
 
+mod adoption;
 mod background;
 mod checkpoints;
 mod cleaner;
@@ -21,10 +22,11 @@ use loading::{find_partition_folders, open_logs};
 use parking_lot::{Mutex, RwLock};
 use stray::{STRAY_DIR, StrayFolder};
 
-use super::broker_topic_stats::{BrokerTopicStats, TopicTotals};
+use super::broker_topic_stats::TopicTotals;
 use super::checkpoint::{self, CheckpointFile, CurrentCheckpoint};
 use super::config::{LogConfig, LogManagerOptions};
 use super::context::{LogContext, LogCounters};
+use super::dir_status::DirStatus;
 use super::error::LogError;
 use super::files::DELETED_SUFFIX;
 use super::partition_log::{Log, LogParts, PartitionMetadataFile};
@@ -42,7 +44,7 @@ const RESERVED_FOLDERS: [&str; 2] = ["__meta", "__commit"];
 /// The same limit as in Kafka.
 const MAX_TOPIC_NAME_BYTES: usize = 249;
 
-/// All logs of a node, in the directories `data/wal/{topic}/{partition}/`.
+/// All logs of a data directory, in the directories `data/wal/{topic}/{partition}/`.
 pub struct LogManager {
     context: Arc<LogContext>,
     options: Mutex<LogManagerOptions>,
@@ -60,7 +62,7 @@ pub struct LogManager {
     cleaner: Mutex<Cleaner>,
 }
 
-/// The logs of a node, with an index by directory.
+/// The logs, with an index by directory.
 #[derive(Default)]
 struct LogTable {
     by_id: HashMap<TopicPartition, Arc<Log>>,
@@ -98,6 +100,7 @@ impl LogManager {
         clock: Arc<dyn Clock>,
         options: LogManagerOptions,
         clean_shutdown: bool,
+        status: Arc<DirStatus>,
     ) -> Result<Arc<Self>, LogError> {
         let root = data_dir.join("wal");
         disk.create_dir_all(&root)
@@ -114,13 +117,15 @@ impl LogManager {
             Some(_) => CheckpointStatus::Valid,
         };
         let loaded = loaded.unwrap_or_default();
+        adoption::remove_unfinished_copies(&*disk, &data_dir)?;
         let folders = find_partition_folders(&*disk, &root)?;
         let context = Arc::new(LogContext {
             disk,
             wal,
             clock,
-            counters: Arc::default(),
-            topic_stats: BrokerTopicStats::default(),
+            counters: Arc::clone(&status.node.counters),
+            topic_stats: Arc::clone(&status.node.topic_stats),
+            status,
             checkpoints: CheckpointFile::new(path),
             stray_dir: data_dir.join(STRAY_DIR),
             delayed_deletions: Mutex::default(),
@@ -296,12 +301,8 @@ impl LogManager {
         };
         log.state().close();
         self.remove_folder(&log, removal)?;
-        let mut logs = self.logs.write();
-        logs.remove(id);
-        let topic_folder = log.folder().parent();
-        if !topic_folder.is_some_and(|folder| logs.has_logs_in(folder)) {
-            self.context.topic_stats.remove(log.topic());
-        }
+        self.logs.write().remove(id);
+        self.context.topic_stats.remove_log(log.topic());
         Ok(())
     }
 
@@ -382,7 +383,10 @@ impl LogManager {
         self.context.topic_stats.traffic()
     }
 
-    #[cfg(test)]
+    pub fn wal(&self) -> &Arc<GroupCommitWal> {
+        &self.context.wal
+    }
+
     pub(super) fn context(&self) -> &LogContext {
         &self.context
     }

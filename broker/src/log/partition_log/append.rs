@@ -91,7 +91,7 @@ impl Log {
             mut batches,
             log_append_time_ms,
         } = valid;
-        if self.context.wal.is_full() {
+        if self.is_offline() || self.context.wal.is_full() {
             return Err(AppendError::DiskFull);
         }
         let mut state = self.state.lock();

@@ -45,7 +45,7 @@ impl Log {
             bytes: &batch,
         }
         .transaction_marker();
-        if self.context.wal.is_full() {
+        if self.is_offline() || self.context.wal.is_full() {
             return Err(AppendError::DiskFull);
         }
         let mut state = self.state.lock();

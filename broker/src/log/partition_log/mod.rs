@@ -37,7 +37,7 @@ use super::read_ahead::ReadStreams;
 use super::segment::{Segment, SegmentFile, SegmentListener, SegmentListenerCell};
 use super::state::{AppendSize, LogState, MaintenanceState, PurgeState};
 use super::types::{AppendObserver, LogListener, LogOffsets, ProducerState};
-use crate::wal::WalFile;
+use crate::wal::{Admission, WalFile};
 
 /// The log of a partition (Kafka: `UnifiedLog`). All methods may be called from any thread.
 pub struct Log {
@@ -129,6 +129,21 @@ impl Log {
 
     pub(in crate::log) fn context(&self) -> &LogContext {
         &self.context
+    }
+
+    /// Whether the log's data directory has failed or stalled.
+    pub fn is_offline(&self) -> bool {
+        self.context.status.is_offline()
+    }
+
+    /// Waits until the WAL of the log's data directory has room for `bytes`, or until the directory
+    /// is offline. The append is refused then.
+    pub async fn admit(&self, bytes: usize) -> Admission {
+        tokio::select! {
+            biased;
+            admission = self.context.wal.admit(bytes) => admission,
+            () = self.context.status.offline() => Admission::unbounded(),
+        }
     }
 
     /// Locks the state. No I/O may happen while the lock is held.

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use chronik_base::ids::Offset;
@@ -45,6 +46,7 @@ pub(crate) struct SegmentFile {
     base: Offset,
     wal_file: Arc<WalFile>,
     listener: Arc<SegmentListenerCell>,
+    truncations: AtomicU64,
     /// Loaded when it is first needed.
     index: Mutex<Option<SegmentIndex>>,
     /// Where the last large read ended. A consumer that catches up continues there, and needs no
@@ -111,6 +113,7 @@ impl SegmentFile {
             base,
             wal_file: wal.file(path, this.clone()),
             listener,
+            truncations: AtomicU64::new(0),
             index: Mutex::new(index),
             next_read: Mutex::new(None),
         })
@@ -126,6 +129,11 @@ impl SegmentFile {
 
     pub(crate) fn path(&self) -> &Path {
         self.wal_file.path()
+    }
+
+    /// How often the file was truncated. While this stays the same, its flushed bytes do too.
+    pub(crate) fn truncations(&self) -> u64 {
+        self.truncations.load(Ordering::Relaxed)
     }
 
     fn index_path(&self) -> PathBuf {
@@ -356,8 +364,9 @@ impl SegmentFile {
         }
     }
 
-    /// Removes index entries at or after `size`, in the file too.
+    /// Notes a truncation to `size`, and removes the index entries from there on, in the file too.
     pub(crate) fn truncate_index(&self, disk: &dyn Disk, size: u32) -> Result<(), LogError> {
+        self.truncations.fetch_add(1, Ordering::Relaxed);
         let mut loaded = self.index.lock();
         let Some(index) = loaded.as_mut() else {
             return Ok(());

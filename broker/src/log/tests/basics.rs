@@ -436,6 +436,10 @@ impl Disk for SlowDisk {
         unreachable!("an index asks for no room")
     }
 
+    fn total_bytes(&self, _: &Path) -> io::Result<u64> {
+        unreachable!("an index asks for no room")
+    }
+
     fn lock(&self, _: &Path) -> io::Result<Box<dyn Send + Sync>> {
         unreachable!("an index is not locked")
     }

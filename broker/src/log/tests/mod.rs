@@ -8,6 +8,7 @@ mod cleaner;
 mod compaction;
 mod compaction_passes;
 mod deletion;
+mod dirs;
 mod follower;
 mod full_disk;
 mod model;
@@ -154,6 +155,7 @@ impl Node {
             Arc::clone(&clock) as _,
             manager_options(),
             clean,
+            Arc::default(),
         )
         .map_err(|error| error.to_string())?;
         Ok(Self {

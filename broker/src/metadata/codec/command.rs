@@ -6,6 +6,9 @@ use chronik_base::ids::{
 };
 use prost::Message as _;
 
+use super::directories::{
+    offline_from, offline_to, registration_from, registration_to, renewal_from, renewal_to,
+};
 use super::security::{
     acl_filter_from, acl_filter_to, acl_from, acl_to, mock_salt_key_from, quota_from, quota_to,
     scram_from, scram_to,
@@ -42,6 +45,9 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             node: node_from(message.node.ok_or(DecodeError::Missing("node"))?)?,
             acked_may_be_lost: message.acked_may_be_lost,
         },
+        Kind::RegisterWithDirectories(message) => registration_from(message)?,
+        Kind::SetOfflineReplicas(message) => offline_from(&message)?,
+        Kind::RenewLeaderEpoch(message) => renewal_from(&message)?,
         Kind::FenceNode(message) => Command::FenceNode {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
@@ -216,6 +222,20 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             node: Some(node_to(node)),
             acked_may_be_lost: *acked_may_be_lost,
         }),
+        Command::RegisterWithDirectories {
+            node,
+            acked_may_be_lost,
+            directories,
+        } => registration_to(node, *acked_may_be_lost, directories),
+        Command::SetOfflineReplicas {
+            node,
+            epoch,
+            partitions,
+        } => offline_to(*node, *epoch, partitions),
+        Command::RenewLeaderEpoch {
+            partition,
+            leader_epoch,
+        } => renewal_to(*partition, *leader_epoch),
         Command::FenceNode { node, epoch } => Kind::FenceNode(proto::FenceNode {
             node: node.get(),
             epoch: epoch.get(),
@@ -441,7 +461,7 @@ fn move_from(message: &proto::Move) -> Result<Move, DecodeError> {
     })
 }
 
-fn required_partition(
+pub(super) fn required_partition(
     message: Option<&proto::TopicPartition>,
 ) -> Result<TopicPartition, DecodeError> {
     topic_partition_from(message.ok_or(DecodeError::Missing("partition"))?)

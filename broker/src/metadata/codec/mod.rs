@@ -13,6 +13,7 @@ use super::proto;
 use super::topology::{ClusterVersion, ConfigResource, Endpoint, Node};
 
 mod command;
+mod directories;
 mod heartbeat;
 pub(super) mod security;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ControllerOptions;
-use crate::metadata::command::Command;
+use crate::metadata::command::{Command, DirectoryReport};
 use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatLink, HeartbeatReply};
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::Node;
@@ -48,16 +48,31 @@ pub async fn register_node(
     node: Node,
     acked_may_be_lost: bool,
 ) -> Result<BrokerEpoch, RegisterError> {
+    register_with_directories(plane, node, acked_may_be_lost, None).await
+}
+
+/// Like [`register_node`]. A node that has, or had, several data directories also reports on them.
+pub async fn register_with_directories(
+    plane: &dyn MetadataPlane,
+    node: Node,
+    acked_may_be_lost: bool,
+    directories: Option<DirectoryReport>,
+) -> Result<BrokerEpoch, RegisterError> {
     let id = node.id;
+    let command = match directories {
+        None => Command::RegisterNode {
+            node,
+            acked_may_be_lost,
+        },
+        Some(directories) => Command::RegisterWithDirectories {
+            node,
+            acked_may_be_lost,
+            directories,
+        },
+    };
     let mut id_in_use_since = None;
     loop {
-        match plane
-            .propose(Command::RegisterNode {
-                node: node.clone(),
-                acked_may_be_lost,
-            })
-            .await
-        {
+        match plane.propose(command.clone()).await {
             Ok(Outcome::Registered(epoch)) => return Ok(epoch),
             Ok(Outcome::Refused { why, .. }) => {
                 // Without a controller the old session does not end. So the time before the first

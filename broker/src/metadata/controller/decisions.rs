@@ -307,7 +307,8 @@ impl Controller {
             let partition = self.image.partition(id);
             let has_candidate = partition.is_some_and(|partition| {
                 let mut replicas = partition.replicas.iter();
-                replicas.any(|&replica| partition.was_filled(replica) && alive(replica))
+                let can_lead = |replica| alive(replica) && !partition.offline.contains(&replica);
+                replicas.any(|&replica| partition.was_filled(replica) && can_lead(replica))
                     && election::unclean_order(partition)
                         .find(|&replica| alive(replica))
                         .is_some_and(stays)

@@ -23,7 +23,7 @@ mod tests;
 
 pub use broker_lifecycle::{
     LeaveError, LocalDisk, RegisterError, RegistrationSuperseded, leave_isrs, move_leaders_away,
-    register_node, send_heartbeats,
+    register_node, register_with_directories, send_heartbeats,
 };
 pub use decisions::Controller;
 pub use driver::{ControllerService, NodeProber, ProbeFuture};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
 
-use super::command::Command;
+use super::command::{Command, DirectoryReport};
 use super::image::Image;
 use super::membership::VotingRole;
 use super::outcome::{Outcome, Refused};
@@ -85,7 +85,21 @@ impl State {
             Command::RegisterNode {
                 node,
                 acked_may_be_lost,
-            } => self.register_node(node, acked_may_be_lost),
+            } => self.register_node(node, acked_may_be_lost, DirectoryReport::default()),
+            Command::RegisterWithDirectories {
+                node,
+                acked_may_be_lost,
+                directories,
+            } => self.register_node(node, acked_may_be_lost, directories),
+            Command::SetOfflineReplicas {
+                node,
+                epoch,
+                partitions,
+            } => self.set_offline_replicas(node, epoch, partitions),
+            Command::RenewLeaderEpoch {
+                partition,
+                leader_epoch,
+            } => self.renew_leader_epoch(partition, leader_epoch),
             Command::FenceNode { node, epoch } => self.fence_node(node, epoch),
             Command::UnfenceNode { node, epoch } => self.unfence_node(node, epoch),
             Command::UnregisterNode {
@@ -182,17 +196,24 @@ impl State {
         concerns: impl Fn(&PartitionRegistration) -> bool,
         update: impl Fn(&Image, usize, &mut PartitionRegistration),
     ) {
+        self.update_partitions_by_id(concerns, |_, image, minimum, partition| {
+            update(image, minimum, partition);
+        });
+    }
+
+    /// Like `update_partitions`, but `update` also gets the partition's id.
+    fn update_partitions_by_id(
+        &mut self,
+        concerns: impl Fn(&PartitionRegistration) -> bool,
+        update: impl Fn(TopicPartition, &Image, usize, &mut PartitionRegistration),
+    ) {
         let mut changed = Vec::new();
         for topic in self.image.topics_by_id.values() {
             let mut updated: Option<Topic> = None;
-            for (index, before) in topic
-                .partitions
-                .iter()
-                .enumerate()
-                .filter(|(_, partition)| concerns(partition))
-            {
+            for (id, before) in topic.indexed().filter(|(_, partition)| concerns(partition)) {
                 let mut after = PartitionRegistration::clone(before);
                 update(
+                    id,
                     &self.image,
                     self.image.minimum_isr(topic, before),
                     &mut after,
@@ -202,7 +223,7 @@ impl State {
                     updated
                         .get_or_insert_with(|| Topic::clone(topic))
                         .partitions
-                        .replace(index, after);
+                        .replace(id.partition.get() as usize, after);
                 }
             }
             changed.extend(updated);

@@ -1,10 +1,12 @@
 //! Commands that register, fence, unfence and unregister nodes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
 
 use super::State;
+use crate::metadata::command::DirectoryReport;
 use crate::metadata::election;
 use crate::metadata::endpoints::ListenerEndpoints;
 use crate::metadata::outcome::{Outcome, Refused};
@@ -19,11 +21,12 @@ impl State {
     /// because it registers only once its image has caught up.
     ///
     /// `acked_may_be_lost` means that the node acknowledged records before it flushed them, and then
-    /// stopped uncleanly.
+    /// stopped uncleanly. A replica whose directory is lost is treated like one on a wiped node.
     pub(super) fn register_node(
         &mut self,
         node: Node,
         acked_may_be_lost: bool,
+        directories: DirectoryReport,
     ) -> Result<Outcome, Refused> {
         let before = self.image.nodes.get(&node.id);
         let wiped = before.is_some_and(|before| before.directory != node.directory);
@@ -49,16 +52,26 @@ impl State {
             }),
         );
         self.image.stop = self.image.stop.filter(|grant| grant.node != id);
-        self.update_partitions(
+        let offline: BTreeSet<_> = directories.offline.into_iter().collect();
+        let lost_replicas: BTreeMap<_, _> = directories.lost.into_iter().collect();
+        let is_back =
+            |(node, lost)| node == id && (lost == directory || directories.online.contains(&lost));
+        self.update_partitions_by_id(
             |partition| partition.replicas.contains(&id),
-            |image, minimum, partition| {
-                if wiped || acked_may_be_lost {
+            |partition_id, image, minimum, partition| {
+                let lost_replica = lost_replicas.get(&partition_id).copied();
+                if wiped || acked_may_be_lost || lost_replica.is_some() {
                     election::remove_from_isr_and_elr(partition, id);
                 }
+                election::set_offline(partition, id, offline.contains(&partition_id), minimum);
                 // The last leader may lead again only with the data directory with which it led.
-                if partition.lost_leader == Some((id, directory)) {
+                let lost = if partition.lost_leader.is_some_and(is_back) {
                     (partition.last_leader, partition.lost_leader) = (Some(id), None);
-                } else if let Some(lost) = lost.filter(|_| partition.last_leader == Some(id)) {
+                    lost_replica
+                } else {
+                    lost_replica.or(lost)
+                };
+                if let Some(lost) = lost.filter(|_| partition.last_leader == Some(id)) {
                     (partition.last_leader, partition.lost_leader) = (None, Some((id, lost)));
                 }
                 // Rule 14: a broker that restarts never continues in its old leader epoch.
@@ -182,6 +195,7 @@ impl State {
             |partition| partition.replicas.contains(&id),
             |image, minimum, partition| {
                 election::remove_from_isr_and_elr(partition, id);
+                election::set_offline(partition, id, false, minimum);
                 if partition.leader == Some(id) {
                     election::elect(partition, minimum, |node| image.candidate(node));
                 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition};
 
 use super::State;
 use crate::metadata::command::{AlterPartition, ElectionKind};
@@ -35,11 +35,9 @@ impl State {
             if isr.is_empty() || distinct.len() != isr.len() || !all_replicas {
                 return Err(Refused::InvalidIsr);
             }
-            if change
-                .isr
-                .iter()
-                .any(|&(node, epoch)| image.active_epoch(node) != Some(epoch))
-            {
+            if change.isr.iter().any(|&(node, epoch)| {
+                image.active_epoch(node) != Some(epoch) || partition.offline.contains(&node)
+            }) {
                 // The new epoch makes sure that a delayed copy of the command is refused, too. The
                 // replica may be eligible by then, but lack records that were acknowledged since.
                 partition.partition_epoch = partition.partition_epoch.next();
@@ -56,6 +54,46 @@ impl State {
             }
             Ok(Ok(Outcome::Done))
         })?
+    }
+
+    /// Nothing that was proposed in the old epoch can be applied afterwards.
+    pub(super) fn renew_leader_epoch(
+        &mut self,
+        id: TopicPartition,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Outcome, Refused> {
+        self.update_partition(id, |_, _, partition| {
+            if partition.leader.is_none() || partition.leader_epoch != leader_epoch {
+                return Err(Refused::FencedLeaderEpoch);
+            }
+            partition.leader_epoch = leader_epoch.next();
+            Ok(Outcome::Done)
+        })
+    }
+
+    /// A replica that is online again may be elected from the ELR.
+    pub(super) fn set_offline_replicas(
+        &mut self,
+        node: NodeId,
+        epoch: BrokerEpoch,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<Outcome, Refused> {
+        self.registered(node, epoch)?;
+        let offline: BTreeSet<TopicPartition> = partitions.into_iter().collect();
+        self.update_partitions_by_id(
+            |partition| partition.replicas.contains(&node),
+            |id, image, minimum, partition| {
+                let is_offline = offline.contains(&id);
+                election::set_offline(partition, node, is_offline, minimum);
+                if partition
+                    .leader
+                    .is_none_or(|leader| leader == node && is_offline)
+                {
+                    election::elect(partition, minimum, |node| image.candidate(node));
+                }
+            },
+        );
+        Ok(Outcome::Done)
     }
 
     pub(super) fn elect_leaders(

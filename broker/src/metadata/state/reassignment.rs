@@ -170,6 +170,9 @@ fn finish_reassignment(
 ) {
     partition.isr.retain(|member| replicas.contains(member));
     partition.elr.retain(|eligible| replicas.contains(eligible));
+    partition
+        .offline
+        .retain(|offline| replicas.contains(offline));
     partition.last_leader = partition.last_leader.filter(|last| replicas.contains(last));
     partition.lost_leader = partition
         .lost_leader

@@ -215,7 +215,7 @@ impl Partition {
             }
         }
 
-        let admission = self.wal.admit(records.len()).await;
+        let admission = self.log.admit(records.len()).await;
         let request = AppendRequest {
             records,
             acks: Acks::All,

@@ -332,10 +332,11 @@ impl Partition {
     ) -> Option<AlterPartition> {
         let mut state = self.state.lock();
         let leader_epoch = state.led_epoch()?;
+        let offline = image.partition(&self.id).map_or(&[][..], |it| &it.offline);
         let alive = |node| {
             image
                 .node(node)
-                .filter(|node: &&Node| !node.fenced)
+                .filter(|node: &&Node| !node.fenced && !offline.contains(&node.id))
                 .map(|node| node.epoch)
         };
         let log_end = self.log.offsets().log_end;

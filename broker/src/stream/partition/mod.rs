@@ -21,6 +21,7 @@ mod purge_holds;
 mod read;
 mod registration;
 mod state;
+mod suspension;
 
 use std::sync::{Arc, Weak};
 
@@ -35,7 +36,6 @@ use super::PartitionError;
 use super::follower_session::FollowerSession;
 use super::signals::ReplicaSignals;
 use crate::log::Log;
-use crate::wal::GroupCommitWal;
 
 /// One replica on this node.
 pub struct Partition {
@@ -43,7 +43,6 @@ pub struct Partition {
     topic: Arc<str>,
     node: NodeId,
     log: Arc<Log>,
-    wal: Arc<GroupCommitWal>,
     session: Mutex<FollowerSession>,
     append_gate: RwLock<()>,
     state: Mutex<ReplicaState>,
@@ -60,14 +59,12 @@ impl Partition {
         topic: Arc<str>,
         node: NodeId,
         log: Arc<Log>,
-        wal: Arc<GroupCommitWal>,
         signals: Arc<ReplicaSignals>,
     ) -> Arc<Self> {
         let partition = Arc::new(Self {
             id,
             topic,
             node,
-            wal,
             session: Mutex::default(),
             append_gate: RwLock::default(),
             state: Mutex::new(ReplicaState::new(&log.offsets())),

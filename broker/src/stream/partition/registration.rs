@@ -35,7 +35,8 @@ impl Partition {
     /// `min_insync` is `min.insync.replicas` in the image of the registration: an ISR is held to
     /// the minimum under which it was committed.
     ///
-    /// Waits while this replica truncates its log for an earlier leader.
+    /// Waits while this replica truncates its log for an earlier leader. If its data directory goes
+    /// offline meanwhile, the replica is suspended instead.
     pub(in crate::stream) fn register(
         &self,
         registration: &PartitionRegistration,
@@ -45,7 +46,10 @@ impl Partition {
         let epoch = registration.leader_epoch;
         let minimum_isr = registration.minimum_isr(min_insync);
         let mut due = DueWaiters::default();
-        let session = self.session.lock();
+        let Some(session) = self.lock_session() else {
+            self.suspend();
+            return None;
+        };
         let gate = self.append_gate.write();
         let mut state = self.state.lock();
         debug_assert!(
@@ -188,20 +192,29 @@ impl Partition {
 
     /// Ends this replica's role for good, because the replica is deleted.
     pub(in crate::stream) fn close(&self) {
+        self.close_role();
+    }
+
+    /// Like `close`. Returns the role that the replica had.
+    pub(super) fn close_role(&self) -> Role {
         let mut due = DueWaiters::default();
-        let mut session = self.session.lock();
-        session.close();
+        let mut session = self.lock_session();
+        if let Some(session) = &mut session {
+            session.close();
+        }
         let gate = self.append_gate.write();
-        {
+        let role = {
             let mut state = self.state.lock();
-            self.end_role(&mut state, &mut due);
+            let role = self.end_role(&mut state, &mut due);
             fail_waiters(&mut state, &mut due);
             state.is_closed = true;
-        }
+            role
+        };
         drop(gate);
         drop(session);
         due.notify();
         self.low_watermark_moves.notify_waiters();
+        role
     }
 
     /// Leaves the replica offline and returns the role that it had. Readers are notified, because

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use super::{LeadershipEvent, ReplicaManager, ReplicaMap, TopicReplicas};
 use crate::log::{LogConfig, LogError};
@@ -40,8 +40,7 @@ impl<'a> ImageChanges<'a> {
     pub(super) fn apply_first(&mut self) -> Result<(), LogError> {
         let logs = &self.manager.logs;
         let deleted: HashSet<_> = self.image.deleted_topics().collect();
-        for log in logs.logs() {
-            let id = log.id();
+        for id in logs.replicas() {
             match self.image.partition(&id) {
                 Some(registration) if self.hosts(registration) => {}
                 None if !deleted.contains(&id.topic) => {
@@ -54,8 +53,9 @@ impl<'a> ImageChanges<'a> {
                     } else {
                         "its topic was deleted"
                     };
-                    let (topic, partition) = (log.topic(), id.partition);
-                    tracing::info!(%topic, %partition, why, "deleting a replica that was removed while this node was down");
+                    let name = logs.get(&id).map(|log| Arc::clone(log.topic()));
+                    let topic = name.unwrap_or_else(|| id.topic.to_string().into());
+                    tracing::info!(%topic, partition = %id.partition, why, "deleting a replica that was removed while this node was down");
                     ignore_full_disk(&id, logs.delete(&id))?;
                 }
             }
@@ -68,6 +68,9 @@ impl<'a> ImageChanges<'a> {
 
     /// Applies what changed since the image before.
     pub(super) fn apply_since(&mut self, before: &Image) -> Result<(), LogError> {
+        if self.manager.logs.has_offline_dir() {
+            self.suspend(|partition| partition.log().is_offline());
+        }
         let mut offline_topics: BTreeSet<TopicId> =
             self.replicas.offline.iter().map(|id| id.topic).collect();
         // Deletions come first: a new topic may have the name of a deleted one.
@@ -95,6 +98,45 @@ impl<'a> ImageChanges<'a> {
         }
         self.apply_changed_settings(before);
         Ok(())
+    }
+
+    /// Closes the selected replicas and keeps their logs. They are offline until they are opened again.
+    pub(super) fn suspend(&mut self, selects: impl Fn(&Partition) -> bool) {
+        let selected: Vec<_> = self
+            .replicas
+            .iter()
+            .filter(|it| selects(it))
+            .cloned()
+            .collect();
+        for of_topic in selected.chunk_by(|one, next| one.id().topic == next.id().topic) {
+            let topic = of_topic[0].id().topic;
+            let mut replicas = TopicReplicas::clone(&self.replicas.by_id[&topic]);
+            for partition in of_topic {
+                let led_epoch = partition.led_epoch();
+                partition.suspend();
+                self.note_suspension(partition, led_epoch);
+                replicas.set(partition.index(), None);
+            }
+            self.insert_topic(topic, Arc::new(replicas));
+        }
+    }
+
+    fn note_suspension(&mut self, partition: &Arc<Partition>, led_epoch: Option<LeaderEpoch>) {
+        let id = partition.id();
+        self.replicas.offline.insert(id);
+        self.replicas.suspended.insert(id, Arc::clone(partition));
+        if let Some(epoch) = led_epoch {
+            self.replicas.ended_epochs.insert(id, epoch);
+            self.events
+                .push(LeadershipEvent::Resigned(Arc::clone(partition)));
+        }
+    }
+
+    fn insert_topic(&mut self, id: TopicId, replicas: Arc<TopicReplicas>) {
+        self.replicas.by_id.insert(id, Arc::clone(&replicas));
+        self.replicas
+            .by_name
+            .insert(Arc::clone(&replicas.name), replicas);
     }
 
     fn apply_changed_settings(&self, before: &Image) {
@@ -139,13 +181,26 @@ impl<'a> ImageChanges<'a> {
         let name = Arc::clone(&replicas.name);
         let config = self.manager.settings.log_config(self.image, &name);
         let min_insync = self.manager.settings.min_insync_replicas(self.image, &name);
-        for (id, registration) in self.partitions_to_update(topic, before) {
+        let partitions = self.partitions_to_update(topic, before);
+        // A lost replica gets an empty log only once there is a leader to copy from, or after an
+        // unclean election. Until then its directory may come back.
+        let to_place = partitions.iter().filter(|(id, registration)| {
+            self.hosts(registration)
+                && replicas.get(id.partition.get()).is_none()
+                && (registration.leader.is_some() || !self.manager.logs.is_lost(id))
+        });
+        self.manager
+            .logs
+            .place(&to_place.map(|(id, _)| *id).collect::<Vec<_>>());
+        for (id, registration) in partitions {
             let existing = replicas.get(id.partition.get()).cloned();
             let was_offline = self.replicas.offline.remove(&id).is_some();
             if !self.hosts(registration) {
                 if let Some(existing) = existing {
                     self.delete_replica(&existing)?;
                     Arc::make_mut(&mut replicas).set(id.partition, None);
+                } else if was_offline {
+                    self.delete_log(id)?;
                 }
                 continue;
             }
@@ -162,9 +217,11 @@ impl<'a> ImageChanges<'a> {
             self.followers_changed |=
                 before.is_some_and(|before| before.replicas != registration.replicas);
             self.register(&partition, registration, min_insync);
+            if partition.is_closed() {
+                Arc::make_mut(&mut replicas).set(id.partition, None);
+            }
         }
-        self.replicas.by_id.insert(topic.id, Arc::clone(&replicas));
-        self.replicas.by_name.insert(name, replicas);
+        self.insert_topic(topic.id, replicas);
         Ok(())
     }
 
@@ -198,6 +255,15 @@ impl<'a> ImageChanges<'a> {
         was_offline: bool,
     ) -> Result<Option<Arc<Partition>>, LogError> {
         let manager = self.manager;
+        let is_busy = self
+            .replicas
+            .suspended
+            .get(&id)
+            .is_some_and(|it| !it.is_idle());
+        if is_busy || self.replicas.switching == Some(id) {
+            self.replicas.offline.insert(id);
+            return Ok(None);
+        }
         let log = match manager.logs.open_or_create(topic, id, Arc::clone(config)) {
             Err(error) if error.is_retriable() => {
                 if !was_offline {
@@ -208,12 +274,12 @@ impl<'a> ImageChanges<'a> {
             }
             opened => opened?,
         };
+        self.replicas.suspended.remove(&id);
         Ok(Some(Partition::new(
             id,
             Arc::clone(topic),
             manager.node,
             log,
-            Arc::clone(&manager.wal),
             Arc::clone(&manager.signals),
         )))
     }
@@ -224,10 +290,17 @@ impl<'a> ImageChanges<'a> {
         registration: &PartitionRegistration,
         min_insync: usize,
     ) {
-        let was_leading = partition.led_epoch().is_some();
-        let leads = self.leads(registration);
+        let (id, led_epoch) = (partition.id(), partition.led_epoch());
+        let is_ended = self.replicas.ended_epochs.get(&id) == Some(&registration.leader_epoch);
+        if !is_ended && self.replicas.ended_epochs.contains_key(&id) {
+            self.replicas.ended_epochs.remove(&id);
+        }
+        let leads = self.leads(registration) && !is_ended;
         let new_epoch = partition.register(registration, leads, min_insync);
-        if was_leading && (new_epoch.is_some() || !leads) {
+        if partition.is_closed() {
+            return self.note_suspension(partition, led_epoch);
+        }
+        if led_epoch.is_some() && (new_epoch.is_some() || !leads) {
             self.events
                 .push(LeadershipEvent::Resigned(Arc::clone(partition)));
         }
@@ -243,7 +316,9 @@ impl<'a> ImageChanges<'a> {
         };
         self.replicas.by_name.remove(&replicas.name);
         for (id, _) in topic.indexed() {
-            self.replicas.offline.remove(&id);
+            if self.replicas.offline.remove(&id).is_some() {
+                self.delete_log(id)?;
+            }
         }
         for partition in replicas.partitions.iter().flatten() {
             self.delete_replica(partition)?;
@@ -257,7 +332,12 @@ impl<'a> ImageChanges<'a> {
                 .push(LeadershipEvent::Resigned(Arc::clone(partition)));
         }
         partition.close();
-        let id = partition.id();
+        self.delete_log(partition.id())
+    }
+
+    fn delete_log(&mut self, id: TopicPartition) -> Result<(), LogError> {
+        self.replicas.suspended.remove(&id);
+        self.replicas.ended_epochs.remove(&id);
         ignore_full_disk(&id, self.manager.logs.delete(&id))
     }
 

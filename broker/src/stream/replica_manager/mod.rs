@@ -1,9 +1,11 @@
 //! All replicas of this node. They follow the metadata image.
 //!
 //! Requests look replicas up in an immutable map, which is replaced as a whole: no lock, no
-//! allocation. One task applies images.
+//! allocation. One task applies images, and one moves replicas between data directories.
 
+mod directories;
 mod image_changes;
+mod moves;
 mod offline;
 mod replication;
 
@@ -17,20 +19,20 @@ use chronik_base::ids::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+pub use self::directories::report_directories;
 use self::image_changes::ImageChanges;
+pub use self::moves::move_replicas;
 pub use self::offline::resign_offline_replicas;
 use super::signals::ReplicaSignals;
 use super::{LeadershipListener, Partition, TopicSettings};
-use crate::log::{LogError, LogManager};
+use crate::log::{LogDirs, LogError};
 use crate::metadata::{ClusterVersion, Image};
-use crate::wal::GroupCommitWal;
 
 /// All replicas of this node.
 pub struct ReplicaManager {
     node: NodeId,
     pub(super) broker_epoch: BrokerEpoch,
-    logs: Arc<LogManager>,
-    wal: Arc<GroupCommitWal>,
+    logs: Arc<LogDirs>,
     settings: Arc<dyn TopicSettings>,
     replicas: ArcSwap<ReplicaMap>,
     /// Locked while an image is applied, so that new listeners neither miss a leadership nor get it
@@ -48,9 +50,16 @@ pub struct ReplicaManager {
 struct ReplicaMap {
     by_id: imbl::OrdMap<TopicId, Arc<TopicReplicas>>,
     by_name: imbl::HashMap<Arc<str>, Arc<TopicReplicas>>,
-    /// Replicas of this node whose logs could not be opened because the disk is full. `apply` tries
-    /// them again.
+    /// Replicas of this node that are not open: the disk is full, the data directory is offline or
+    /// lost, or the replica is `switching`. `apply` tries them again.
     offline: imbl::OrdSet<TopicPartition>,
+    /// The offline replicas that were open before. Each may still be changing its log.
+    suspended: imbl::OrdMap<TopicPartition, Arc<Partition>>,
+    /// The leader epochs in which replicas were suspended as leaders. They need newer ones to lead
+    /// again, because they have forgotten their proposals (rule 6).
+    ended_epochs: imbl::OrdMap<TopicPartition, LeaderEpoch>,
+    /// The replica that is closed for the last step of its move to another data directory.
+    switching: Option<TopicPartition>,
 }
 
 /// The replicas of one topic by partition index; `None` where this node has none.
@@ -94,15 +103,13 @@ impl ReplicaManager {
     pub fn new(
         node: NodeId,
         broker_epoch: BrokerEpoch,
-        logs: Arc<LogManager>,
-        wal: Arc<GroupCommitWal>,
+        logs: Arc<LogDirs>,
         settings: Arc<dyn TopicSettings>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
             broker_epoch,
             logs,
-            wal,
             settings,
             replicas: ArcSwap::default(),
             listeners: Mutex::default(),
@@ -156,6 +163,13 @@ impl ReplicaManager {
             self.logs.write_format_4();
             self.signals.early_send.enable();
         }
+        self.publish(changes, &listeners);
+        self.applied_index.send_replace(image.index());
+        self.logs.remove_leftovers()
+    }
+
+    /// Lets requests see the changes, and notifies the listeners.
+    fn publish(&self, changes: ImageChanges<'_>, listeners: &LeadershipListeners) {
         let ImageChanges {
             replicas,
             events,
@@ -169,9 +183,6 @@ impl ReplicaManager {
         for event in events {
             listeners.notify(&event);
         }
-        drop(listeners);
-        self.applied_index.send_replace(image.index());
-        Ok(())
     }
 
     /// Waits until the image of this Raft index is applied.
@@ -184,9 +195,11 @@ impl ReplicaManager {
             .await;
     }
 
-    /// Whether the log of this node's replica could not be opened because the disk is full.
+    /// Whether this node's replica has no log that it can use, because the disk is full or the data
+    /// directory is offline or lost.
     pub fn is_offline(&self, id: &TopicPartition) -> bool {
-        self.replicas.load().offline.contains(id)
+        let replicas = self.replicas.load();
+        replicas.offline.contains(id) && replicas.switching != Some(*id)
     }
 
     /// Whether any replica is offline, so that `apply` should be called again.

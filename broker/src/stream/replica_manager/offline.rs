@@ -63,7 +63,10 @@ impl ReplicaManager {
         };
         let resignation = |id: &TopicPartition| {
             let registration = image.partition(id)?;
-            let leads = registration.leader == Some(self.node)
+            // One command reports all replicas of a directory, and a move ends in a moment.
+            let leads = !self.logs.is_offline(id)
+                && replicas.switching != Some(*id)
+                && registration.leader == Some(self.node)
                 && registration.leader_broker_epoch == Some(self.broker_epoch);
             let others = registration
                 .isr

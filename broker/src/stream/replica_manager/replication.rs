@@ -55,8 +55,16 @@ impl FollowerReplicas for ReplicaManager {
             .resume_session(session, resume_point)
     }
 
-    fn admit(&self, bytes: usize) -> BoxFuture<'_, Admission> {
-        self.wal.admit(bytes).boxed()
+    fn admit(&self, partition: TopicPartition, bytes: usize) -> BoxFuture<'_, Admission> {
+        let replica = self.get(&partition);
+        let admission = async move {
+            match replica {
+                Some(replica) => replica.log().admit(bytes).await,
+                // The append is rejected.
+                None => Admission::unbounded(),
+            }
+        };
+        admission.boxed()
     }
 
     fn append(

@@ -150,8 +150,8 @@ fn an_image_from_before_this_process_registered_changes_nothing() {
         .expect("this plane applies at once")
         .expect("it is there");
     let epoch = broker_epoch(&node.plane);
-    let (logs, wal) = (Arc::clone(&node.logs), Arc::clone(&node.wal));
-    let restarted = ReplicaManager::new(NODE, epoch, logs, wal, node.settings.clone());
+    let logs = Arc::clone(&node.dirs);
+    let restarted = ReplicaManager::new(NODE, epoch, logs, node.settings.clone());
     let empty = InMemoryMetadata::new().image();
     for image in [&stale, &empty] {
         restarted.apply(image).expect("the image is ignored");
@@ -183,9 +183,8 @@ fn a_leadership_given_to_a_later_registration_is_not_taken() {
 
 /// The replicas of the node after a restart, with the image of `plane`.
 fn restarted(node: &TestNode, plane: &InMemoryMetadata) -> Arc<ReplicaManager> {
-    let (logs, wal) = (Arc::clone(&node.logs), Arc::clone(&node.wal));
-    let restarted =
-        ReplicaManager::new(NODE, broker_epoch(plane), logs, wal, node.settings.clone());
+    let logs = Arc::clone(&node.dirs);
+    let restarted = ReplicaManager::new(NODE, broker_epoch(plane), logs, node.settings.clone());
     restarted
         .apply(&plane.image())
         .expect("the image can be applied");
@@ -814,8 +813,7 @@ fn a_member_that_was_fenced_in_the_image_before_stays_in_the_isr() {
     let partitions = ReplicaManager::new(
         NODE,
         broker_epoch(&node.plane),
-        Arc::clone(&node.logs),
-        Arc::clone(&node.wal),
+        Arc::clone(&node.dirs),
         Arc::clone(&settings) as _,
     );
     let is_new = settings.partitions.set(Arc::downgrade(&partitions)).is_ok();
@@ -901,14 +899,9 @@ fn ten_thousand_partitions_are_brought_up() {
     }
     println!("10,000 partitions proposed: {:?}", start.elapsed());
     for round in ["made", "opened again"] {
-        let (logs, wal) = (Arc::clone(&node.logs), Arc::clone(&node.wal));
-        let partitions = ReplicaManager::new(
-            NODE,
-            broker_epoch(&node.plane),
-            logs,
-            wal,
-            node.settings.clone(),
-        );
+        let logs = Arc::clone(&node.dirs);
+        let partitions =
+            ReplicaManager::new(NODE, broker_epoch(&node.plane), logs, node.settings.clone());
         let start = std::time::Instant::now();
         partitions
             .apply(&node.plane.image())

@@ -84,8 +84,12 @@ impl Member {
             log: Mutex::new(Arc::new(config)),
             min_insync: AtomicUsize::new(self.min_insync),
         };
-        let partitions =
-            ReplicaManager::new(self.id, epoch, Arc::clone(&logs), wal, Arc::new(settings));
+        let partitions = ReplicaManager::new(
+            self.id,
+            epoch,
+            crate::stream::testing::only_dir(&logs),
+            Arc::new(settings),
+        );
         self.running = Some(Running {
             partitions,
             logs,

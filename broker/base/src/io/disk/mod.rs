@@ -92,6 +92,8 @@ pub trait Disk: Send + Sync + 'static {
     }
     /// Free space for files below `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
+    /// The size of the file system of `path`.
+    fn total_bytes(&self, path: &Path) -> io::Result<u64>;
     /// Locks a file against other processes until the returned guard is dropped. Returns
     /// `WouldBlock` if another process holds the lock. If the file is removed meanwhile, the new
     /// file at `path` is locked instead.

@@ -187,6 +187,10 @@ impl Disk for WatchedDisk {
         self.watch("statfs", path, |path| self.disk.free_bytes(path))
     }
 
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.watch("statfs", path, |path| self.disk.total_bytes(path))
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         self.watch("lock", path, |path| self.disk.lock(path))
     }

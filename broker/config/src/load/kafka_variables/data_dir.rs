@@ -25,12 +25,13 @@ pub(super) fn choose(
     machine: &dyn Machine,
     warnings: &mut Vec<String>,
 ) -> Result<PathBuf, ConfigError> {
-    let default = default_value("data_dir", parse::data_dir);
+    let default = default_value("data_dir", parse::folder);
     if !variables.has_listeners() && !machine.works_in_root() {
         return Ok(default);
     }
     // The node may have run while this variable was still read.
-    let named = parse::data_dir(variables.value("data_dir")).ok();
+    let named = parse::folder(variables.value("data_dir")).ok();
+    let named = named.filter(|_| !variables.value("data_dir").contains(','));
     let is_bitnami = |raw| variable_name(raw).starts_with("KAFKA_CFG_");
     let [image, other_image] = if variables.given.iter().any(is_bitnami) {
         [BITNAMI, CONFLUENT]

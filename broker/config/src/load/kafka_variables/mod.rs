@@ -10,9 +10,9 @@ mod quorum;
 #[cfg(test)]
 mod tests;
 
-use super::build_config;
 use super::listeners::PREFIX;
 use super::sources::{RawSetting, canonical_name, similar_name};
+use super::{build_config, parse};
 use crate::origin::ConfigOrigin;
 use crate::{ConfigError, Machine, NamedAddress, NodeConfig};
 
@@ -29,8 +29,11 @@ pub(super) fn configure(
     let mut variables = Variables::new(environment, own);
     variables.derive_listeners();
     let mut warnings = Vec::new();
-    let data_dir = match variables.effective("data_dir") {
-        Some(given) => given.value.trim().into(),
+    let given = variables.effective("data_dir");
+    // An invalid value is reported when the configuration is built.
+    let given = given.map(|raw| parse::data_dirs(&raw.name, &raw.value).unwrap_or_default());
+    let data_dir = match &given {
+        Some(dirs) => dirs.first().cloned().unwrap_or_default(),
         None => data_dir::choose(&mut variables, machine, &mut warnings)?,
     };
     let has_quorum_variables = quorum::derive(&mut variables, &data_dir, machine, &mut warnings)?;
@@ -38,7 +41,9 @@ pub(super) fn configure(
     let used = variables.all().filter(|raw| variables.is_used(raw));
     let mut config = build_config(used.chain(own).cloned().collect(), machine)?;
     protection::check(&variables, &config)?;
-    config.data_dir = data_dir;
+    if given.is_none() {
+        config.data_dirs = vec![data_dir];
+    }
     config.has_quorum_variables = has_quorum_variables;
     config.warnings = warnings;
     config.without_effect.extend(variables.without_effect());

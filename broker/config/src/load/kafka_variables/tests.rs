@@ -123,7 +123,7 @@ fn a_new_node_takes_the_directory_that_has_a_volume() {
         (&[], PLAINTEXT, DEFAULT, true),
     ] {
         let config = Container::with(dirs).load(variables).unwrap();
-        let found = (config.data_dir, !config.warnings.is_empty());
+        let found = (config.data_dirs[0].clone(), !config.warnings.is_empty());
         assert_eq!(
             found,
             (PathBuf::from(expected), warns),
@@ -156,7 +156,7 @@ proptest! {
     ) {
         let container = Container { dirs: dirs.to_vec(), works_in_root: true };
         let holders: Vec<&str> = dirs.iter().filter(|it| it.1 == OLD_NODE).map(|it| it.0).collect();
-        let chosen = container.load(variables).map(|config| config.data_dir);
+        let chosen = container.load(variables).map(|config| config.data_dirs[0].clone());
         match holders[..] {
             [] => prop_assert!(chosen.is_ok() || chosen.unwrap_err().contains("Apache Kafka")),
             [only] => prop_assert_eq!(chosen, Ok(PathBuf::from(only))),

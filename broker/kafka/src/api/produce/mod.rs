@@ -60,8 +60,12 @@ pub fn handle(
         )));
     }
     while let Some(batch) = appender.next_batch() {
-        let wal = &appender.context.broker.wal;
-        let delayed = match wal.admit(batch.records.len()).now_or_never() {
+        let admission = batch
+            .partition
+            .log()
+            .admit(batch.records.len())
+            .now_or_never();
+        let delayed = match admission {
             Some(admission) => appender.append(batch, admission),
             None => Some(batch),
         };
@@ -302,7 +306,7 @@ impl RequestAppender {
         let broker = Arc::clone(&self.context.broker);
         let mut next = Some(batch);
         while let Some(batch) = next {
-            let admission = broker.wal.admit(batch.records.len()).await;
+            let admission = batch.partition.log().admit(batch.records.len()).await;
             let slow = if batch.is_slow {
                 let append = move || {
                     let throttle = self.context.throttle.clone();

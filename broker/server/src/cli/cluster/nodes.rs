@@ -43,6 +43,7 @@ pub(super) struct NodeRow {
     leaders: u32,
     replicas: u32,
     out_of_sync: u32,
+    pub(super) offline_replicas: u32,
     version: String,
 }
 
@@ -62,6 +63,7 @@ impl From<Node> for NodeRow {
             leaders: node.leaders,
             replicas: node.replicas,
             out_of_sync: node.out_of_sync,
+            offline_replicas: node.offline_replicas,
             version: node.version,
         }
     }
@@ -72,6 +74,10 @@ impl NodeRow {
         match self {
             Self { fenced: true, .. } => "fenced",
             Self { stopping: true, .. } => "stopping",
+            Self {
+                offline_replicas: 1..,
+                ..
+            } => "disk offline",
             Self {
                 disk_full: true, ..
             } => "disk full",

@@ -166,6 +166,13 @@ fn to_text(status: &ClusterStatus) -> String {
     lines.extend(status.available_cluster_version.map(|version| {
         format!("all nodes support cluster version {version}: `chronik cluster upgrade` enables it")
     }));
+    let offline = status.nodes.iter().filter(|node| node.offline_replicas > 0);
+    lines.extend(offline.map(|node| {
+        format!(
+            "a data directory of node {} has failed or stalled; its offline replicas: {}",
+            node.node, node.offline_replicas
+        )
+    }));
     let full_disks = status.nodes.iter().filter(|node| node.disk_full);
     lines.extend(full_disks.map(|node| {
         format!(

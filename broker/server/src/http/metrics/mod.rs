@@ -2,6 +2,7 @@
 //! describes all of them, and a process test compares that page with a running node.
 
 mod cluster;
+mod data_dirs;
 mod encode;
 mod format;
 mod groups;
@@ -64,8 +65,11 @@ impl NodeMetrics {
         }));
         registry.register_collector(Box::new(GroupsCollector::new(&latest_groups)));
         registry.register_collector(Box::new(storage::LogsCollector::new(&broker.logs)));
-        registry.register_collector(Box::new(storage::WalCollector::new(&broker.wal)));
-        registry.register_collector(Box::new(storage::DiskCollector::new(&planes.disk)));
+        registry.register_collector(Box::new(storage::WalCollector::new(&broker.logs)));
+        registry.register_collector(Box::new(data_dirs::DataDirsCollector(broker.logs.clone())));
+        registry.register_collector(Box::new(storage::DiskCollector::new(
+            planes.disk_watchdogs(),
+        )));
         registry.register_collector(Box::new(storage::RaftCollector::new(&planes.raft)));
         let transactions = TransactionsCollector::default();
         registry.register_collector(Box::new(transactions.clone()));

@@ -4,22 +4,23 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chronik_core::log::LogManager;
+use chronik_core::log::LogDirs;
 use chronik_core::metadata::DiskState;
 use chronik_core::raft::RaftNode;
 use chronik_core::raft::stats::COMMIT_BUCKETS_US;
-use chronik_core::wal::{FSYNC_BUCKETS_US, GroupCommitWal};
+use chronik_core::wal::{FSYNC_BUCKETS_US, WalStats};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::{encode_counter, encode_duration_histogram, encode_gauge};
 use crate::node::DiskWatchdog;
 
-pub(super) struct DiskCollector(Arc<DiskWatchdog>);
+/// The worst of the disks of all data directories.
+pub(super) struct DiskCollector(Vec<Arc<DiskWatchdog>>);
 
 impl DiskCollector {
-    pub(super) fn new(disk: &Arc<DiskWatchdog>) -> Self {
-        Self(disk.clone())
+    pub(super) fn new(disks: Vec<Arc<DiskWatchdog>>) -> Self {
+        Self(disks)
     }
 }
 
@@ -36,23 +37,28 @@ impl Collector for DiskCollector {
             "chronik_disk_oldest_operation_seconds",
             "Time for which the oldest running disk operation has been waiting",
         );
-        let age = self.0.oldest_operation().map(|it| it.age);
+        let age = self
+            .0
+            .iter()
+            .filter_map(|disk| Some(disk.oldest_operation()?.age))
+            .max();
         encode_gauge(encoder, oldest, age.unwrap_or_default().as_secs_f64())?;
         let stalled = (
             "chronik_disk_stalled",
             "1 while a disk operation takes longer than chronik.disk.stall.timeout.ms, otherwise 0",
         );
-        let is_stalled = self.0.state() == DiskState::Stalled;
+        let is_stalled = self.0.iter().any(|disk| disk.state() == DiskState::Stalled);
         encode_gauge(encoder, stalled, f64::from(u8::from(is_stalled)))?;
         let stalls = ("chronik_disk_stalls", "Times that the disk has stalled");
-        encode_counter(encoder, stalls, self.0.stalls() as f64)
+        let count: u64 = self.0.iter().map(|disk| disk.stalls()).sum();
+        encode_counter(encoder, stalls, count as f64)
     }
 }
 
-pub(super) struct LogsCollector(Arc<LogManager>);
+pub(super) struct LogsCollector(Arc<LogDirs>);
 
 impl LogsCollector {
-    pub(super) fn new(logs: &Arc<LogManager>) -> Self {
+    pub(super) fn new(logs: &Arc<LogDirs>) -> Self {
         Self(logs.clone())
     }
 }
@@ -104,11 +110,12 @@ impl Collector for LogsCollector {
     }
 }
 
-pub(super) struct WalCollector(Arc<GroupCommitWal>);
+/// The sums over the WALs of all data directories.
+pub(super) struct WalCollector(Arc<LogDirs>);
 
 impl WalCollector {
-    pub(super) fn new(wal: &Arc<GroupCommitWal>) -> Self {
-        Self(wal.clone())
+    pub(super) fn new(logs: &Arc<LogDirs>) -> Self {
+        Self(logs.clone())
     }
 }
 
@@ -120,53 +127,55 @@ impl fmt::Debug for WalCollector {
 
 impl Collector for WalCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let stats = self.0.stats();
+        let opened = self.0.dirs().iter().filter_map(|dir| dir.logs());
+        let stats: Vec<WalStats> = opened.map(|logs| logs.wal().stats()).collect();
+        let sum = |value: &dyn Fn(&WalStats) -> u64| stats.iter().map(value).sum::<u64>();
         let encoder = &mut encoder;
         let counters = [
             (
                 "chronik_wal_commits",
                 "Commit rounds of the message WAL, each with one fsync of the journal",
-                stats.rounds,
+                sum(&|it| it.rounds),
             ),
             (
                 "chronik_wal_overlapping_commits",
                 "Commit rounds that began while an earlier one was waiting for the disk",
-                stats.overlapping_rounds,
+                sum(&|it| it.overlapping_rounds),
             ),
             (
                 "chronik_wal_inline_commits",
                 "Commit rounds that ran on the thread that had received the records",
-                stats.inline_rounds,
+                sum(&|it| it.inline_rounds),
             ),
             (
                 "chronik_wal_stalled_inline_commits",
                 "Inline commits that took so long that another thread served the waiting connections",
-                stats.stalled_inline_rounds,
+                sum(&|it| it.stalled_inline_rounds),
             ),
             (
                 "chronik_wal_appends",
                 "Appends committed by the message WAL",
-                stats.appends,
+                sum(&|it| it.appends),
             ),
             (
                 "chronik_wal_journal_bytes",
                 "Bytes written to the journal, including padding",
-                stats.journalled_bytes,
+                sum(&|it| it.journalled_bytes),
             ),
             (
                 "chronik_wal_direct_sync_bytes",
                 "Bytes synced in their segment instead of being written to the journal",
-                stats.directly_synced_bytes,
+                sum(&|it| it.directly_synced_bytes),
             ),
             (
                 "chronik_wal_refused_appends",
                 "Times that the WAL began to refuse appends to a segment, because the disk was full or no file descriptor was free",
-                stats.refused,
+                sum(&|it| it.refused),
             ),
             (
                 "chronik_wal_background_syncs",
                 "Background passes that synced segments",
-                stats.sync_passes,
+                sum(&|it| it.sync_passes),
             ),
         ];
         for (name, help, value) in counters {
@@ -176,12 +185,13 @@ impl Collector for WalCollector {
             "chronik_wal_queue_bytes",
             "Bytes that wait to be committed by the message WAL",
         );
-        encode_gauge(encoder, queue, stats.queue_bytes as f64)?;
+        encode_gauge(encoder, queue, sum(&|it| it.queue_bytes) as f64)?;
         let full = (
             "chronik_wal_disk_full",
             "1 while appends are rejected because the disk is full, otherwise 0",
         );
-        encode_gauge(encoder, full, f64::from(u8::from(self.0.is_full())))?;
+        let is_full = self.0.dirs().iter().any(|dir| dir.is_full());
+        encode_gauge(encoder, full, f64::from(u8::from(is_full)))?;
         let short = (
             "chronik_wal_bandwidth_short",
             "1 while busy partitions bypass the journal because the disk is too slow to write their records twice, otherwise 0",
@@ -189,7 +199,7 @@ impl Collector for WalCollector {
         encode_gauge(
             encoder,
             short,
-            f64::from(u8::from(stats.is_bandwidth_short)),
+            f64::from(u8::from(stats.iter().any(|it| it.is_bandwidth_short))),
         )?;
         let fsyncs = (
             "chronik_wal_fsync_seconds",
@@ -199,8 +209,10 @@ impl Collector for WalCollector {
             encoder,
             fsyncs,
             &FSYNC_BUCKETS_US,
-            &stats.fsyncs,
-            stats.fsync_us,
+            &(0..=FSYNC_BUCKETS_US.len())
+                .map(|bucket| sum(&|it| it.fsyncs[bucket]))
+                .collect::<Vec<_>>(),
+            sum(&|it| it.fsync_us),
         )
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chronik_core::log::{LogManager, TopicCounter, TopicTotals};
+use chronik_core::log::{LogDirs, TopicCounter, TopicTotals};
 use chronik_core::stream::links::LinkMetrics;
 use chronik_kafka::metrics::ListenerMetrics;
 use prometheus_client::collector::Collector;
@@ -18,7 +18,7 @@ use super::topics::TopicLabels;
 /// Collects the requests of clients, and the replication between nodes.
 pub(super) struct TrafficCollector {
     pub(super) listener: Arc<ListenerMetrics>,
-    pub(super) logs: Arc<LogManager>,
+    pub(super) logs: Arc<LogDirs>,
     pub(super) links: LinkMetrics,
 }
 

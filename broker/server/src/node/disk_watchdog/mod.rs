@@ -4,6 +4,9 @@
 //! The heartbeats report the state, and the controller fences a stalled node if others can take over.
 //! Such a node can't write its Raft log, so it never learns the new leaders, and would go on telling
 //! clients the old ones. So it *withdraws*: it serves no clients until its disk has recovered.
+//!
+//! That is for the disk with the metadata. Each further data directory has its own watchdog, which
+//! only takes that directory offline until its disk has recovered.
 
 mod health;
 
@@ -13,20 +16,24 @@ use std::time::Duration;
 
 use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::watched::{DiskMonitor, RunningOperation};
+use chronik_core::log::{DirState, DirStatus};
 use chronik_core::metadata::DiskState;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::health::DiskHealth;
+use super::tasks::TaskGroup;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a continuing stall is logged again.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 const RECOVERING: &str = "the disk is recovering from a stall";
 
-/// The state of this node's disk.
+/// The state of a disk of this node.
 pub struct DiskWatchdog {
     monitor: Arc<DiskMonitor>,
+    /// `None` for the disk with the metadata.
+    further_dir: Option<Arc<DirStatus>>,
     state: Mutex<DiskState>,
     /// According to the controller. The image may be outdated.
     is_fenced: AtomicBool,
@@ -35,9 +42,10 @@ pub struct DiskWatchdog {
 }
 
 impl DiskWatchdog {
-    pub(super) fn new(monitor: Arc<DiskMonitor>) -> Arc<Self> {
+    pub(super) fn new(monitor: Arc<DiskMonitor>, further_dir: Option<Arc<DirStatus>>) -> Arc<Self> {
         Arc::new(Self {
             monitor,
+            further_dir,
             state: Mutex::default(),
             is_fenced: AtomicBool::new(false),
             withdrawn: watch::Sender::new(false),
@@ -80,6 +88,20 @@ impl DiskWatchdog {
         self.is_fenced.store(is_fenced, Ordering::Relaxed);
     }
 
+    /// Starts the task that keeps the state up to date.
+    pub(super) fn spawn(
+        self: &Arc<Self>,
+        clock: &Arc<dyn Clock>,
+        timeout: Duration,
+        tasks: &mut TaskGroup,
+    ) {
+        let (disk, clock) = (self.clone(), clock.clone());
+        tasks.spawn("watch the disk", |stop| async move {
+            stop.run_until_cancelled(disk.run(&*clock, timeout)).await;
+            Ok(())
+        });
+    }
+
     /// Keeps the state up to date. Never returns.
     pub(super) async fn run(&self, clock: &dyn Clock, timeout: Duration) {
         let mut health = DiskHealth::new(timeout, clock.monotonic());
@@ -111,7 +133,11 @@ impl DiskWatchdog {
                 ),
                 _ => {}
             }
-            self.update_withdrawal(state);
+            match &self.further_dir {
+                None => self.update_withdrawal(state),
+                Some(dir) if state.keeps_fenced() => _ = dir.set(DirState::Stalled),
+                Some(dir) => _ = dir.set(DirState::Online),
+            }
         }
     }
 
@@ -145,7 +171,7 @@ mod tests {
     #[test]
     fn a_node_is_not_ready_while_it_is_stalled_or_withdrawn() {
         use DiskState::{Recovering, Slow, Stalled, Working};
-        let watchdog = DiskWatchdog::new(DiskMonitor::new(Arc::new(SystemClock::start())));
+        let watchdog = DiskWatchdog::new(DiskMonitor::new(Arc::new(SystemClock::start())), None);
         for (state, is_fenced, is_withdrawn, is_ready) in [
             (Slow, true, false, true),
             (Stalled, false, false, false),

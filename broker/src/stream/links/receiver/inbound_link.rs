@@ -195,7 +195,8 @@ impl InboundLink {
             return;
         }
         let (followers, bytes) = (Arc::clone(&self.followers), batch.bytes.len());
-        let mut admission = Box::pin(async move { followers.admit(bytes).await });
+        let mut admission =
+            Box::pin(async move { followers.admit(session.partition, bytes).await });
         match admission.as_mut().now_or_never() {
             Some(admission) => self.append_admitted(session, batch, admission),
             None => {

@@ -122,7 +122,7 @@ impl FollowerReplicas for FakeFollowers {
         Ok(())
     }
 
-    fn admit(&self, _: usize) -> BoxFuture<'_, Admission> {
+    fn admit(&self, _: TopicPartition, _: usize) -> BoxFuture<'_, Admission> {
         std::future::ready(Admission::unbounded()).boxed()
     }
 

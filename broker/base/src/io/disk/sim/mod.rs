@@ -472,6 +472,10 @@ impl Disk for SimDisk {
         self.read_state(|state| Ok(state.free()))
     }
 
+    fn total_bytes(&self, _path: &Path) -> io::Result<u64> {
+        self.read_state(|state| Ok(state.free() + state.used))
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         drop(self.open(path, OpenMode::Create)?);
         if !self.state.lock().locks.insert(path.to_owned()) {
