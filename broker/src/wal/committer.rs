@@ -114,6 +114,11 @@ impl Committer {
         !self.backlog.is_empty() || self.shutdown_waiter.is_some()
     }
 
+    /// Whether rounds wait until a sync pass has freed the journal, or it has got another file.
+    pub(super) fn is_journal_full(&self) -> bool {
+        self.ring.is_full()
+    }
+
     /// The number of rounds that have begun and are not reported.
     pub(super) fn running_rounds(&self) -> usize {
         self.rounds.len()
@@ -132,6 +137,8 @@ impl Committer {
         );
         while let Some(barrier) = self.backlog.next_passed_barrier() {
             match barrier {
+                // A task that has failed closes the queue before it drops its tickets.
+                _ if self.context.queue.is_closed() => {}
                 Barrier::Notify(done) => notify(done),
                 Barrier::SyncPass(done) => self.jobs.await_sync_pass(done),
             }

@@ -295,7 +295,7 @@ impl DirectSyncs {
         self.synced_bytes += files
             .map(|synced| synced.bytes() + backlog.queued_bytes(synced.file()))
             .sum::<u64>();
-        self.expected_bytes = self.synced_bytes - self.synced_bytes / 8;
+        self.expected_bytes = self.synced_bytes - self.synced_bytes / 32;
         task.files
     }
 }

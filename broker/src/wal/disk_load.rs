@@ -7,7 +7,7 @@ use super::WalOptions;
 use super::file::MAX_FILES_SYNCED_SINGLY;
 
 /// The most rounds that are written to the journal at once.
-pub(super) const MAX_ROUNDS: usize = 3;
+pub(super) const MAX_ROUNDS: usize = 4;
 
 /// The load is judged once in this time.
 const WINDOW: Duration = Duration::from_millis(50);
@@ -22,12 +22,18 @@ const LARGE_ROUND_BYTES: u64 = 64 << 10;
 const MIN_BANDWIDTH: f64 = 125e6;
 /// A sync costs a block or more besides the appends, so it is never worth it for less than this.
 const MIN_DIRECT_BYTES: u64 = 32 << 10;
+/// On a disk with less latency than this, a sync is limited by its CPU time, which is about that of
+/// journalling `FAST_DISK_DIRECT_BYTES`.
+const FAST_DISK_LATENCY: Duration = Duration::from_micros(500);
+const FAST_DISK_DIRECT_BYTES: u64 = 256 << 10;
 /// The journal writes everything twice, so it is enough below this share of the highest rate.
 const JOURNAL_SHARE: f64 = 0.45;
 /// The highest rate may be far below the disk's limit. So the journal is tried again after a time,
-/// which doubles whenever that fails.
-const FIRST_TRIAL: Duration = Duration::from_secs(8);
-const LAST_TRIAL: Duration = Duration::from_secs(256);
+/// which grows whenever that fails.
+const FIRST_TRIAL: Duration = Duration::from_secs(2);
+const LAST_TRIAL: Duration = Duration::from_secs(128);
+/// A trial has failed if one window is congested within this time.
+const TRIAL_LENGTH: Duration = Duration::from_millis(500);
 /// The share by which the lowest latency and the highest rate are forgotten in each window.
 const FORGETTING: f64 = 0.001;
 
@@ -141,7 +147,10 @@ impl DiskLoad {
     fn judge_window(&mut self, length: Duration, now: Instant) {
         let window = std::mem::take(&mut self.window);
         let rate = window.bytes as f64 / length.as_secs_f64();
-        self.highest_rate = rate.max(self.highest_rate * (1.0 - FORGETTING));
+        if self.next_trial.is_none() {
+            self.highest_rate *= 1.0 - FORGETTING;
+        }
+        self.highest_rate = self.highest_rate.max(rate);
         if let (Some(latency), Some(lowest)) = (&mut self.latency, window.lowest_latency) {
             *latency = latency.mul_f64(1.0 + FORGETTING).min(lowest);
         }
@@ -152,14 +161,16 @@ impl DiskLoad {
             } else {
                 0
             };
-            if self.congested_windows >= CONGESTED_WINDOWS {
-                self.begin_shortage(now);
+            let is_trial = self.last_trial.is_some_and(|at| now < at + TRIAL_LENGTH);
+            if is_congested && is_trial {
+                self.begin_shortage(now, (4 * self.trial_interval).min(LAST_TRIAL));
+            } else if self.congested_windows >= CONGESTED_WINDOWS {
+                self.begin_shortage(now, FIRST_TRIAL);
             }
             return;
         };
         // One quiet window may be a pause of the producers, or a single slow sync.
-        self.congested_windows = if rate < JOURNAL_SHARE * self.highest_rate && length < FIRST_TRIAL
-        {
+        self.congested_windows = if rate < JOURNAL_SHARE * self.highest_rate {
             self.congested_windows - 1
         } else {
             CONGESTED_WINDOWS
@@ -171,16 +182,10 @@ impl DiskLoad {
         }
     }
 
-    fn begin_shortage(&mut self, now: Instant) {
-        let has_trial_failed = self
-            .last_trial
-            .is_some_and(|trial| now < trial + FIRST_TRIAL);
-        self.trial_interval = if has_trial_failed {
-            (2 * self.trial_interval).min(LAST_TRIAL)
-        } else {
-            FIRST_TRIAL
-        };
-        self.next_trial = Some(now + self.trial_interval);
+    fn begin_shortage(&mut self, now: Instant, trial_interval: Duration) {
+        self.congested_windows = CONGESTED_WINDOWS;
+        self.trial_interval = trial_interval;
+        self.next_trial = Some(now + trial_interval);
     }
 
     fn derive_pacing(&self) -> Pacing {
@@ -193,7 +198,7 @@ impl DiskLoad {
         let mut pacing = Pacing {
             group_bytes: bytes_in((12 * latency).max(Duration::from_millis(10))),
             gathering: (3 * latency).min(Duration::from_millis(20)),
-            writeback_bytes: if latency >= Duration::from_micros(500) {
+            writeback_bytes: if latency >= FAST_DISK_LATENCY {
                 step / 2
             } else {
                 step
@@ -203,7 +208,11 @@ impl DiskLoad {
         if self.next_trial.is_some() {
             pacing.is_bandwidth_short = true;
             // With so many bytes each, eight syncs of four round trips carry as much as the journal.
-            let even = bytes_in(latency / 4).max(MIN_DIRECT_BYTES);
+            let even = bytes_in(latency / 4).max(if latency < FAST_DISK_LATENCY {
+                FAST_DISK_DIRECT_BYTES
+            } else {
+                MIN_DIRECT_BYTES
+            });
             pacing.direct_bytes = pacing.direct_bytes.min(even);
             // Larger rounds show better which files are busy.
             pacing.rounds = 1;

@@ -4,7 +4,8 @@
 //!
 //! Only an event loop does that. It first runs the tasks that are ready, so that all their appends
 //! share the round. During the round it is outside of its runtime. So if the disk stalls, the commit
-//! thread can run that runtime instead.
+//! thread can run that runtime instead. On a slow disk the event loop only begins the round, and
+//! another thread writes it.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -15,9 +16,6 @@ use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use super::GroupCommitWal;
-
-/// More bytes go to the commit thread, so that the event loop receives the next ones meanwhile.
-const MAX_INLINE_BYTES: usize = 256 << 10;
 
 /// The appends that this thread has queued without waking the commit thread.
 #[derive(Default)]
@@ -61,9 +59,9 @@ fn poll_pending(cx: &Context<'_>) -> Poll<()> {
     })
 }
 
-/// Asks this thread to commit an append of this size. If it returns false, the caller must wake the
-/// commit thread.
-pub(super) fn request(wal: &Weak<GroupCommitWal>, bytes: usize) -> bool {
+/// Asks this thread to commit an append of this size, unless it would then have more than
+/// `max_bytes`. If it returns false, the caller must wake the commit thread.
+pub(super) fn request(wal: &Weak<GroupCommitWal>, bytes: usize, max_bytes: usize) -> bool {
     PENDING.with_borrow_mut(|pending| {
         let Some(waker) = &pending.waker else {
             return false;
@@ -73,6 +71,6 @@ pub(super) fn request(wal: &Weak<GroupCommitWal>, bytes: usize) -> bool {
             wal.clone()
         });
         pending.bytes += bytes;
-        pending_wal.ptr_eq(wal) && pending.bytes <= MAX_INLINE_BYTES
+        pending_wal.ptr_eq(wal) && pending.bytes <= max_bytes
     })
 }

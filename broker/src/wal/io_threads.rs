@@ -7,10 +7,12 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::driver::WorkerContext;
-use super::messages::{IoTask, Operation};
+use super::messages::IoTask;
 
 const STACK_BYTES: usize = 512 << 10;
+
+/// Runs a task, and gives it back to the committer.
+pub(super) type TaskRunner = Arc<dyn Fn(IoTask) + Send + Sync>;
 
 #[derive(Default)]
 struct PoolState {
@@ -31,22 +33,22 @@ pub(super) struct IoThreads {
     max_threads: usize,
     threads: usize,
     shared: Arc<SharedPool>,
-    worker: Arc<WorkerContext>,
+    runner: TaskRunner,
 }
 
 impl IoThreads {
-    pub(super) fn new(name: &'static str, max_threads: usize, worker: Arc<WorkerContext>) -> Self {
+    pub(super) fn new(name: &'static str, max_threads: usize, runner: TaskRunner) -> Self {
         Self {
             name,
             max_threads,
             threads: 0,
             shared: Arc::default(),
-            worker,
+            runner,
         }
     }
 
-    /// Runs a task on one of the threads, and sends it back to the committer. Returns the thread if
-    /// it has started one. Fails if there is no thread, and none can be started.
+    /// Runs a task on one of the threads. Returns the thread if it has started one.
+    /// Fails if there is no thread, and none can be started.
     pub(super) fn submit(&mut self, task: IoTask) -> io::Result<Option<JoinHandle<()>>> {
         let mut state = self.shared.state.lock();
         state.tasks.push_back(task);
@@ -56,11 +58,15 @@ impl IoThreads {
         if has_thread || self.threads == self.max_threads {
             return Ok(None);
         }
-        let (shared, worker) = (self.shared.clone(), self.worker.clone());
+        let (shared, runner) = (self.shared.clone(), self.runner.clone());
         let started = std::thread::Builder::new()
             .name(format!("{}-{}", self.name, self.threads))
             .stack_size(STACK_BYTES)
-            .spawn(move || shared.run(&worker));
+            .spawn(move || {
+                while let Some(task) = shared.next_task() {
+                    runner(task);
+                }
+            });
         match started {
             Err(error) if self.threads > 0 => {
                 tracing::warn!(%error, pool = self.name, threads = self.threads, "the WAL can't start more threads");
@@ -87,15 +93,6 @@ impl Drop for IoThreads {
 }
 
 impl SharedPool {
-    fn run(&self, worker: &WorkerContext) {
-        while let Some(mut task) = self.next_task() {
-            match task.run(&worker.context) {
-                Ok(()) => worker.context.queue.push(Operation::TaskFinished(task)),
-                Err(error) => return worker.fail(&error),
-            }
-        }
-    }
-
     fn next_task(&self) -> Option<IoTask> {
         let mut state = self.state.lock();
         while state.tasks.is_empty() && !state.is_closed {

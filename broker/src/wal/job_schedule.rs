@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::context::WalContext;
-use super::file::WalFile;
+use super::file::{MAX_FILES_SYNCED_SINGLY, WalFile};
 use super::file_appends::FileAppends;
 use super::journal::ring::JournalRing;
 use super::messages::{BackgroundJob, Completion, JobResult, SyncPass, notify};
@@ -95,8 +95,14 @@ impl JobSchedule {
         needs_sync_pass: bool,
     ) {
         let many_open = self.dirty.len() >= (context.options.open_files / 2).max(1);
-        let is_due =
-            needs_sync_pass || many_open || !self.sync_waiters.is_empty() || ring.needs_sync_pass();
+        // Filling another journal file with zeros costs more than syncing a few files.
+        let reuses_file =
+            self.unsynced_files() <= 2 * MAX_FILES_SYNCED_SINGLY && ring.can_free_next_file();
+        let is_due = needs_sync_pass
+            || many_open
+            || (reuses_file && ring.is_in_use())
+            || !self.sync_waiters.is_empty()
+            || ring.needs_sync_pass();
         if is_due && self.syncing_files.is_none() {
             let files = std::mem::take(&mut self.dirty);
             self.syncing_files = Some(files.len());
@@ -110,7 +116,7 @@ impl JobSchedule {
             }));
             self.writebacks.start_all(&mut self.due);
         }
-        if let Some((path, bytes)) = ring.next_file_to_prepare() {
+        if !reuses_file && let Some((path, bytes)) = ring.next_file_to_prepare() {
             self.due
                 .push_back(BackgroundJob::PrepareJournalFile(path, bytes));
         }

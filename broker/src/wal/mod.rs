@@ -108,7 +108,8 @@ pub struct WalOptions {
     pub open_files: usize,
     pub durability: Durability,
     /// Event loops commit their own appends while a round takes less than this on average. Their
-    /// other tasks wait that long. Zero disables inline commits. Rounds that take longer overlap.
+    /// other tasks wait that long. Rounds that take longer are written by other threads, and overlap.
+    /// Zero disables inline commits.
     pub inline_commit_time: Duration,
 }
 
@@ -350,8 +351,10 @@ impl GroupCommitWal {
 
     /// Queues an append. The appends of a file are written in the order of these calls.
     pub fn append(&self, file: &Arc<WalFile>, append: Append) {
-        let is_inline = matches!(&self.worker, Worker::Threads(threads) if threads.is_disk_fast())
-            && inline_commit::request(&self.weak_self, append.data.len());
+        let is_inline = matches!(&self.worker, Worker::Threads(threads)
+        if threads.max_inline_bytes().is_some_and(|most| {
+            inline_commit::request(&self.weak_self, append.data.len(), most)
+        }));
         let operation = Operation::Append(file.clone(), append);
         if is_inline {
             self.context.queue.push_without_waking(operation);

@@ -1,7 +1,8 @@
 //! The queue of operations for the committer, and the limit on the bytes in it.
 //!
 //! The committer is the only one that takes operations. The queue also decides who runs it: the
-//! commit thread, or an event loop for one round. In the simulation, a task runs it.
+//! commit thread, an event loop for one round, or a thread that has just ended one of its tasks.
+//! In the simulation, a task runs it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -124,6 +125,25 @@ impl OperationQueue {
         true
     }
 
+    /// Adds the result of a task. Returns whether the caller must do the committer's next steps,
+    /// and then call `end_turn`. If not, the committer is busy, and takes the result next.
+    pub(super) fn push_and_begin_turn(&self, operation: Operation) -> bool {
+        self.push_without_waking(operation);
+        self.state.lock().claim_idle_committer()
+    }
+
+    /// Leaves the remaining work to the commit thread.
+    pub(super) fn end_turn(&self, needs_step: bool) {
+        let mut state = self.state.lock();
+        if needs_step || state.has_work() {
+            state.committer = CommitterState::Backlog;
+            drop(state);
+            self.wake.notify_one();
+        } else if state.inline_commit.is_none() {
+            state.committer = CommitterState::Idle;
+        }
+    }
+
     /// Leaves the remaining work to the commit thread.
     pub(super) fn end_inline_commit(&self, has_backlog: bool) {
         let mut state = self.state.lock();
@@ -189,10 +209,6 @@ impl OperationQueue {
             }
             self.task.notified().await;
         }
-    }
-
-    pub(super) fn has_operations(&self) -> bool {
-        !self.state.lock().operations.is_empty()
     }
 
     /// Whether the WAL has ended.

@@ -1,9 +1,12 @@
 //! Runs the committer on the commit thread, its tasks on two pools, and its jobs on the background
 //! thread.
+//!
+//! A context switch costs as much as a small round. So other threads do steps of the committer while
+//! it is idle: an event loop for its own appends, and a pool's thread for the task that it has ended.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -15,19 +18,37 @@ use super::context::WalContext;
 use super::direct_sync::MAX_TASKS;
 use super::disk_load::{DiskLoad, MAX_ROUNDS};
 use super::driver::WorkerContext;
-use super::io_threads::IoThreads;
+use super::io_threads::{IoThreads, TaskRunner};
 use super::messages::{BackgroundJob, IoTask, Operation};
 use super::stats::add;
 use super::{IoContext, OnFatal, WalError};
 
-/// The newest round counts for this fraction of the average time of a round.
-const AVERAGE_ROUNDS: u64 = 8;
+/// More bytes go to the commit thread, so that the event loop receives the next ones meanwhile. An
+/// event loop that only begins a round saves less, and takes a quarter of this.
+const MAX_INLINE_BYTES: usize = 256 << 10;
 
-/// After so many rounds in a row that overlapped no other, the commit thread writes rounds itself
-/// again.
-const OVERLAP_PATIENCE: u32 = 16;
+/// A moving average of times.
+#[derive(Default)]
+struct AverageTime {
+    nanos: AtomicU64,
+}
 
-/// What the thread that commits a round needs.
+impl AverageTime {
+    /// The newest time counts for this fraction.
+    const WEIGHT: u64 = 8;
+
+    fn get(&self) -> Duration {
+        Duration::from_nanos(self.nanos.load(Ordering::Relaxed))
+    }
+
+    fn record(&self, time: Duration) {
+        let average = self.nanos.load(Ordering::Relaxed);
+        let average = average - average / Self::WEIGHT + time.as_nanos() as u64 / Self::WEIGHT;
+        self.nanos.store(average, Ordering::Relaxed);
+    }
+}
+
+/// What the thread that does a step needs.
 struct CommitWorker {
     committer: Committer,
     taken: Vec<Operation>,
@@ -38,18 +59,26 @@ struct CommitWorker {
     load: DiskLoad,
     /// When the next group of direct syncs stops waiting for more appends.
     gathering_until: Option<Instant>,
-    /// How many more rounds on a slow disk go to `round_threads` without overlapping another.
-    overlaps_left: u32,
 }
 
-/// State that the commit thread, the background thread and the event loops share.
+/// What a step leaves to do.
+struct StepOutcome {
+    /// Whether another step is due at once.
+    has_more: bool,
+    /// The latest time for the next step.
+    deadline: Option<Instant>,
+}
+
+/// State that the WAL's threads and the event loops share.
 struct SharedState {
-    worker: Arc<WorkerContext>,
+    worker: WorkerContext,
     /// `None` once the WAL has ended, which ends the other threads too. The queue decides which
-    /// thread may commit, so no thread waits for this lock.
+    /// thread may do a step, so a thread rarely waits for this lock.
     commit_worker: Mutex<Option<Box<CommitWorker>>>,
-    /// The moving average of the time of a round, in nanoseconds.
-    round_nanos: AtomicU64,
+    /// The time of a round in the journal.
+    round_time: AverageTime,
+    /// The time for which a round occupies the thread that begins it.
+    step_time: AverageTime,
     handles: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -61,21 +90,28 @@ pub(super) struct WalThreads {
 impl WalThreads {
     pub(super) fn start(context: Arc<WalContext>, committer: Committer, on_fatal: OnFatal) -> Self {
         let (jobs, work) = mpsc::channel();
-        let worker = Arc::new(WorkerContext { context, on_fatal });
-        let shared = Arc::new(SharedState {
-            commit_worker: Mutex::new(Some(Box::new(CommitWorker {
-                committer,
-                taken: Vec::new(),
-                jobs,
-                round_threads: IoThreads::new("wal-round", MAX_ROUNDS, worker.clone()),
-                sync_threads: IoThreads::new("wal-io", MAX_TASKS, worker.clone()),
-                load: DiskLoad::new(&worker.context.options, Instant::now()),
-                gathering_until: None,
-                overlaps_left: 0,
-            }))),
-            worker,
-            handles: Mutex::default(),
-            round_nanos: AtomicU64::new(0),
+        let shared = Arc::new_cyclic(|shared: &Weak<SharedState>| {
+            let shared = shared.clone();
+            let runner: TaskRunner = Arc::new(move |task| {
+                if let Some(shared) = shared.upgrade() {
+                    shared.run_task(task);
+                }
+            });
+            SharedState {
+                commit_worker: Mutex::new(Some(Box::new(CommitWorker {
+                    committer,
+                    taken: Vec::new(),
+                    jobs,
+                    round_threads: IoThreads::new("wal-round", MAX_ROUNDS, runner.clone()),
+                    sync_threads: IoThreads::new("wal-io", MAX_TASKS, runner),
+                    load: DiskLoad::new(&context.options, Instant::now()),
+                    gathering_until: None,
+                }))),
+                worker: WorkerContext { context, on_fatal },
+                round_time: AverageTime::default(),
+                step_time: AverageTime::default(),
+                handles: Mutex::default(),
+            }
         });
         let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
             let thread = std::thread::Builder::new()
@@ -96,37 +132,43 @@ impl WalThreads {
         self.shared.worker.fail(error);
     }
 
-    /// Whether rounds are short enough for an event loop.
-    pub(super) fn is_disk_fast(&self) -> bool {
-        !self.shared.is_disk_slow()
+    /// The most bytes that an event loop commits itself. `None` while steps take too long for it.
+    pub(super) fn max_inline_bytes(&self) -> Option<usize> {
+        let shared = &self.shared;
+        let are_steps_short =
+            shared.step_time.get() < shared.worker.context.options.inline_commit_time;
+        let bytes = if shared.is_disk_fast() {
+            MAX_INLINE_BYTES
+        } else {
+            MAX_INLINE_BYTES / 4
+        };
+        are_steps_short.then_some(bytes)
     }
 
-    /// Commits one round on this thread, unless another thread is committing.
+    /// Does one step on this thread, unless another thread is doing one.
     pub(super) fn commit_inline(&self, runtime: &Arc<Runtime>) {
         let context = &self.shared.worker.context;
         if context.queue.begin_inline_commit(runtime) {
-            add(&context.counters.inline_rounds, 1);
-            self.shared.step();
-            let commit_worker = self.shared.commit_worker.lock();
-            let has_backlog = commit_worker
-                .as_ref()
-                .is_none_or(|worker| worker.committer.has_backlog());
-            drop(commit_worker);
-            context.queue.end_inline_commit(has_backlog);
+            if self.shared.is_disk_fast() {
+                add(&context.counters.inline_rounds, 1);
+            }
+            context.queue.end_inline_commit(self.shared.step_once());
         }
     }
 
-    /// Waits for the threads to end. Skips the current thread: a listener may drop the WAL on one
-    /// of them.
+    /// Waits for the threads to end. Not on one of them, where a listener may drop the WAL: the
+    /// others end only after its step.
     pub(super) fn join(&self) {
-        // The commit thread may start further threads until it has ended.
-        let next = || self.shared.handles.lock().pop();
+        let handles = &self.shared.handles;
+        let current = std::thread::current().id();
+        if handles.lock().iter().any(|it| it.thread().id() == current) {
+            return;
+        }
+        // A step may start further threads until the commit thread, which is the first, has ended.
+        let next = || handles.lock().pop();
         while let Some(handle) = next() {
-            if handle.thread().id() != std::thread::current().id() {
-                // A panic of the thread needs no handling: what it had not acknowledged may be
-                // lost.
-                drop(handle.join());
-            }
+            // A panic of the thread needs no handling: what it had not acknowledged may be lost.
+            drop(handle.join());
         }
     }
 }
@@ -141,19 +183,39 @@ impl SharedState {
                 // The sender is dropped without a message.
                 let _ = stalled.runtime.block_on(stalled.ended);
             }
-            deadline = loop {
-                match self.step() {
-                    Some((StepResult::Progress, _)) => {}
-                    Some((_, deadline)) => break deadline,
-                    None => return,
-                }
+            let Some(outcome) = self.step() else {
+                return;
+            };
+            deadline = if outcome.has_more {
+                Some(Instant::now())
+            } else {
+                outcome.deadline
             };
         }
     }
 
-    /// Does one step of the committer. Returns its result and the latest time for the next one, or
-    /// `None` if the WAL has ended.
-    fn step(&self) -> Option<(StepResult, Option<Instant>)> {
+    /// Runs a task on a pool's thread.
+    fn run_task(&self, mut task: IoTask) {
+        let context = &self.worker.context;
+        if let Err(error) = task.run(context) {
+            return self.worker.fail(&error);
+        }
+        if context
+            .queue
+            .push_and_begin_turn(Operation::TaskFinished(task))
+        {
+            context.queue.end_turn(self.step_once());
+        }
+    }
+
+    /// Does a step in place of the commit thread. Returns whether that thread must do the next.
+    fn step_once(&self) -> bool {
+        self.step()
+            .is_none_or(|outcome| outcome.has_more || outcome.deadline.is_some())
+    }
+
+    /// Does one step of the committer. Returns `None` if the WAL has ended.
+    fn step(&self) -> Option<StepOutcome> {
         let mut slot = self.commit_worker.lock();
         // If a listener panics, the worker is dropped, and its waiters with it.
         let mut worker = slot.take()?;
@@ -170,16 +232,19 @@ impl SharedState {
             queue.close();
             return None;
         }
-        let deadline = worker.gathering_until;
+        let outcome = StepOutcome {
+            has_more: result == StepResult::Progress && worker.committer.has_backlog(),
+            deadline: worker.gathering_until,
+        };
         *slot = Some(worker);
-        Some((result, deadline))
+        Some(outcome)
     }
 
     fn advance(&self, worker: &mut CommitWorker) -> Result<StepResult, WalError> {
         let context = &self.worker.context;
         for operation in &worker.taken {
             if let Operation::TaskFinished(task) = operation {
-                self.measure(&mut worker.load, task, Duration::ZERO);
+                self.measure(&mut worker.load, task);
             }
         }
         let committer = &mut worker.committer;
@@ -196,48 +261,28 @@ impl SharedState {
             let latest = start + committer.pacing.gathering;
             worker.gathering_until.unwrap_or(latest)
         });
-        if result == StepResult::Blocked {
+        if result == StepResult::Blocked && committer.is_journal_full() {
             worker.load.record_full_journal();
         }
-        while let Some(task) = worker.committer.tasks.pop_front() {
+        // On a fast disk, a round that nothing runs beside is not worth another thread.
+        let is_written_here = self.is_disk_fast()
+            && committer.running_rounds() == 1
+            && committer.direct_syncs.is_empty();
+        while let Some(mut task) = worker.committer.tasks.pop_front() {
             match task {
-                IoTask::Round(_) if self.is_round_alone(worker) => {
-                    self.run_here(worker, task, start)?;
+                IoTask::Round(_) if is_written_here => {
+                    task.run(context)?;
+                    self.measure(&mut worker.load, &task);
+                    worker.committer.finish(task);
                 }
                 IoTask::Round(_) => self.submit(&mut worker.round_threads, task)?,
                 IoTask::Group(_) => self.submit(&mut worker.sync_threads, task)?,
             }
         }
+        if result == StepResult::Progress {
+            self.step_time.record(start.elapsed());
+        }
         Ok(result)
-    }
-
-    /// Whether nothing would begin during the new round, so that the thread that has prepared it
-    /// may write it too. That saves two context switches.
-    fn is_round_alone(&self, worker: &mut CommitWorker) -> bool {
-        let committer = &worker.committer;
-        if committer.running_rounds() > 1 {
-            worker.overlaps_left = OVERLAP_PATIENCE;
-            return false;
-        }
-        worker.overlaps_left = worker.overlaps_left.saturating_sub(1);
-        committer.direct_syncs.is_empty() && (worker.overlaps_left == 0 || !self.is_disk_slow())
-    }
-
-    fn run_here(
-        &self,
-        worker: &mut CommitWorker,
-        mut task: IoTask,
-        start: Instant,
-    ) -> Result<(), WalError> {
-        let context = &self.worker.context;
-        let preparation = start.elapsed();
-        task.run(context)?;
-        self.measure(&mut worker.load, &task, preparation);
-        if context.queue.has_operations() {
-            worker.overlaps_left = OVERLAP_PATIENCE;
-        }
-        worker.committer.finish(task);
-        Ok(())
     }
 
     fn submit(&self, threads: &mut IoThreads, task: IoTask) -> Result<(), WalError> {
@@ -249,23 +294,19 @@ impl SharedState {
         Ok(())
     }
 
-    fn measure(&self, load: &mut DiskLoad, task: &IoTask, preparation: Duration) {
+    fn measure(&self, load: &mut DiskLoad, task: &IoTask) {
         match task {
             IoTask::Round(round) => {
                 let bytes = round.place.as_ref().map_or(0, |place| place.bytes);
                 load.record_round(bytes, round.took);
-                let nanos = (preparation + round.took).as_nanos() as u64;
-                let average = self.round_nanos.load(Ordering::Relaxed);
-                let average = average - average / AVERAGE_ROUNDS + nanos / AVERAGE_ROUNDS;
-                self.round_nanos.store(average, Ordering::Relaxed);
+                self.round_time.record(round.took);
             }
             IoTask::Group(task) => load.record_direct_sync(task.synced_bytes()),
         }
     }
 
-    fn is_disk_slow(&self) -> bool {
-        let average = Duration::from_nanos(self.round_nanos.load(Ordering::Relaxed));
-        average >= self.worker.context.options.inline_commit_time
+    fn is_disk_fast(&self) -> bool {
+        self.round_time.get() < self.worker.context.options.inline_commit_time
     }
 
     fn run_jobs(&self, work: &Receiver<BackgroundJob>) {

@@ -238,7 +238,7 @@ impl JournalRing {
     /// Maximum size of the next round. Switches to the next file if the current one is nearly full.
     /// `None` if the journal is full until more of it is spent or another file is ready.
     pub(crate) fn budget(&mut self) -> Option<u64> {
-        if self.is_nearly_full() && !self.switch_file() && self.remaining() < MIN_ROUND_BYTES {
+        if self.is_nearly_full() && !self.switch_file() && self.is_full() {
             return None;
         }
         Some(self.remaining().min(self.current.capacity / 2) - ROUND_OVERHEAD)
@@ -247,6 +247,11 @@ impl JournalRing {
     /// Whether `budget` tries to switch to the next file.
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.remaining() < (self.current.capacity / 8).max(MIN_ROUND_BYTES)
+    }
+
+    /// Whether the current file has no room for a round.
+    pub(crate) fn is_full(&self) -> bool {
+        self.remaining() < MIN_ROUND_BYTES
     }
 
     fn remaining(&self) -> u64 {
@@ -326,13 +331,25 @@ impl JournalRing {
         self.position >= self.current.capacity / 4
     }
 
+    /// The next file that counts. The small first file of a node lasts too briefly to make another
+    /// one ready.
+    fn next_large_file(&self) -> Option<&JournalFile> {
+        let mut others = self.others.iter();
+        others.find(|file| file.capacity >= self.file_bytes)
+    }
+
+    /// Whether a sync pass would make the next file ready, and there is still time for that.
+    pub(crate) fn can_free_next_file(&self) -> bool {
+        let next = self.next_large_file();
+        next.is_some_and(|next| next.generation >= self.spent.generation)
+            && self.position < self.current.capacity / 2
+    }
+
     /// Path and size of another journal file, if one should be created. The caller reports the
     /// result with [`Self::prepared`].
     pub(crate) fn next_file_to_prepare(&mut self) -> Option<(PathBuf, u64)> {
-        let next_is_ready = self
-            .others
-            .front()
-            .is_some_and(|next| next.generation < self.spent.generation);
+        let next = self.next_large_file();
+        let next_is_ready = next.is_some_and(|next| next.generation < self.spent.generation);
         let due = self.disk_full_in != self.current.generation
             && !self.preparing
             && !next_is_ready

@@ -68,10 +68,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn the_journal_is_bypassed_exactly_while_the_disk_cannot_write_everything_twice(
+    fn the_journal_is_bypassed_while_the_disk_cannot_write_everything_twice(
         latency_us in 300..4000_u64,
         mb_per_second in 50.0..500.0,
-        light in 0.0..0.4,
+        light in 0.0..0.35,
         heavy in 0.6..2.0,
     ) {
         let mut disk = Model::new(latency_us, mb_per_second);

@@ -318,7 +318,23 @@ fn the_journal_leaves_the_reserve_alone_and_grows_once_there_is_room() {
     assert_eq!(journal_files(&disk), 1);
     disk.set_capacity(None);
     fill_the_journal(&mut f, 30..130);
-    assert_eq!(journal_files(&disk), 3);
+    assert_eq!(journal_files(&disk), 2);
+}
+
+#[test]
+fn the_journal_gets_a_third_file_only_if_sync_passes_are_too_slow() {
+    let mut f = Fixture::open(&SimDisk::new(), options());
+    for token in 0..200 {
+        f.append(token, b"a", token);
+        f.stepper.run().expect("committed");
+    }
+    assert_eq!(journal_files(&f.disk), 2);
+    for token in 200..250 {
+        f.append(token, b"a", token);
+        while f.stepper.commit().expect("committed") {}
+    }
+    f.stepper.run().expect("committed");
+    assert_eq!(journal_files(&f.disk), 3);
 }
 
 #[test]

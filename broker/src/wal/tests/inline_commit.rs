@@ -128,7 +128,7 @@ async fn an_event_loop_commits_the_appends_of_a_task_in_one_round() {
 }
 
 #[tokio::test]
-async fn rounds_of_a_slow_disk_and_large_appends_are_left_to_the_commit_thread() {
+async fn rounds_of_a_slow_disk_and_large_appends_are_left_to_the_threads_of_the_wal() {
     for (inline_commit_time, bytes) in [(Duration::from_nanos(1), 10), (Duration::MAX, 300 << 10)] {
         let wal = open(&SimDisk::new(), inline_commit_time);
         let loops = EventLoops::start("loop", 1).expect("started");
@@ -141,7 +141,7 @@ async fn rounds_of_a_slow_disk_and_large_appends_are_left_to_the_commit_thread()
         run_on(&loops, async move {
             for _ in 0..10 {
                 writer.append(bytes);
-                assert_eq!(writer.flushed().await, "wal-commit");
+                assert!(writer.flushed().await.starts_with("wal-"));
             }
         })
         .await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_base::io::disk::sim::Operation;
 
 use super::*;
-use crate::wal::WalRunMode;
+use crate::wal::{WalRunMode, Worker, driver, messages};
 
 const BULK: usize = 20 << 10;
 
@@ -25,17 +25,18 @@ fn begin_round(f: &mut Fixture, position: u64, data: &[u8], token: u64) {
 #[test]
 fn a_round_that_is_durable_first_is_reported_after_those_before_it() {
     let mut f = Fixture::open(&SimDisk::new(), options());
-    for token in 0..3 {
+    for token in 0..4 {
         begin_round(&mut f, token, b"a", token);
     }
-    f.append(3, b"a", 3);
-    assert!(!f.stepper.begin().expect("waits"), "three are the limit");
-    assert_eq!(f.wal.stats().overlapping_rounds, 2);
+    f.append(4, b"a", 4);
+    assert!(!f.stepper.begin().expect("waits"), "four are the limit");
+    assert_eq!(f.wal.stats().overlapping_rounds, 3);
+    f.stepper.run_task(3).expect("written");
     f.stepper.run_task(2).expect("written");
     f.stepper.run_task(1).expect("written");
     assert_eq!(f.recorder.received().flushed, [0; 0]);
     f.stepper.run_task(0).expect("written");
-    assert_eq!(f.recorder.received().flushed, [0, 1, 2]);
+    assert_eq!(f.recorder.received().flushed, [0, 1, 2, 3]);
 }
 
 #[test]
@@ -127,6 +128,30 @@ fn while_bandwidth_is_short_a_group_waits_for_the_producers_of_the_last_one() {
         f.stepper.run().expect("committed");
     }
     assert_eq!(f.wal.stats().journalled_bytes, 4096, "the fourth one is");
+}
+
+#[test]
+fn a_retirement_is_never_reported_after_a_sync_before_it_has_failed() {
+    let (context, mut committer) =
+        driver::open(Arc::new(SimDisk::new()), Path::new(DIR), options()).expect("opened");
+    let wal = GroupCommitWal::new(context.clone(), Worker::Stepped);
+    let file = wal.file(FILE.into(), Weak::<RecordingListener>::new());
+    append(&wal, &file, 0, &[7; BULK], 0);
+    let (done, answer) = mpsc::sync_channel(1);
+    let mut taken = Vec::new();
+    context.queue.take_all(&mut taken);
+    let other = wal.file(
+        "/data/wal/other/0/0.log".into(),
+        Weak::<RecordingListener>::new(),
+    );
+    taken.push(messages::Operation::Retire(other, done));
+    committer.enqueue(&mut taken);
+    committer.step().expect("begun");
+    // What the thread of a failed task does, while a step is running.
+    context.queue.close();
+    committer.tasks.clear();
+    committer.step().expect("it has not failed itself");
+    assert_eq!(answer.try_recv(), Err(mpsc::TryRecvError::Disconnected));
 }
 
 struct SendingListener(mpsc::Sender<u64>);
