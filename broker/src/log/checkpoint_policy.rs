@@ -3,7 +3,7 @@
 
 /// The interval between checkpoints that cost little.
 pub(super) const MIN_INTERVAL_MS: u64 = 5_000;
-/// A crash takes back the log starts that `DeleteRecords` has moved within this time, as in Kafka.
+/// The interval between checkpoints that cost most.
 const MAX_INTERVAL_MS: u64 = 60_000;
 /// What checkpoints may write in a second without any appends.
 const BASE_BYTES_PER_SECOND: u64 = 64 << 10;

@@ -48,7 +48,7 @@ pub(crate) fn may_compact(log: &Log) -> bool {
 /// How much a log needs a compaction; `None` if it needs none. Blocks while it is compacted.
 pub(crate) fn dirtiness(log: &Log, now_ms: i64) -> Option<Dirtiness> {
     let maintenance = log.lock_maintenance();
-    let recovery_point = recovery_point(log).filter(|_| !maintenance.is_unreadable)?;
+    let recovery_point = replay_start(log).filter(|_| !maintenance.is_unreadable)?;
     let (state, config) = (log.state(), log.config());
     find_due_part(
         &state,
@@ -61,7 +61,7 @@ pub(crate) fn dirtiness(log: &Log, now_ms: i64) -> Option<Dirtiness> {
 }
 
 /// Recovery needs no batch below this offset: not for the log's end, and not for its producers.
-fn recovery_point(log: &Log) -> Option<Offset> {
+fn replay_start(log: &Log) -> Option<Offset> {
     let checkpoints = log.context().checkpoints.current();
     checkpoints.get(&log.id()).map(|it| it.replay_from)
 }
@@ -93,7 +93,7 @@ fn run(
     map_bytes: u64,
 ) -> Result<bool, LogError> {
     let config = log.config();
-    let Some(recovery_point) = recovery_point(log) else {
+    let Some(recovery_point) = replay_start(log) else {
         return Ok(false);
     };
     let plan = {

@@ -26,6 +26,10 @@ impl LogManager {
             appended_bytes: 0,
         };
         for log in self.logs() {
+            // A crash would bring back the records that `DeleteRecords` has deleted.
+            if log.has_start_moved_since_checkpoint() {
+                return true;
+            }
             let bytes = log.bytes_since_checkpoint();
             lag.grown_logs += u64::from(bytes > 0);
             lag.appended_bytes += bytes;

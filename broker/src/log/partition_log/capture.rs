@@ -38,6 +38,17 @@ impl Log {
         })
     }
 
+    pub(crate) fn has_start_moved_since_checkpoint(&self) -> bool {
+        let (start, first_base) = {
+            let state = self.state.lock();
+            (state.log_start(), state.segments()[0].base())
+        };
+        let checkpoints = self.context.checkpoints.current();
+        let saved = checkpoints.get(&self.id).map(|saved| saved.log_start);
+        // Recovery begins a log at its first segment anyway.
+        start > saved.map_or(first_base, |saved| saved.max(first_base))
+    }
+
     /// Captures the log's state. `None` if the checkpoint has the same already, or while the log's
     /// files are being changed. Without a `policy`, every change of the producers gets a snapshot.
     pub(in crate::log) fn capture_checkpoint(

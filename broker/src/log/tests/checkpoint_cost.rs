@@ -109,6 +109,24 @@ fn many_slow_partitions_get_few_checkpoints_and_their_snapshots_in_turn() {
 }
 
 #[test]
+fn deleted_records_do_not_wait_for_a_postponed_checkpoint() {
+    let node = start();
+    let config = Arc::new(LogConfig::default());
+    let open = |index| {
+        node.manager
+            .open_or_create("topic", id(1, index), config.clone())
+    };
+    let logs: Vec<_> = (0..200).map(|index| open(index).expect("made")).collect();
+    node.maintain();
+    logs.iter().for_each(|log| produce(log, 1, 0, 1));
+    node.wal.sync_all().expect("synced");
+    logs[0].advance_high_watermark(offset(1));
+    logs[0].delete_records(offset(1)).expect("deleted");
+    maintain_after(&node, 5000);
+    assert_eq!(stored_checkpoint(&node).1.log_start, offset(1));
+}
+
+#[test]
 fn a_start_after_a_power_loss_reads_only_what_follows_the_snapshot() {
     for seed in 0..12 {
         let node = start();
