@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::backlog::{Backlog, Barrier, FileOperation, Need};
 use super::context::WalContext;
@@ -404,7 +405,16 @@ impl Committer {
     /// be truncated or deleted without a journal record, which is safe only if none of their old
     /// records is live.
     pub(super) fn write_empty_round(&mut self) -> Result<(), WalError> {
-        self.commit_empty_round(false)
+        self.commit_empty_round(false).map(drop)
+    }
+
+    /// Writes an empty round only to learn its time. `None` if there is no journal, or no room in
+    /// its file. No other round may be running.
+    pub(super) fn measure_empty_round(&mut self) -> Result<Option<Duration>, WalError> {
+        let can_write = self.journals && !self.ring.is_nearly_full();
+        can_write
+            .then(|| self.commit_empty_round(false))
+            .transpose()
     }
 
     /// Marks the journal as clean: nothing must be replayed or synced after this shutdown.
@@ -416,13 +426,14 @@ impl Committer {
         Ok(())
     }
 
-    fn commit_empty_round(&mut self, clean: bool) -> Result<(), WalError> {
+    /// Returns the time that it took.
+    fn commit_empty_round(&mut self, clean: bool) -> Result<Duration, WalError> {
         assert!(self.rounds.is_empty(), "an empty round overlaps no other");
         let mut round = CommitRound::default();
         let place = self.ring.reserve(round.encoder.round_bytes(), clean);
         round.place = Some(place.clone());
         round.commit(&self.context)?;
         self.ring.committed(&place);
-        Ok(())
+        Ok(round.took)
     }
 }

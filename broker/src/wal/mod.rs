@@ -273,7 +273,7 @@ impl GroupCommitWal {
         let (context, committer) = driver::open(disk, &dir, options)?;
         let worker = match run_mode {
             WalRunMode::Threads => {
-                Worker::Threads(WalThreads::start(context.clone(), committer, on_fatal))
+                Worker::Threads(WalThreads::start(context.clone(), committer, on_fatal)?)
             }
             WalRunMode::Task(round_delay) => Worker::Task(WalTask::start(
                 context.clone(),

@@ -27,6 +27,9 @@ use super::{IoContext, OnFatal, WalError};
 /// event loop that only begins a round saves less, and takes a quarter of this.
 const MAX_INLINE_BYTES: usize = 256 << 10;
 
+/// So many empty rounds measure the latency at the start, because a flood has no small rounds.
+const LATENCY_PROBES: usize = 4;
+
 /// A moving average of times.
 #[derive(Default)]
 struct AverageTime {
@@ -88,7 +91,17 @@ pub(super) struct WalThreads {
 }
 
 impl WalThreads {
-    pub(super) fn start(context: Arc<WalContext>, committer: Committer, on_fatal: OnFatal) -> Self {
+    pub(super) fn start(
+        context: Arc<WalContext>,
+        mut committer: Committer,
+        on_fatal: OnFatal,
+    ) -> Result<Self, WalError> {
+        let mut load = DiskLoad::new(&context.options, Instant::now());
+        for _ in 0..LATENCY_PROBES {
+            if let Some(took) = committer.measure_empty_round()? {
+                load.record_round(0, took);
+            }
+        }
         let (jobs, work) = mpsc::channel();
         let shared = Arc::new_cyclic(|shared: &Weak<SharedState>| {
             let shared = shared.clone();
@@ -104,7 +117,7 @@ impl WalThreads {
                     jobs,
                     round_threads: IoThreads::new("wal-round", MAX_ROUNDS, runner.clone()),
                     sync_threads: IoThreads::new("wal-io", MAX_TASKS, runner),
-                    load: DiskLoad::new(&context.options, Instant::now()),
+                    load,
                     gathering_until: None,
                 }))),
                 worker: WorkerContext { context, on_fatal },
@@ -125,7 +138,7 @@ impl WalThreads {
             spawn("wal-sync", Box::new(move || syncing.run_jobs(&work))),
         ];
         shared.handles.lock().extend(handles);
-        Self { shared }
+        Ok(Self { shared })
     }
 
     pub(super) fn fail(&self, error: &WalError) {
