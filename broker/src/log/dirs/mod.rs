@@ -221,7 +221,8 @@ impl LogDirs {
             };
             if !exists {
                 let preferred = state.preferred.remove(id).filter(|at| free_bytes[*at] > 0);
-                let chosen = preferred.or_else(|| state.placement.next(&free_bytes));
+                let chosen = self.kept_log(&state, id).or(preferred);
+                let chosen = chosen.or_else(|| state.placement.next(&free_bytes));
                 self.assign(&mut state, *id, chosen.unwrap_or(METADATA_DIR));
             }
         }
@@ -271,7 +272,9 @@ impl LogDirs {
 
     fn remove(&self, id: TopicPartition, removal: Removal) -> Result<(), LogError> {
         let mut state = self.state.lock();
-        let at = self.index_of(&state, &id);
+        let at = self
+            .index_of(&state, &id)
+            .or_else(|| self.kept_log(&state, &id));
         let had_move = state.assignments.moves.remove(&id).is_some();
         if state.assignments.replicas.remove(&id).is_some() || had_move {
             state.changes += 1;
@@ -402,6 +405,16 @@ impl LogDirs {
         self.dirs[at]
             .logs()
             .is_some_and(|logs| logs.get(id).is_some())
+    }
+
+    /// The directory in which the start found another log of a lost replica. That is better than an
+    /// empty one, although it does not count as in sync.
+    fn kept_log(&self, state: &DirsState, id: &TopicPartition) -> Option<usize> {
+        if self.index_of(state, id).is_some() {
+            return None;
+        }
+        (0..self.dirs.len())
+            .find(|&at| self.has_log(at, id) && !state.leftovers.contains_key(&(*id, at)))
     }
 
     fn position(&self, directory: Uuid) -> Option<usize> {

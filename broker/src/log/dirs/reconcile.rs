@@ -46,14 +46,12 @@ impl LogDirs {
     fn choose_log(&self, state: &mut DirsState, id: TopicPartition, found: &[usize]) {
         let assigned = state.assignments.replicas.get(&id);
         // Without an assignment the log is the only one, or in the directory with the metadata. That
-        // of a lost replica is better than none, although it does not count as in sync.
+        // of a lost replica is kept for `place`. It may be older than the one in the lost directory, so
+        // the assignment stays: the replica may lead again if that directory comes back.
         let chosen = assigned
             .and_then(|directory| self.position(*directory))
             .unwrap_or(found[0]);
-        let is_assigned = assigned.map_or(chosen == METADATA_DIR, |it| {
-            self.dirs[chosen].id == Some(*it)
-        });
-        if !is_assigned {
+        if assigned.is_none() && chosen != METADATA_DIR {
             self.assign(state, id, chosen);
         }
         let last_move = state.assignments.moves.get(&id).copied();

@@ -232,6 +232,34 @@ fn an_offline_replica_is_not_created_elsewhere_and_a_lost_one_only_when_it_is_pl
 }
 
 #[test]
+fn the_source_of_a_move_replaces_a_lost_target_only_when_the_replica_is_placed() {
+    for is_placed in [false, true] {
+        let disks = new_disks(3);
+        let dirs = start(&disks);
+        write(&create_in(&dirs, id(1, 0), 1), 5).expect("written");
+        let mut copy = begin(&dirs, 2).expect("begun");
+        catch_up(&dirs, &mut copy).expect("copied");
+        dirs.finish_move(copy).expect("moved");
+        // The log in the source is not deleted, as if its directory had stalled.
+        write(&open(&dirs, id(1, 0)).expect("open"), 3).expect("written");
+        let disks = after_power_loss(&disks, 1);
+
+        let mut replaced = mounts(&disks);
+        replaced[2] = (9, Some(SimDisk::new()));
+        let mut dirs = open_dirs(replaced);
+        dirs.use_all_dirs().expect("saved");
+        if is_placed {
+            dirs.place(&[id(1, 0)]);
+        } else {
+            drop(dirs);
+            dirs = start(&disks);
+        }
+        let count = values(&open(&dirs, id(1, 0)).expect("open")).len();
+        assert_eq!(count, if is_placed { 5 } else { 8 });
+    }
+}
+
+#[test]
 fn an_error_takes_a_further_directory_offline_and_ends_the_node_in_the_first() {
     let disks = new_disks(2);
     let dirs = start(&disks);
