@@ -175,6 +175,9 @@ pub trait FollowerReplicas: Send + Sync + 'static {
         resume_point: &ResumePoint,
     ) -> Result<(), RejectReason>;
 
+    /// Resolves once the replica's data directory is offline. Then `resume_session` may never return.
+    fn until_offline(&self, partition: TopicPartition) -> BoxFuture<'_, ()>;
+
     /// Waits until the partition's WAL has room for the next batch. Meanwhile the link reads no more
     /// frames.
     fn admit(&self, partition: TopicPartition, bytes: usize) -> BoxFuture<'_, Admission>;

@@ -136,6 +136,11 @@ impl Log {
         self.context.status.is_offline()
     }
 
+    /// Resolves once the log's data directory is offline.
+    pub async fn until_offline(&self) {
+        self.context.status.offline().await;
+    }
+
     /// Waits until the WAL of the log's data directory has room for `bytes`, or until the directory
     /// is offline. The append is refused then.
     pub async fn admit(&self, bytes: usize) -> Admission {

@@ -55,6 +55,18 @@ impl FollowerReplicas for ReplicaManager {
             .resume_session(session, resume_point)
     }
 
+    fn until_offline(&self, partition: TopicPartition) -> BoxFuture<'_, ()> {
+        let replica = self.get(&partition);
+        let offline = async move {
+            match replica {
+                Some(replica) => replica.log().until_offline().await,
+                // The session is rejected at once.
+                None => std::future::pending().await,
+            }
+        };
+        offline.boxed()
+    }
+
     fn admit(&self, partition: TopicPartition, bytes: usize) -> BoxFuture<'_, Admission> {
         let replica = self.get(&partition);
         let admission = async move {

@@ -184,10 +184,20 @@ impl InboundLink {
     /// partitions continue meanwhile.
     fn truncate(&mut self, session: PartitionSession, point: ResumePoint) {
         let followers = Arc::clone(&self.followers);
-        self.truncations.spawn(blocking(move || {
-            let result = followers.resume_session(session.partition, session.id, &point);
+        self.truncations.spawn(async move {
+            // Before the truncation begins, because a suspended replica is not found any more.
+            let offline = followers.until_offline(session.partition);
+            let replicas = Arc::clone(&followers);
+            let truncate = move || replicas.resume_session(session.partition, session.id, &point);
+            let result = tokio::select! {
+                biased;
+                // The truncation may never end, and must not keep the link from reading for other
+                // directories. This comes first, so that no further thread begins to wait for the disk.
+                () = offline => Err(RejectReason::NotYetKnown),
+                result = blocking(truncate) => result,
+            };
             (session, result)
-        }));
+        });
     }
 
     fn append(&mut self, session: PartitionSession, batch: ReplicatedBatch) {

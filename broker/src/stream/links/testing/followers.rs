@@ -122,6 +122,10 @@ impl FollowerReplicas for FakeFollowers {
         Ok(())
     }
 
+    fn until_offline(&self, _: TopicPartition) -> BoxFuture<'_, ()> {
+        std::future::pending().boxed()
+    }
+
     fn admit(&self, _: TopicPartition, _: usize) -> BoxFuture<'_, Admission> {
         std::future::ready(Admission::unbounded()).boxed()
     }
