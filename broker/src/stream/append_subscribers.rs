@@ -17,6 +17,10 @@ use smallvec::SmallVec;
 use super::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
 use crate::log::AppendObserver;
 
+/// A partition sends no further batch early while this much is sent and not flushed. A new subscriber
+/// gets all that at once, so it must fit into a follower's queue.
+const MAX_EARLY_BYTES: usize = 1 << 20;
+
 /// Whether the leaders of this node send records before their own flush. They may once the cluster
 /// version has the command that ends a sealed epoch. Until then they send what they have flushed.
 #[derive(Debug, Clone, Default)]
@@ -44,6 +48,7 @@ struct RecordStream {
     unflushed: VecDeque<ReplicatedBatch>,
     /// The number of batches at the front of `unflushed` that all subscribers have received.
     published: usize,
+    published_bytes: usize,
     /// The end of what is on disk. Subscribers have received everything below.
     flushed_end: Offset,
     /// The end of the last batch that any subscriber has received.
@@ -70,6 +75,7 @@ impl AppendSubscribers {
             stream: Mutex::new(RecordStream {
                 unflushed: VecDeque::new(),
                 published: 0,
+                published_bytes: 0,
                 flushed_end,
                 sent_end: Offset::FIRST,
                 is_sealed: false,
@@ -138,8 +144,12 @@ impl AppendSubscribers {
         let was_ready = stream.is_ready();
         let count = stream.unflushed.partition_point(|batch| batch.end <= end);
         stream.publish(self.led, count);
+        stream.published_bytes -= total_bytes(stream.unflushed.range(..count));
         stream.unflushed.drain(..count);
         stream.published -= count;
+        if self.early_send.is_enabled() {
+            stream.publish_early(self.led);
+        }
         stream.flushed_end = stream.flushed_end.max(end);
         !was_ready && stream.is_ready()
     }
@@ -169,6 +179,7 @@ impl RecordStream {
     /// Sends the subscribers what they lack of the first `count` unflushed batches.
     fn publish(&mut self, led: LedPartition, count: usize) {
         for batch in self.unflushed.range(self.published.min(count)..count) {
+            self.published_bytes += batch.bytes.len();
             for (_, subscriber) in &self.subscribers {
                 subscriber.appended(led, batch.clone());
                 self.sent_end = batch.end;
@@ -176,6 +187,16 @@ impl RecordStream {
         }
         self.published = self.published.max(count);
     }
+
+    fn publish_early(&mut self, led: LedPartition) {
+        while self.published < self.unflushed.len() && self.published_bytes < MAX_EARLY_BYTES {
+            self.publish(led, self.published + 1);
+        }
+    }
+}
+
+fn total_bytes<'a>(batches: impl Iterator<Item = &'a ReplicatedBatch>) -> usize {
+    batches.map(|batch| batch.bytes.len()).sum()
 }
 
 impl AppendObserver for AppendSubscribers {
@@ -183,8 +204,7 @@ impl AppendObserver for AppendSubscribers {
         let mut stream = self.stream.lock();
         stream.unflushed.extend(split_batches(base, batches));
         if self.early_send.is_enabled() {
-            let count = stream.unflushed.len();
-            stream.publish(self.led, count);
+            stream.publish_early(self.led);
         }
     }
 
@@ -193,6 +213,7 @@ impl AppendObserver for AppendSubscribers {
         let kept = stream.unflushed.partition_point(|batch| batch.end <= from);
         stream.unflushed.truncate(kept);
         stream.published = stream.published.min(kept);
+        stream.published_bytes = total_bytes(stream.unflushed.range(..stream.published));
         #[cfg(any(test, feature = "testing"))]
         if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::SentOffsetReused) {
             return;
@@ -322,6 +343,19 @@ mod tests {
         assert_eq!(sent.take(), [(2, 3), (3, 5)]);
         subscribers.flushed(at(5));
         assert_eq!(sent.take(), []);
+    }
+
+    #[test]
+    fn a_new_subscriber_of_a_slow_leader_gets_a_bounded_part_of_what_is_not_flushed() {
+        let (subscribers, sent) = early_subscribers();
+        let fitting = MAX_EARLY_BYTES.div_ceil(batch(100).len());
+        for number in 0..fitting as i64 + 5 {
+            append(&subscribers, 100 * number, 100);
+        }
+        subscribers.subscribe(FOLLOWER, sent.clone());
+        assert_eq!(sent.take().len(), fitting);
+        subscribers.flushed(at(200));
+        assert_eq!(sent.take().len(), 2);
     }
 
     #[test]
