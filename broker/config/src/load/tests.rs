@@ -182,12 +182,12 @@ fn the_rack_is_set_in_one_place() {
 #[test]
 fn settings_without_effect_are_accepted_and_reported() {
     let config = load_from(
-        "config: {num.replica.fetchers: 3, num.partitions: 2}",
+        "config: {background.threads: 3, num.partitions: 2}",
         &[],
         &[],
     )
     .expect("valid");
-    assert_eq!(config.without_effect, ["num.replica.fetchers"]);
+    assert_eq!(config.without_effect, ["background.threads"]);
 }
 
 #[test]

@@ -105,6 +105,18 @@ impl LogCopy {
     }
 
     /// The source and the target.
+    /// Resolves once the source or the target is offline. A step of the copy may never end then.
+    pub fn interruption(&self) -> impl Future<Output = ()> + use<> {
+        let (source, target) = (Arc::clone(&self.source), Arc::clone(&self.target));
+        async move {
+            tokio::select! {
+                biased;
+                () = source.status().offline() => {}
+                () = target.status().offline() => {}
+            }
+        }
+    }
+
     pub(super) fn dirs(&self) -> [&Arc<LogDir>; 2] {
         [&self.source, &self.target]
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -15,6 +16,8 @@ use crate::wal::WalError;
 
 /// How often a thread that waits for a directory checks whether it has gone offline.
 const OFFLINE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+static UNKNOWN_SPACE: RateLimitedLog = RateLimitedLog::new("failed reads of the free space");
 
 /// The size of a directory's file system, and how much of it is free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,9 +125,18 @@ impl LogDir {
             })
         });
         *self.space.lock() = space.as_ref().ok().copied();
-        space
-            .map(drop)
-            .map_err(LogError::io("reading the free space of", path))
+        match space {
+            // Not worth ending the node. The WAL does that if it needs the answer.
+            Err(error) if self.has_metadata => {
+                if let Some(line) = UNKNOWN_SPACE.line() {
+                    tracing::warn!(path = %path.display(), %error, left_out = line.left_out(), "can't read the free space");
+                }
+                Ok(())
+            }
+            other => other
+                .map(drop)
+                .map_err(LogError::io("reading the free space of", path)),
+        }
     }
 
     pub(super) fn online_logs(&self) -> Result<&Arc<LogManager>, LogError> {

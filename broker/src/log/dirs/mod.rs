@@ -69,6 +69,8 @@ struct DirsState {
     /// The move that is being copied, with its bytes and its end so far.
     progress: Option<(TopicPartition, u64, chronik_base::ids::Offset)>,
     attempts: u64,
+    /// The replica whose move holds its log while it waits for the target.
+    finishing: Option<TopicPartition>,
 }
 
 /// What becomes of a log that the node no longer uses.
@@ -280,6 +282,11 @@ impl LogDirs {
             state.changes += 1;
         }
         state.unsaved.remove(&id);
+        // Its removal would wait for a target that may hang.
+        if let Some(at) = at.filter(|_| state.finishing == Some(id)) {
+            state.leftovers.insert((id, at), removal);
+            return Ok(());
+        }
         drop(state);
         match at {
             None => Ok(()),
@@ -299,7 +306,7 @@ impl LogDirs {
         let due = state
             .leftovers
             .iter()
-            .filter(|((id, _), _)| !state.unsaved.contains_key(id));
+            .filter(|((id, _), _)| !state.unsaved.contains_key(id) && state.finishing != Some(*id));
         let due: Vec<_> = due.map(|(key, removal)| (*key, *removal)).collect();
         drop(state);
         for ((id, at), removal) in due {

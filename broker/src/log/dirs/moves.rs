@@ -165,8 +165,11 @@ impl LogDirs {
         let [source, target] = copy
             .dirs()
             .map(|dir| index(dir).expect("a directory of this node"));
-        let log = copy.finish()?;
+        self.state.lock().finishing = Some(id);
+        let finished = copy.finish();
         let mut state = self.state.lock();
+        state.finishing = None;
+        let log = finished?;
         state.progress = None;
         let is_wanted = self.is_wanted(&state, &copy);
         if is_wanted {

@@ -260,6 +260,24 @@ fn the_source_of_a_move_replaces_a_lost_target_only_when_the_replica_is_placed()
 }
 
 #[test]
+fn a_replica_is_deleted_while_the_end_of_its_move_waits_for_the_target() {
+    let disks = new_disks(2);
+    let dirs = start(&disks);
+    let log = create_in(&dirs, id(1, 0), 0);
+    write(&log, 5).expect("written");
+    let mut copy = begin(&dirs, 1).expect("begun");
+    catch_up(&dirs, &mut copy).expect("copied");
+    std::thread::scope(|threads| {
+        let blocked = disks[1].block(Operation::SyncDir, "future");
+        threads.spawn(|| dirs.finish_move(copy).expect("ended"));
+        blocked.wait_until_reached();
+        dirs.delete(&id(1, 0)).expect("deleted");
+    });
+    dirs.remove_leftovers().expect("removed");
+    assert_eq!(logs_in_each(&dirs), [0, 0]);
+}
+
+#[test]
 fn an_error_takes_a_further_directory_offline_and_ends_the_node_in_the_first() {
     let disks = new_disks(2);
     let dirs = start(&disks);

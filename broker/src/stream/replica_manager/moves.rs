@@ -54,14 +54,20 @@ async fn copy(
     stop: &CancellationToken,
 ) -> Result<Option<LogCopy>, LogError> {
     let logs = Arc::clone(&manager.logs);
-    let Some(mut copy) = blocking(move || logs.begin_move(&id)).await? else {
+    let begun = stop.run_until_cancelled(blocking(move || logs.begin_move(&id)));
+    let Some(mut copy) = begun.await.transpose()?.flatten() else {
         return Ok(None);
     };
     while !stop.is_cancelled() {
         let (logs, max_bytes) = (Arc::clone(&manager.logs), step_bytes(manager.move_rate()));
         let start = Instant::now();
+        let interruption = copy.interruption();
         let step;
-        (step, copy) = blocking(move || (logs.continue_move(&mut copy, max_bytes), copy)).await;
+        (step, copy) = tokio::select! {
+            biased;
+            () = interruption => break,
+            done = blocking(move || (logs.continue_move(&mut copy, max_bytes), copy)) => done,
+        };
         match step? {
             CopyStep::Copied(bytes) => {
                 stop.run_until_cancelled(throttle(manager, start, bytes))
