@@ -408,10 +408,10 @@ impl Committer {
         self.commit_empty_round(false).map(drop)
     }
 
-    /// Writes an empty round only to learn its time. `None` if there is no journal, or no room in
-    /// its file. No other round may be running.
+    /// Writes an empty round only to learn its time. `None` if there is no journal, or no room to
+    /// spare in its file. No other round may be running.
     pub(super) fn measure_empty_round(&mut self) -> Result<Option<Duration>, WalError> {
-        let can_write = self.journals && !self.ring.is_nearly_full();
+        let can_write = self.journals && self.ring.is_nearly_empty();
         can_write
             .then(|| self.commit_empty_round(false))
             .transpose()

@@ -1,5 +1,6 @@
 //! State that the committer, the background jobs and the callers share.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -20,6 +21,7 @@ pub(super) struct WalContext {
     pub(super) disk: Arc<dyn Disk>,
     /// The directory that contains the journal's directory and those of the logs.
     pub(super) root: PathBuf,
+    journal_dir: PathBuf,
     /// Handle for `syncfs`. Linux reports a writeback error to each handle that was open when the
     /// error occurred, so this one is opened before anything is written, and never closed.
     pub(super) syncfs_handle: Arc<dyn DiskFile>,
@@ -40,6 +42,7 @@ impl WalContext {
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         root: PathBuf,
+        journal_dir: PathBuf,
         syncfs_handle: Arc<dyn DiskFile>,
         reserve_file: ReserveFile,
         options: WalOptions,
@@ -57,6 +60,7 @@ impl WalContext {
             written_since_check: AtomicU64::new(0),
             disk,
             root,
+            journal_dir,
             syncfs_handle,
             options,
         };
@@ -69,6 +73,16 @@ impl WalContext {
     /// as they are.
     pub(super) fn journal_path<'a>(&self, path: &'a Path) -> &'a Path {
         path.strip_prefix(&self.root).unwrap_or(path)
+    }
+
+    /// Fails if `root` was moved or unmounted. A new file would then be created in its place, apart
+    /// from the journal and all other files.
+    pub(super) fn check_in_place(&self) -> Result<(), WalError> {
+        let found = match self.disk.exists(&self.journal_dir) {
+            Ok(false) => Err(io::ErrorKind::NotFound.into()),
+            other => other.map(drop),
+        };
+        found.context("look for", &self.journal_dir)
     }
 
     /// Counts written bytes, which trigger the next check of the free space.

@@ -48,6 +48,7 @@ pub(super) fn open(
     let context = Arc::new(WalContext::new(
         disk,
         root,
+        dir.to_owned(),
         syncfs_handle,
         reserve_file,
         options,

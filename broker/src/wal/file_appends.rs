@@ -84,6 +84,9 @@ impl FileAppends {
             if let Some(end) = self.file.commit.lock().end {
                 self.assert_contiguous(self.start, end);
             }
+            if self.start == 0 {
+                context.check_in_place()?;
+            }
             let parts: Slices<'_> = self.data().map(IoSlice::new).collect();
             self.file.write(&parts, self.start, deferral)?
         };

@@ -349,6 +349,11 @@ impl GroupCommitWal {
         Ok(self.context.free_bytes()? >= kept.saturating_add(bytes))
     }
 
+    /// Fails if the WAL's directory is no longer where it was opened.
+    pub fn check_in_place(&self) -> Result<(), WalError> {
+        self.context.check_in_place()
+    }
+
     /// Queues an append. The appends of a file are written in the order of these calls.
     pub fn append(&self, file: &Arc<WalFile>, append: Append) {
         let is_inline = matches!(&self.worker, Worker::Threads(threads)

@@ -199,6 +199,7 @@ impl LogCopy {
         }
         self.update_side_files()?;
         files::sync_folder(self.disk(), &self.folder)?;
+        self.target_logs.wal().check_in_place()?;
         let checkpoint = log.context().checkpoints.current().get(&log.id()).cloned();
         let copy = self
             .target_logs

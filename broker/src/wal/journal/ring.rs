@@ -249,6 +249,11 @@ impl JournalRing {
         self.remaining() < (self.current.capacity / 8).max(MIN_ROUND_BYTES)
     }
 
+    /// Whether one more block leaves the current file almost unused.
+    pub(crate) fn is_nearly_empty(&self) -> bool {
+        self.position + ALIGNMENT < self.current.capacity / 16
+    }
+
     /// Whether the current file has no room for a round.
     pub(crate) fn is_full(&self) -> bool {
         self.remaining() < MIN_ROUND_BYTES

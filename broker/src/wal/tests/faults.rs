@@ -90,6 +90,17 @@ fn a_failed_background_sync_is_final() {
 }
 
 #[test]
+fn a_directory_that_was_moved_away_is_not_created_again() {
+    let mut f = Fixture::open(&SimDisk::new(), options());
+    let (data, moved) = (Path::new("/data"), Path::new("/moved"));
+    f.disk.rename(data, moved).expect("moved");
+    f.append(0, b"x", 1);
+    f.stepper.run().expect_err("it is fatal");
+    assert_eq!(f.recorder.received(), Notifications::default());
+    assert!(!f.disk.exists(data).expect("looked for"));
+}
+
+#[test]
 fn much_in_one_file_is_synced_itself_and_not_journalled() {
     for seed in 0..50 {
         let mut f = Fixture::open(&SimDisk::new(), options());
