@@ -82,10 +82,13 @@ pub(super) fn cluster_id(text: &str) -> Result<String, String> {
 }
 
 /// Parses the data directories. `name` is the one under which the setting was given: only Kafka's
-/// names take a list, so that the path in `data_dir` may have a comma.
+/// names take a list.
 pub(super) fn data_dirs(name: &str, text: &str) -> Result<Vec<PathBuf>, String> {
-    if name == "data_dir" {
-        return Ok(vec![folder(text.trim())?]);
+    if name == "data_dir" && text.contains(',') {
+        return Err("must be one directory; list several in log.dirs".to_owned());
+    }
+    if text.contains(',') && text.split(',').any(|item| item.trim().is_empty()) {
+        return Err("has an empty entry; remove the extra comma".to_owned());
     }
     text.split(',').map(|item| folder(item.trim())).collect()
 }

@@ -499,7 +499,7 @@ fn only_kafkas_names_take_a_list_of_data_directories() {
     let both = Some(vec!["/a".into(), "/b".into()]);
     assert_eq!(dirs(&[("log.dirs", "/a, /b")]), both);
     assert_eq!(dirs(&[("log.dirs", "/a,/b"), ("data_dir", "/a/")]), both);
-    assert_eq!(dirs(&[("data_dir", "/a,/b")]), Some(vec!["/a,/b".into()]));
+    assert_eq!(dirs(&[("data_dir", "/a,/b")]), None);
     assert_eq!(dirs(&[("log.dirs", "/a,/b"), ("data_dir", "/b")]), None);
     assert_eq!(dirs(&[("log.dirs", "/a,,/b")]), None);
     let variable = [("CHRONIK_LOG_DIRS".to_owned(), "/a,/b".to_owned())];

@@ -205,8 +205,10 @@ impl Opener {
     }
 }
 
+/// Without a trailing slash, because Kafka's tools compare the paths as texts.
 fn absolute(path: &Path) -> Result<PathBuf, NodeError> {
-    std::path::absolute(path).map_err(failed)
+    let absolute = std::path::absolute(path).map_err(failed)?;
+    Ok(absolute.components().collect())
 }
 
 impl Storage {

@@ -18,7 +18,8 @@ impl LogDirs {
         if !lost.is_empty() {
             tracing::warn!(
                 replicas = lost.len(),
-                "a data directory was replaced or removed: its replicas are copied from their leaders again"
+                "a data directory was replaced or removed: its replicas are copied from their leaders again. \
+                 Partitions without another replica stay offline until it is back, or until an unclean election"
             );
         }
         let mut found: BTreeMap<TopicPartition, Vec<usize>> = BTreeMap::new();
