@@ -178,12 +178,21 @@ impl NodeState {
     /// The next claim to delete of those that are marked as lost. A mark on the pod or on the first volume
     /// counts for all volumes, because the others are of no use without the metadata. That ends when the
     /// first claim is being deleted: the others may be new ones by then.
+    ///
+    /// It does not count for a volume that was added after the pod was created. That one is still empty, and
+    /// the StatefulSet controller would create its claim again at once, so the first claim would never be next.
     pub fn next_lost_claim(&self) -> Option<&ClaimState> {
         let is_pod_marked = self.pod.as_ref().is_some_and(|pod| pod.replace_volume);
         let first = self.claim.as_ref().filter(|claim| !claim.terminating);
         let are_all_lost = first.is_some_and(|claim| claim.replace_volume || is_pod_marked);
-        let mut claims = self.claims().map(|(_, claim)| claim);
-        claims.find(|claim| !claim.terminating && (are_all_lost || claim.replace_volume))
+        let is_used = |volume: &str| {
+            let pod = self.pod.as_ref();
+            volume == names::DATA_VOLUME || pod.is_none_or(|pod| pod.volumes.contains(volume))
+        };
+        let lost = self.claims().find(|(volume, claim)| {
+            !claim.terminating && (claim.replace_volume || (are_all_lost && is_used(volume)))
+        });
+        lost.map(|(_, claim)| claim)
     }
 }
 

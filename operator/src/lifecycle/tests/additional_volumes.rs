@@ -173,6 +173,16 @@ fn a_mark_on_the_first_claim_replaces_all_volumes_once() {
 }
 
 #[test]
+fn a_claim_that_the_pod_lacks_is_lost_only_by_its_own_mark() {
+    let mut state = with_second_volume(3, &[0, 2]).granted(1);
+    add_claim(&mut state, 1);
+    state.mark_volume(1);
+    assert_eq!(deleted_claim(&state), "data-c-main-1");
+    second_claim(&mut state, 1).replace_volume = true;
+    assert_eq!(deleted_claim(&state), "volume-b-c-main-1");
+}
+
+#[test]
 fn a_marked_additional_volume_is_kept_while_its_node_has_only_copies() {
     let mut state = with_second_volume(3, &[0, 1, 2]);
     second_claim(&mut state, 1).replace_volume = true;

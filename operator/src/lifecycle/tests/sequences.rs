@@ -108,6 +108,22 @@ fn a_volume_is_added_though_the_controller_gives_up_at_the_first_pod() {
     assert!(settles(&mut simulation), "{:?}", simulation.differences());
 }
 
+/// The StatefulSet controller creates the claims that an old pod lacks, as often as they are deleted.
+#[test]
+fn a_lost_volume_is_replaced_while_volumes_are_added() {
+    let second_pool = Event::Scale {
+        pool: 100,
+        replicas: 1,
+    };
+    let mut simulation = play(&vec![
+        (Event::AddVolume, vec![]),
+        (second_pool, vec![CALM]),
+        (Event::AddVolume, vec![]),
+        (Event::MarkClaim(0), vec![]),
+    ]);
+    assert!(settles(&mut simulation), "{:?}", simulation.differences());
+}
+
 proptest! {
     #![proptest_config(cases(100, 300))]
 
