@@ -4,7 +4,8 @@ machines. docs/internals/scaling.md explains the method.
 
 Needs Go and a release build (CHRONIK_BIN). Variables: each batch size is measured for ROUND_SECONDS (7);
 PORT (19092) is the first of 100 ports. The prediction assumes at most MAX_LOOPS (16) event loops, IO_THREADS (8) of
-each WAL, and CONNECTIONS (4) for replication from one node to another.
+each WAL, and CONNECTIONS (4) for replication from one node to another, which share as many threads with those of
+the other nodes.
 """
 
 import collections
@@ -32,7 +33,7 @@ REQUEST_KIB = 512
 
 LOOP, COMMIT, IO, LINK, REST = "event loop", "WAL commit", "WAL I/O", "replication", "other threads"
 # A thread belongs to the first stage that matches its name.
-THREADS = {LOOP: r"kafka", COMMIT: r"wal-commit", IO: r"wal-", LINK: r"tokio", REST: r""}
+THREADS = {LOOP: r"kafka", COMMIT: r"wal-commit", IO: r"wal-", LINK: r"links", REST: r""}
 ROLES = ["leader", "follower"]
 
 Stage = tuple[str, str]  # the node's role, and a key of THREADS
@@ -65,18 +66,12 @@ def run(*command: str | Path) -> str:
 def thread_times(pid: str) -> dict[str, tuple[str, int]]:
     """The stage of each thread and its time on a CPU in nanoseconds, by its id."""
     times = {}
-    workers_left = min(len(os.sched_getaffinity(int(pid))), MAX_LOOPS)
-    # Linux lists the threads in the order of their creation.
     for task in Path(f"/proc/{pid}/task").iterdir():
         try:
             name, time = (task / "comm").read_text(), int((task / "schedstat").read_text().split()[0])
         except (FileNotFoundError, ProcessLookupError):
             continue  # An idle thread of a pool has just ended.
         stage = next(stage for stage, pattern in THREADS.items() if re.match(pattern, name))
-        if stage == LINK:
-            # The runtime's workers, as many as event loops, precede its threads for blocking work, of the same name.
-            stage = LINK if workers_left > 0 else REST
-            workers_left -= 1
         times[task.name] = (stage, time)
     return times
 
@@ -130,7 +125,7 @@ def ceiling(costs: dict[Stage, Cost], cores: int, directories: int, followers: i
         LOOP: leader(LOOP) / min(cores, MAX_LOOPS),
         COMMIT: both(COMMIT) / directories,
         IO: both(IO) / (directories * IO_THREADS),
-        LINK: max(leader(LINK), follower(LINK)) / CONNECTIONS if followers else 0,
+        LINK: links / CONNECTIONS,
         "all cores": (links + sum(both(stage) for stage in THREADS if stage != LINK)) / cores,
     }
     limit = max(times, key=lambda stage: times[stage])
@@ -172,7 +167,9 @@ def main() -> None:
         work = Path(directory)
         run("go", "build", "-C", HERE / "peer", "-buildvcs=false", "-o", work / "bench", "./cmd/bench")
         try:
-            up = run(HERE / "side", "up", "--nodes", "3", "--dir", work, "--base-port", str(PORT))
+            # With fewer cores, one thread would serve both the producer and the links.
+            cores = ["--set", "chronik.cores=4"]
+            up = run(HERE / "side", "up", "--nodes", "3", "--dir", work, "--base-port", str(PORT), *cores)
             pids = up.split()[-1].split(",")[:2]
             samples = []
             for kib in BATCH_KIB:
