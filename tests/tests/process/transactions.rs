@@ -24,6 +24,8 @@ fn start_node(settings: &[(&str, &str)]) -> Node {
     let few = [
         ("transaction.state.log.num.partitions", "2"),
         ("offsets.topic.num.partitions", "2"),
+        // The record of a hanging transaction is dated 1970.
+        ("log.retention.ms", "-1"),
     ];
     let node = Node::start_with(&[settings, &few].concat());
     node.create_topic("t", 1, 1);
