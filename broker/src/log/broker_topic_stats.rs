@@ -49,9 +49,12 @@ impl TopicTotals {
     }
 }
 
-/// The counters of all topics that have logs on this node, each with the number of these logs.
+/// The counters of a topic, and the number of its logs.
+type CountedTopic = (Arc<BrokerTopicMetrics>, usize);
+
+/// The counters of all topics that have logs on this node.
 #[derive(Debug, Default)]
-pub(super) struct BrokerTopicStats(Mutex<BTreeMap<Arc<str>, (Arc<BrokerTopicMetrics>, usize)>>);
+pub(super) struct BrokerTopicStats(Mutex<BTreeMap<Arc<str>, CountedTopic>>);
 
 impl BrokerTopicStats {
     /// The counters for a new log of a topic. Those of its first log begin at zero.

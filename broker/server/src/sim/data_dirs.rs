@@ -204,7 +204,7 @@ impl Nemesis {
         }
         let max_ms = 3 * cluster.env.scenario.max_outage_ms;
         self.after_random_delay(max_ms, move |_| {
-            machine.with_further_disks(FurtherDisks::end_faults)
+            machine.with_further_disks(FurtherDisks::end_faults);
         });
     }
 

@@ -108,6 +108,7 @@ struct Recovery<'a> {
     newest_epoch: i32,
     producers: ProducerStateManager,
     /// The checkpoint's; the first offset without one.
+    #[expect(clippy::struct_field_names, reason = "it is Kafka's term")]
     recovery_point: Offset,
     /// The producer snapshot of the checkpoint is missing or damaged, so batches before the
     /// checkpoint must be read too.

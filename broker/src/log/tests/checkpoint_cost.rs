@@ -83,7 +83,9 @@ fn many_slow_partitions_get_few_checkpoints_and_their_snapshots_in_turn() {
     let mut minute = || {
         node.disk.record(|| {
             for sequence in sequences.by_ref().take(12) {
-                logs.iter().for_each(|log| produce(log, 1, sequence, 1));
+                for log in &logs {
+                    produce(log, 1, sequence, 1);
+                }
                 maintain_after(&node, 5000);
             }
         })
@@ -118,7 +120,9 @@ fn deleted_records_do_not_wait_for_a_postponed_checkpoint() {
     };
     let logs: Vec<_> = (0..200).map(|index| open(index).expect("made")).collect();
     node.maintain();
-    logs.iter().for_each(|log| produce(log, 1, 0, 1));
+    for log in &logs {
+        produce(log, 1, 0, 1);
+    }
     node.wal.sync_all().expect("synced");
     logs[0].advance_high_watermark(offset(1));
     logs[0].delete_records(offset(1)).expect("deleted");

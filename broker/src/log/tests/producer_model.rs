@@ -87,7 +87,10 @@ impl Model {
         assert_eq!(log.producers(), producers.describe());
         let state = log.state();
         aborted.retain(|it| it.last >= state.segments()[0].base());
-        let indexes = state.segments().iter().map(|it| it.aborted());
+        let indexes = state
+            .segments()
+            .iter()
+            .map(crate::log::segment::Segment::aborted);
         let found: Vec<_> = indexes.flat_map(|it| it.read(<[_]>::to_vec)).collect();
         assert_eq!(found, aborted);
     }

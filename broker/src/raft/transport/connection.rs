@@ -217,13 +217,14 @@ impl PeerConnection {
         let call = client.raft(ReceiverStream::new(outgoing));
         tokio::pin!(call);
         loop {
-            let message = match first.take() {
-                Some(message) => message,
-                None => tokio::select! {
+            let message = if let Some(message) = first.take() {
+                message
+            } else {
+                tokio::select! {
                     biased;
                     end = &mut call => return ConnectionEnd::new(end.map(|_| ())),
                     Some(message) = self.messages.recv() => message,
-                },
+                }
             };
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 self.send_snapshot(channel.clone(), &message);

@@ -69,7 +69,7 @@ fn the_replay_of_a_files_first_bytes_keeps_what_was_synced_directly() {
         f.append(0, b"a", 0);
         f.stepper.run().expect("committed");
         for token in 1..=3 {
-            f.append(1 + (token - 1) * BULK as u64, &[7; BULK], token);
+            f.append(1 + (token - 1) * BULK as u64, &vec![7; BULK], token);
             f.stepper.run().expect("committed");
         }
         assert_eq!(f.recorder.received().flushed, [0, 1, 2, 3]);
@@ -86,7 +86,7 @@ fn the_replay_of_a_files_first_bytes_keeps_what_was_synced_directly() {
 fn a_small_append_waits_for_the_direct_sync_of_its_own_file_only() {
     let mut f = Fixture::open(&SimDisk::new(), options());
     let (other, of_other) = register(&f, "other");
-    f.append(0, &[7; BULK], 0);
+    f.append(0, &vec![7; BULK], 0);
     f.stepper.begin().expect("begun");
     f.append(BULK as u64, b"a", 1);
     append(&f.wal, &other, 0, b"b", 0);
@@ -102,7 +102,7 @@ fn a_small_append_waits_for_the_direct_sync_of_its_own_file_only() {
 fn a_retirement_waits_for_earlier_appends_to_other_files() {
     let mut f = Fixture::open(&SimDisk::new(), options());
     let (other, _) = register(&f, "other");
-    f.append(0, &[7; BULK], 0);
+    f.append(0, &vec![7; BULK], 0);
     f.stepper.retire(&other).expect("retired");
     assert_eq!(f.recorder.received().flushed, [0]);
 }
@@ -111,14 +111,14 @@ fn a_retirement_waits_for_earlier_appends_to_other_files() {
 fn while_bandwidth_is_short_a_group_waits_for_the_producers_of_the_last_one() {
     let mut f = Fixture::open(&SimDisk::new(), options());
     f.stepper.pacing().is_bandwidth_short = true;
-    f.append(0, &[7; BULK], 0);
+    f.append(0, &vec![7; BULK], 0);
     f.stepper.run().expect("committed");
 
     // A small append to a busy file is not journalled either.
     f.append(BULK as u64, b"a", 1);
     f.stepper.begin().expect("begun");
     assert!(!f.stepper.run_task(0).expect("there is none"));
-    f.append(BULK as u64 + 1, &[7; BULK], 2);
+    f.append(BULK as u64 + 1, &vec![7; BULK], 2);
     f.stepper.run().expect("committed");
     assert_eq!(f.recorder.received().flushed, [0, 2]);
     assert_eq!(f.wal.stats().journalled_bytes, 0);
@@ -136,7 +136,7 @@ fn a_retirement_is_never_reported_after_a_sync_before_it_has_failed() {
         driver::open(Arc::new(SimDisk::new()), Path::new(DIR), options()).expect("opened");
     let wal = GroupCommitWal::new(context.clone(), Worker::Stepped);
     let file = wal.file(FILE.into(), Weak::<RecordingListener>::new());
-    append(&wal, &file, 0, &[7; BULK], 0);
+    append(&wal, &file, 0, &vec![7; BULK], 0);
     let (done, answer) = mpsc::sync_channel(1);
     let mut taken = Vec::new();
     context.queue.take_all(&mut taken);
@@ -184,7 +184,7 @@ fn a_sync_that_hangs_holds_up_neither_other_large_files_nor_small_appends() {
         let listener: Weak<SendingListener> = Arc::downgrade(&listener);
         append(&wal, &wal.file(path, listener), 0, &vec![7; bytes], token);
     };
-    let next = || flushed.recv_timeout(Duration::from_secs(60));
+    let next = || flushed.recv_timeout(Duration::from_mins(1));
 
     let blocked = disk.block(Operation::Sync, "/data/wal/hung/0/0.log");
     append_to("hung", BULK, 1);

@@ -35,7 +35,10 @@ fn tick(group: &mut Group, node: i32) {
 }
 
 fn leading_term(group: &Group) -> Option<u64> {
-    group.cores.values().find_map(|core| core.leading_term())
+    group
+        .cores
+        .values()
+        .find_map(crate::raft::core::RaftCore::leading_term)
 }
 
 #[test]
