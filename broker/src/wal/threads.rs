@@ -277,8 +277,8 @@ impl SharedState {
         if result == StepResult::Blocked && committer.is_journal_full() {
             worker.load.record_full_journal();
         }
-        // On a fast disk, a round that nothing runs beside is not worth another thread.
-        let is_written_here = self.is_disk_fast()
+        // A round is worth another thread only if it is slow, and something can run beside it.
+        let is_written_here = (self.is_disk_fast() || committer.pacing.rounds == 1)
             && committer.running_rounds() == 1
             && committer.direct_syncs.is_empty();
         while let Some(mut task) = worker.committer.tasks.pop_front() {
