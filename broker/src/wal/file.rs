@@ -25,7 +25,7 @@ const WRITE_UNIT_BYTES: u64 = 64 << 10;
 /// Up to this number, unsynced files are synced one by one. For more files, one `syncfs` is faster
 /// (500 files with one append each: 50 ms instead of 1,000 ms), although it also writes the data of
 /// other processes.
-pub(super) const MAX_FILES_SYNCED_SINGLY: usize = 64;
+pub(crate) const MAX_FILES_SYNCED_SINGLY: usize = 64;
 
 /// Write access to a file. It excludes other writers, but not readers.
 type WriteAccess<'a> = RwLockUpgradableReadGuard<'a, DeferredWrites>;

@@ -67,6 +67,7 @@ use self::context::WalContext;
 pub use self::driver::Stepper;
 use self::driver::WalTask;
 pub use self::event_loops::EventLoops;
+pub(crate) use self::file::MAX_FILES_SYNCED_SINGLY;
 pub use self::file::WalFile;
 use self::messages::{Completion, Operation};
 pub use self::pinned_file::PinnedFile;

@@ -9,9 +9,7 @@ use chronik_base::io::disk::OpenMode;
 use super::LogManager;
 use crate::log::checkpoint_policy::{CheckpointLag, SnapshotPolicy};
 use crate::log::error::LogError;
-
-/// The files of more logs are synced with one `syncfs`, which is faster.
-const MAX_LOGS_SYNCED_SINGLY: usize = 64;
+use crate::wal::MAX_FILES_SYNCED_SINGLY;
 
 impl LogManager {
     /// Whether a checkpoint would be worth its cost by now.
@@ -69,7 +67,7 @@ impl LogManager {
     /// one, recovery would rebuild it from whole segments.
     fn sync_written(&self, written: &[Vec<PathBuf>]) -> Result<(), LogError> {
         let disk = &*self.context.disk;
-        if written.len() > MAX_LOGS_SYNCED_SINGLY && disk.syncfs_reports_errors() {
+        if written.len() > MAX_FILES_SYNCED_SINGLY && disk.syncfs_reports_errors() {
             return disk
                 .sync_filesystem(&self.root)
                 .map_err(LogError::io("syncing the file system of", &self.root));
