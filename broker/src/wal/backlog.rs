@@ -44,8 +44,8 @@ struct FileQueue {
     bytes: u64,
 }
 
-/// A file that has a queue is in exactly one place: in `arrived`, or with whoever took it from there
-/// and has not called `release`.
+/// A file that has a queue is in exactly one place: in `arrived`, or, from `next_arrival` until
+/// `release`, with the caller.
 #[derive(Default)]
 pub(super) struct Backlog {
     /// By the address of the file.
@@ -94,7 +94,7 @@ impl Backlog {
         passed.map(|(_, barrier)| barrier)
     }
 
-    /// Takes a file that nobody has taken yet.
+    /// Takes the next file with new operations. The caller holds it until `release`.
     pub(super) fn next_arrival(&mut self) -> Option<Arc<WalFile>> {
         self.arrived.pop_front()
     }

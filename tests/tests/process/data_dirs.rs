@@ -233,7 +233,7 @@ async fn start_cluster(dirs: &[PathBuf]) -> (Cluster, WriteLoad) {
     (cluster, load)
 }
 
-/// Waits until the others have taken over from the second directory of node 0, which goes on serving.
+/// Waits until the others have taken over from the second directory of node 0, which keeps serving.
 async fn wait_until_offline(cluster: &Cluster, load: &WriteLoad, dir: &Path) {
     cluster.wait_for_partitions(1, TOPIC, "ISRs without node 0", |it| {
         it.is_led_by_other_than(0) && !it.in_sync.contains(&0)

@@ -286,7 +286,7 @@ fn an_error_takes_a_further_directory_offline_and_ends_the_node_in_the_first() {
         write(log, 1).expect("written");
         disk.fail(Operation::Rename, "log-checkpoint", 1, EIO);
     }
-    dirs.dirs()[1].maintain().expect("the node goes on");
+    dirs.dirs()[1].maintain().expect("the error is not fatal");
     assert_eq!(dirs.offline_replicas(), [id(1, 1)]);
     assert_eq!(
         append(&logs[1], batch(&["a"]), 0),

@@ -1,5 +1,5 @@
 //! The election after the leader's death. It needs no tick if no message is lost, in whichever order
-//! the voters notice the death, and whoever has the longest log.
+//! the voters notice the death, and whichever voter has the longest log.
 //!
 //! Nothing here affects Raft's safety: a node only delays a message, starts a pre-vote, or abandons
 //! one. A new leader still needs a majority of voters that have lost the old one themselves.
