@@ -14,9 +14,9 @@ const UNHASHED_VARIABLES: [&str; 2] = ["CHRONIK_INITIAL_VOTERS", "CHRONIK_SEEDS"
 
 pub fn hash(value: &Value) -> String {
     let digest = Sha256::digest(value.to_string().as_bytes());
-    let mut text = format!("{digest:x}");
-    text.truncate(HASH_DIGITS);
-    text
+    let bytes = digest.iter().take(HASH_DIGITS / 2);
+    let number = bytes.fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+    format!("{number:0HASH_DIGITS$x}")
 }
 
 /// The hash of a pod template, which shows whether a pod is outdated. Variables that only the first
