@@ -1,5 +1,6 @@
 //! Errors of the client, in words for the users of the command line.
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
 
 /// Why a request to a broker failed.
@@ -106,6 +107,40 @@ impl ClientError {
             Self::Connect { address, why } => Self::Unreachable { node, address, why },
             other => other,
         }
+    }
+
+    /// Names the permission that the request needs, if it was refused for lack of a permission on
+    /// this type of resource. Other errors stay as they are. The cluster has no `name`.
+    #[must_use]
+    pub fn needs(mut self, operation: AclOperation, resource: ResourceType, name: &str) -> Self {
+        let (denied, noun, flag) = match resource {
+            ResourceType::Topic => (ErrorCode::TopicAuthorizationFailed, "topic", "--topic"),
+            ResourceType::Group => (ErrorCode::GroupAuthorizationFailed, "group", "--group"),
+            ResourceType::Cluster => (
+                ErrorCode::ClusterAuthorizationFailed,
+                "cluster",
+                "--cluster",
+            ),
+            ResourceType::TransactionalId => (
+                ErrorCode::TransactionalIdAuthorizationFailed,
+                "transactional id",
+                "--transactional-id",
+            ),
+            _ => return self,
+        };
+        // An earlier request of the same job may have named its own permission.
+        if let Self::Refused { code, message, .. } = &mut self
+            && *code == denied.code()
+            && access_advice(*code) == Some(message.as_str())
+        {
+            let (on, flag) = (format!("{noun} {name}"), format!("{flag} {name}"));
+            *message = format!(
+                "not authorized for the {noun}: this needs {operation} on {}; an administrator can see why with: chronik acl list {}",
+                on.trim_end(),
+                flag.trim_end()
+            );
+        }
+        self
     }
 
     /// Whether the broker answered with this error code.
