@@ -18,6 +18,7 @@
 //!   record is lost, duplicated or reordered;
 //! - [`raw_connection`]: Kafka requests that no client would send;
 //! - [`network`], [`small_disk`], [`link_proxy`]: network partitions, full disks, recorded links;
+//! - [`secured`]: nodes with TLS, SCRAM and ACLs;
 //! - [`memory_cgroup`]: a memory limit;
 //! - [`volume`]: real file systems on a device that is slow, hangs or loses power;
 //! - [`wait_for`] and [`wait_until`]: waiting for a condition. Tests never sleep.
@@ -33,6 +34,7 @@ pub mod memory_cgroup;
 pub mod network;
 pub mod node;
 pub mod raw_connection;
+pub mod secured;
 pub mod seeded_rng;
 mod skip;
 pub mod small_disk;

@@ -1,89 +1,10 @@
 //! The commands of `chronik` against real nodes with TLS, SASL and the authorizer.
 
-use std::path::PathBuf;
-
 use chronik_tests::certificates::CertificateAuthority;
 use chronik_tests::command::{CommandOutput, run_chronik_with_env};
-use chronik_tests::{Cluster, Node, NodeBuilder, run_chronik_with_input, wait_until};
+use chronik_tests::secured::{SecurityFiles, as_client, as_operator};
+use chronik_tests::{Cluster, Node, NodeBuilder, wait_until};
 use serde_json::json;
-use tempfile::TempDir;
-
-const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-
-/// The certificate of the nodes, and the properties files of clients.
-struct Files(TempDir);
-
-impl Files {
-    fn new() -> Self {
-        let files = Self(TempDir::new().unwrap());
-        let authority = CertificateAuthority::new();
-        authority.issue_for_host(files.0.path(), "127.0.0.1");
-        files.write("ca.crt", &authority.pem());
-        let read = |name| std::fs::read_to_string(files.path(name)).unwrap();
-        files.write("node.pem", &(read("tls.key") + &read("tls.crt")));
-        files
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-
-    fn write(&self, name: &str, content: &str) -> String {
-        std::fs::write(self.path(name), content).unwrap();
-        self.path(name).display().to_string()
-    }
-
-    /// A node whose only listener has SASL_SSL, with the super user `admin`.
-    fn secure(&self, node: NodeBuilder) -> NodeBuilder {
-        node.set_all(&[
-            ("listener.security.protocol.map", "PLAINTEXT:SASL_SSL"),
-            ("ssl.keystore.type", "PEM"),
-            (
-                "ssl.keystore.location",
-                self.path("node.pem").to_str().unwrap(),
-            ),
-            (
-                "sasl.enabled.mechanisms",
-                "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
-            ),
-            ("authorizer.class.name", AUTHORIZER),
-            ("super.users", "User:admin"),
-            ("group.initial.rebalance.delay.ms", "0"),
-            ("offsets.topic.num.partitions", "1"),
-        ])
-    }
-
-    /// A file as an editor on Windows saves it for Java's tools.
-    fn login(&self, mechanism: &str, user: &str, password: &str) -> String {
-        let content = format!(
-            "\u{feff}security.protocol=SASL_SSL\r\nssl.truststore.type=PEM\r\nssl.truststore.location={}\r\n\
-             sasl.mechanism={mechanism}\r\nsasl.jaas.config=a.LoginModule required \\\r\n  \
-             username=\"{user}\" \\\r\n  password=\"{password}\";\r\n",
-            self.path("ca.crt").display()
-        );
-        self.write(
-            &format!("{mechanism}-{user}-{password}.properties"),
-            &content,
-        )
-    }
-
-    /// Creates the user `admin` through the admin port. Returns its properties file.
-    fn create_admin(&self, node: &Node) -> String {
-        let created = as_operator(node, "user create admin", "root\n").expect_success();
-        assert_eq!(created, "created user admin\n");
-        self.login("SCRAM-SHA-512", "admin", "root")
-    }
-}
-
-fn as_operator(node: &Node, command: &str, input: &str) -> CommandOutput {
-    let line = format!("{command} --admin {}", node.grpc_address());
-    run_chronik_with_input(&line.split(' ').collect::<Vec<_>>(), input)
-}
-
-fn as_client(node: &Node, properties: &str, command: &str, input: &str) -> CommandOutput {
-    let arguments = command.split(' ').chain(["--command-config", properties]);
-    node.run_with_input(&arguments.collect::<Vec<_>>(), input)
-}
 
 /// Asserts that the command ended without retries, with this exit code and reason.
 #[track_caller]
@@ -96,7 +17,7 @@ fn assert_fails(output: &CommandOutput, code: i32, why: &str) {
 
 #[test]
 fn users_are_created_listed_changed_and_deleted() {
-    let files = Files::new();
+    let files = SecurityFiles::new();
     let node = files.secure(NodeBuilder::default()).start();
     let admin = files.create_admin(&node);
     let as_admin = |command: &str, input: &str| as_client(&node, &admin, command, input);
@@ -156,7 +77,7 @@ fn users_are_created_listed_changed_and_deleted() {
 
 #[test]
 fn acls_decide_what_a_user_can_do() {
-    let files = Files::new();
+    let files = SecurityFiles::new();
     let node = files.secure(NodeBuilder::default()).start();
     let admin = files.create_admin(&node);
     let as_admin = |command: &str| as_client(&node, &admin, command, "");
@@ -230,7 +151,7 @@ fn acls_decide_what_a_user_can_do() {
 
 #[test]
 fn a_wrong_protocol_says_what_to_change() {
-    let files = Files::new();
+    let files = SecurityFiles::new();
     let secured = files.secure(NodeBuilder::default()).start();
     let open = Node::start_default();
     let admin = files.create_admin(&secured);
@@ -287,7 +208,7 @@ fn a_wrong_protocol_says_what_to_change() {
 
 #[test]
 fn a_command_outlives_its_session() {
-    let files = Files::new();
+    let files = SecurityFiles::new();
     let node = files
         .secure(NodeBuilder::default())
         .set("connections.max.reauth.ms", "3000")
@@ -314,7 +235,7 @@ fn a_command_outlives_its_session() {
 
 #[test]
 fn the_lag_of_a_group_is_known_although_nodes_have_no_login() {
-    let files = Files::new();
+    let files = SecurityFiles::new();
     let mut cluster = Cluster::build(3, |_, node| files.secure(node));
     cluster.start_all();
     cluster.administer(&["upgrade"]).expect_success();
