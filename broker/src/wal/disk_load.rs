@@ -195,20 +195,20 @@ impl DiskLoad {
         let bytes_in =
             |time: Duration| (self.highest_rate.max(MIN_BANDWIDTH) * time.as_secs_f64()) as u64;
         let step = self.unmeasured.writeback_bytes;
+        let is_fast = latency < FAST_DISK_LATENCY;
         let mut pacing = Pacing {
+            // On a fast disk a round is slow only because of its bytes, which overlapping doesn't
+            // make fewer.
+            rounds: if is_fast { 1 } else { MAX_ROUNDS },
             group_bytes: bytes_in((12 * latency).max(Duration::from_millis(10))),
             gathering: (3 * latency).min(Duration::from_millis(20)),
-            writeback_bytes: if latency >= FAST_DISK_LATENCY {
-                step / 2
-            } else {
-                step
-            },
+            writeback_bytes: if is_fast { step } else { step / 2 },
             ..self.unmeasured
         };
         if self.next_trial.is_some() {
             pacing.is_bandwidth_short = true;
             // With so many bytes each, eight syncs of four round trips carry as much as the journal.
-            let even = bytes_in(latency / 4).max(if latency < FAST_DISK_LATENCY {
+            let even = bytes_in(latency / 4).max(if is_fast {
                 FAST_DISK_DIRECT_BYTES
             } else {
                 MIN_DIRECT_BYTES

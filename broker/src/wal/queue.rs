@@ -83,7 +83,10 @@ pub(super) struct OperationQueue {
 impl OperationQueue {
     /// Adds an operation. Drops it if the WAL has ended.
     pub(super) fn push(&self, operation: Operation) {
-        self.add(operation, true);
+        if self.add(operation, true) {
+            self.wake.notify_one();
+            self.task.notify_one();
+        }
     }
 
     /// Like `push`, for a caller that calls `begin_inline_commit` soon.
@@ -91,20 +94,16 @@ impl OperationQueue {
         self.add(operation, false);
     }
 
-    fn add(&self, operation: Operation, may_wake: bool) {
+    /// With `may_claim`, returns whether the committer was idle, and marks it as busy.
+    fn add(&self, operation: Operation, may_claim: bool) -> bool {
         let mut state = self.state.lock();
         if state.closed {
             drop(state);
             drop(operation);
-            return;
+            return false;
         }
         state.operations.push(operation);
-        let wake = may_wake && state.claim_idle_committer();
-        drop(state);
-        if wake {
-            self.wake.notify_one();
-            self.task.notify_one();
-        }
+        may_claim && state.claim_idle_committer()
     }
 
     /// Returns whether the caller must commit a round. If not, the committer is busy, and takes the
@@ -128,8 +127,7 @@ impl OperationQueue {
     /// Adds the result of a task. Returns whether the caller must do the committer's next steps,
     /// and then call `end_turn`. If not, the committer is busy, and takes the result next.
     pub(super) fn push_and_begin_turn(&self, operation: Operation) -> bool {
-        self.push_without_waking(operation);
-        self.state.lock().claim_idle_committer()
+        self.add(operation, true)
     }
 
     /// Leaves the remaining work to the commit thread.

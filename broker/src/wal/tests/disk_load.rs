@@ -109,3 +109,13 @@ fn the_journal_is_tried_again_after_the_disk_has_become_faster() {
     disk.run(0.2, 10.0);
     assert!(disk.run(0.2, 10.0) < f64::EPSILON);
 }
+
+#[test]
+fn rounds_overlap_only_on_a_slow_disk() {
+    let rounds = |latency_us| {
+        let mut disk = Model::new(latency_us, 125.0);
+        disk.run(0.1, 1.0);
+        disk.load.pacing(disk.now).rounds
+    };
+    assert_eq!((rounds(200), rounds(1000)), (1, 4));
+}
