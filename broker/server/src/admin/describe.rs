@@ -191,6 +191,7 @@ impl AdminService {
             }),
             throttle_bytes_per_second: image.reassignment_throttle(),
             widest_topic: widest_topic(&image),
+            rebalance: None,
         }
     }
 

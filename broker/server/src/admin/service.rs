@@ -270,6 +270,34 @@ impl Admin for AdminService {
         answer(proto::SetThrottleResponse {})
     }
 
+    async fn plan_rebalance(
+        &self,
+        _request: Request<proto::PlanRebalanceRequest>,
+    ) -> Answer<proto::RebalancePlan> {
+        Err(Status::unimplemented("this node can't rebalance"))
+    }
+
+    async fn start_rebalance(
+        &self,
+        _request: Request<proto::StartRebalanceRequest>,
+    ) -> Answer<proto::StartRebalanceResponse> {
+        Err(Status::unimplemented("this node can't rebalance"))
+    }
+
+    async fn cancel_rebalance(
+        &self,
+        _request: Request<proto::CancelRebalanceRequest>,
+    ) -> Answer<proto::CancelRebalanceResponse> {
+        Err(Status::unimplemented("this node can't rebalance"))
+    }
+
+    async fn describe_load(
+        &self,
+        _request: Request<proto::DescribeLoadRequest>,
+    ) -> Answer<proto::DescribeLoadResponse> {
+        Err(Status::unimplemented("this node can't rebalance"))
+    }
+
     async fn elect_leaders(
         &self,
         request: Request<proto::ElectLeadersRequest>,
