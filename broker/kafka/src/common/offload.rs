@@ -3,12 +3,22 @@
 //! The number of concurrent jobs of each kind is limited.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use chronik_base::io::blocking;
 use chronik_config::PoolSizes;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+
+/// A read that takes this long waits for a disk that hangs. It no longer counts for the pool's
+/// limit, so that the other disks can still be read.
+const HUNG_TIME: Duration = Duration::from_secs(2);
+/// At most so many hung reads don't count. No further ones begin once their directory is offline.
+const MAX_HUNG_READS: usize = 128;
 
 /// One pool for each kind of work, so that none delays another.
 #[derive(Debug)]
@@ -24,14 +34,20 @@ pub struct OffloadPools {
 impl OffloadPools {
     pub fn new(sizes: &PoolSizes) -> Self {
         Self {
-            disk: OffloadPool::new(sizes.disk_read_threads),
-            cpu: OffloadPool::new(sizes.compute_threads),
-            passwords: OffloadPool::new(sizes.password_threads),
+            disk: OffloadPool::new(sizes.disk_read_threads, MAX_HUNG_READS),
+            cpu: OffloadPool::new(sizes.compute_threads, 0),
+            passwords: OffloadPool::new(sizes.password_threads, 0),
         }
     }
 }
 
 type JobOutput = Box<dyn Any + Send>;
+
+#[derive(Debug)]
+struct RunningJob {
+    started: Instant,
+    permit: Mutex<OwnedSemaphorePermit>,
+}
 
 /// Runs a limited number of jobs at once. Further jobs wait without occupying a thread.
 #[derive(Debug)]
@@ -40,14 +56,20 @@ pub struct OffloadPool {
     max_jobs: AtomicUsize,
     /// The permits beyond `max_jobs`, after the pool has shrunk. Jobs discard them as they get them.
     surplus: AtomicUsize,
+    /// The jobs that hold one of `permits`, and some that have ended.
+    running: Mutex<Vec<Weak<RunningJob>>>,
+    /// A hung job gets one of these in exchange for its permit.
+    hung_permits: Arc<Semaphore>,
 }
 
 impl OffloadPool {
-    fn new(max_jobs: usize) -> Self {
+    fn new(max_jobs: usize, max_hung_jobs: usize) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(max_jobs)),
             max_jobs: AtomicUsize::new(max_jobs),
             surplus: AtomicUsize::new(0),
+            running: Mutex::default(),
+            hung_permits: Arc::new(Semaphore::new(max_hung_jobs)),
         }
     }
 
@@ -72,6 +94,38 @@ impl OffloadPool {
         }
     }
 
+    /// Waits until a job may start. It counts until the result is dropped.
+    async fn begin_job(&self) -> Arc<RunningJob> {
+        let mut acquiring = pin!(self.acquire());
+        let permit = loop {
+            match timeout(HUNG_TIME / 4, &mut acquiring).await {
+                Ok(permit) => break permit,
+                Err(_) => self.set_hung_jobs_aside(),
+            }
+        };
+        let job = Arc::new(RunningJob {
+            started: Instant::now(),
+            permit: Mutex::new(permit),
+        });
+        let mut running = self.running.lock();
+        running.retain(|job| job.strong_count() > 0);
+        running.push(Arc::downgrade(&job));
+        job
+    }
+
+    fn set_hung_jobs_aside(&self) {
+        self.running.lock().retain(|job| {
+            if let Some(job) = job.upgrade()
+                && job.started.elapsed() >= HUNG_TIME
+                && let Ok(permit) = Arc::clone(&self.hung_permits).try_acquire_owned()
+            {
+                *job.permit.lock() = permit;
+                return false;
+            }
+            true
+        });
+    }
+
     /// Runs a job on a thread that it may block. If the future is dropped, a job that has not
     /// started never runs, and one that has started is completed.
     pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
@@ -81,10 +135,10 @@ impl OffloadPool {
 
     /// Not generic, so that the runtime's code for a task is not compiled for each kind of job.
     async fn run_boxed(&self, job: Box<dyn FnOnce() -> JobOutput + Send>) -> JobOutput {
-        let permit = self.acquire().await;
+        let running = self.begin_job().await;
         blocking(move || {
             let result = job();
-            drop(permit);
+            drop(running);
             result
         })
         .await
@@ -101,7 +155,7 @@ mod tests {
 
     #[tokio::test]
     async fn jobs_run_on_other_threads_and_their_number_is_limited() {
-        let pool = OffloadPool::new(1);
+        let pool = OffloadPool::new(1, 0);
         let (release, released) = mpsc::channel::<()>();
         let mut first = Box::pin(pool.run(move || released.recv().is_ok()));
         assert!(
@@ -121,9 +175,23 @@ mod tests {
         assert_eq!(pool.permits.available_permits(), 1);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn hung_jobs_make_room_for_others_up_to_a_limit() {
+        let pool = OffloadPool::new(1, 2);
+        let start = Instant::now();
+        let first = pool.begin_job().await;
+        let _second = pool.begin_job().await;
+        let _third = pool.begin_job().await;
+        assert_eq!(start.elapsed(), 2 * HUNG_TIME);
+        assert!(timeout(100 * HUNG_TIME, pool.begin_job()).await.is_err());
+        drop(first);
+        drop(pool.begin_job().await);
+        assert_eq!(pool.permits.available_permits(), 1);
+    }
+
     #[test]
     fn a_new_size_applies_to_the_next_jobs_also_while_the_pool_is_busy() {
-        let pool = OffloadPool::new(4);
+        let pool = OffloadPool::new(4, 0);
         let start_all = || std::iter::from_fn(|| pool.acquire().now_or_never()).collect::<Vec<_>>();
         let mut running = start_all();
         assert_eq!(running.len(), 4);
