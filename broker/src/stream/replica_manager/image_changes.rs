@@ -60,10 +60,7 @@ impl<'a> ImageChanges<'a> {
                 }
             }
         }
-        for topic in self.image.topics() {
-            self.update_topic(topic, None)?;
-        }
-        Ok(())
+        self.update_topics(self.image.topics().map(|it| (&**it, None)).collect())
     }
 
     /// Applies what changed since the image before.
@@ -79,12 +76,13 @@ impl<'a> ImageChanges<'a> {
                 self.delete_topic(topic)?;
             }
         }
+        let mut topics: Vec<(&Topic, Option<&Topic>)> = Vec::new();
         for change in self.image.changed_topics(before) {
             match change {
-                TopicChange::Created(topic) => self.update_topic(topic, None)?,
+                TopicChange::Created(topic) => topics.push((topic, None)),
                 TopicChange::Changed { before, after } => {
                     offline_topics.remove(&after.id);
-                    self.update_topic(after, Some(before))?;
+                    topics.push((after, Some(before)));
                 }
                 TopicChange::Deleted(_) => {}
             }
@@ -94,8 +92,9 @@ impl<'a> ImageChanges<'a> {
             .into_iter()
             .filter_map(|id| self.image.topic_by_id(id))
         {
-            self.update_topic(topic, Some(topic))?;
+            topics.push((topic, Some(topic)));
         }
+        self.update_topics(topics)?;
         self.apply_changed_settings(before);
         Ok(())
     }
@@ -168,9 +167,41 @@ impl<'a> ImageChanges<'a> {
             && registration.leader_broker_epoch == Some(self.manager.broker_epoch)
     }
 
+    /// Updates topics, each with its state in the image before. All new replicas get their data
+    /// directories first, so that these are saved once, and not for each topic.
+    fn update_topics(&mut self, topics: Vec<(&Topic, Option<&Topic>)>) -> Result<(), LogError> {
+        let updates: Vec<_> = topics
+            .into_iter()
+            .map(|(topic, before)| (topic, before, self.partitions_to_update(topic, before)))
+            .collect();
+        let logs = &self.manager.logs;
+        let is_open = |id: &TopicPartition| {
+            let replicas = self.replicas.by_id.get(&id.topic);
+            replicas.is_some_and(|replicas| replicas.get(id.partition.get()).is_some())
+        };
+        // A lost replica gets an empty log only once there is a leader to copy from, or after an
+        // unclean election. Until then its directory may come back.
+        let new = updates.iter().flat_map(|(_, _, partitions)| partitions);
+        let new = new.filter(|(id, registration)| {
+            self.hosts(registration)
+                && !is_open(id)
+                && (registration.leader.is_some() || !logs.is_lost(id))
+        });
+        logs.place(&new.map(|(id, _)| *id).collect::<Vec<_>>());
+        for (topic, before, partitions) in updates {
+            self.update_topic(topic, before, partitions)?;
+        }
+        Ok(())
+    }
+
     /// Opens the replicas of a topic that are new, and applies the registrations that changed. The
     /// list of the topic's replicas is copied only if one is added or removed.
-    fn update_topic(&mut self, topic: &Topic, before: Option<&Topic>) -> Result<(), LogError> {
+    fn update_topic(
+        &mut self,
+        topic: &Topic,
+        before: Option<&Topic>,
+        partitions: BTreeMap<TopicPartition, &Arc<PartitionRegistration>>,
+    ) -> Result<(), LogError> {
         let known = self.replicas.by_id.get(&topic.id).cloned();
         let mut replicas = known.unwrap_or_else(|| {
             Arc::new(TopicReplicas {
@@ -181,17 +212,6 @@ impl<'a> ImageChanges<'a> {
         let name = Arc::clone(&replicas.name);
         let config = self.manager.settings.log_config(self.image, &name);
         let min_insync = self.manager.settings.min_insync_replicas(self.image, &name);
-        let partitions = self.partitions_to_update(topic, before);
-        // A lost replica gets an empty log only once there is a leader to copy from, or after an
-        // unclean election. Until then its directory may come back.
-        let to_place = partitions.iter().filter(|(id, registration)| {
-            self.hosts(registration)
-                && replicas.get(id.partition.get()).is_none()
-                && (registration.leader.is_some() || !self.manager.logs.is_lost(id))
-        });
-        self.manager
-            .logs
-            .place(&to_place.map(|(id, _)| *id).collect::<Vec<_>>());
         for (id, registration) in partitions {
             let existing = replicas.get(id.partition.get()).cloned();
             let was_offline = self.replicas.offline.remove(&id).is_some();

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use chronik_base::ids::{Offset, PartitionIndex};
 use chronik_base::io::disk::Disk as _;
+use chronik_base::io::disk::sim::Operation;
 use futures::FutureExt;
 
 use super::*;
-use crate::log::{AppendOrigin, LogAppendRequest, LogConfig};
+use crate::log::{AppendOrigin, Assignments, LogAppendRequest, LogConfig, LogDir, LogDirs};
 use crate::metadata::testing::InMemoryMetadata;
 use crate::metadata::{
     AlterPartition, Command, ConfigResource, MetadataPlane, Move, NewTopic, Outcome,
@@ -317,12 +318,7 @@ fn node_with_stray_log() -> TestNode {
 /// Makes the next attempt to set a log aside fail with a full disk.
 fn fail_to_set_aside(node: &TestNode) {
     const ENOSPC: i32 = 28;
-    node.disk.fail(
-        chronik_base::io::disk::sim::Operation::Create,
-        "stray",
-        1,
-        ENOSPC,
-    );
+    node.disk.fail(Operation::Create, "stray", 1, ENOSPC);
 }
 
 #[test]
@@ -915,4 +911,35 @@ fn ten_thousand_partitions_are_brought_up() {
     let start = std::time::Instant::now();
     node.create("one-more", 1);
     println!("one more topic: {:?}", start.elapsed());
+}
+
+#[test]
+fn the_directories_of_many_new_topics_are_saved_once() {
+    let (node, other) = (TestNode::running(), TestNode::running());
+    let dir = |id, path: &str, logs| {
+        LogDir::open(uuid::Uuid::from_u128(id), path.into(), logs).expect("the disk works")
+    };
+    let dirs = vec![dir(1, "/data", &node.logs), dir(2, "/other", &other.logs)];
+    let dirs = LogDirs::new(dirs, Assignments::default());
+    dirs.use_all_dirs().expect("the disk works");
+    for number in 0..20 {
+        let topic = NewTopic {
+            name: format!("topic-{number}"),
+            id: TopicId::from_uuid(uuid::Uuid::new_v4()).expect("a drawn id is not nil"),
+            assignment: vec![vec![NODE]; 2],
+            configs: vec![],
+        };
+        let created = node.plane.propose(Command::CreateTopic(topic));
+        assert!(matches!(created.now_or_never(), Some(Ok(_))));
+    }
+    let replicas =
+        ReplicaManager::new(NODE, broker_epoch(&node.plane), dirs, node.settings.clone());
+    let image = node.plane.image();
+    let operations = node.disk.record(|| {
+        replicas.apply(&image).expect("the image can be applied");
+    });
+    let saves = operations.iter().filter(|it| {
+        it.operation == Operation::Sync && it.path.to_string_lossy().contains("replica-dirs")
+    });
+    assert_eq!((saves.count(), other.logs.logs().len()), (1, 20));
 }
