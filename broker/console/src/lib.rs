@@ -1,1 +1,17 @@
-//! The web console.
+//! The web console. It reaches the cluster only as a Kafka client of the person who is logged in, and
+//! through queries that the nodes authorize. In reading order:
+//!
+//! 1. [`backend`] is what the node provides: clients, logins, sessions, and answers to queries.
+//! 2. [`Viewer`] is what a page gets: the person, a client, and the [`facts`] that Kafka's APIs lack.
+
+// A panic ends the node.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::string_slice)
+)]
+
+pub mod backend;
+pub mod facts;
+mod viewer;
+
+pub use viewer::{NODE_TIMEOUT, Viewer, ask_each};

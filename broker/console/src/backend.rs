@@ -1,0 +1,125 @@
+//! What the console needs of the node that it runs on.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::security::Principal;
+use chronik_base::security::acl::AclOperation;
+use chronik_base::security::authorizer::Resource;
+use chronik_client::NetworkClient;
+use futures::future::BoxFuture;
+use serde::Serialize;
+
+use crate::facts::{Answer, Forbidden, Query};
+
+/// The person on whose behalf the console acts, as the authorizer sees them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Caller {
+    pub principal: Principal,
+    /// The address of the browser.
+    pub address: IpAddr,
+}
+
+/// What every page may show about the node that serves it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct About {
+    pub node: i32,
+    pub cluster_id: String,
+    /// The version of the node's software.
+    pub version: String,
+    /// The address of this node for Kafka clients of the console's listener.
+    pub bootstrap: String,
+    /// Whether ACLs apply.
+    pub has_authorizer: bool,
+    /// Whether the Kubernetes operator manages the cluster.
+    pub has_operator: bool,
+}
+
+/// The ways to log in that the console's listener has. With neither, there is no login.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LoginMethods {
+    pub password: bool,
+    pub token: bool,
+}
+
+impl LoginMethods {
+    pub fn any(self) -> bool {
+        self.password || self.token
+    }
+}
+
+/// What a person logs in with. It has no `Debug`, so that it can't get into a log.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Credentials {
+    Password { user: String, password: String },
+    Token(String),
+}
+
+/// Why nobody is logged in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LoginError {
+    /// The credentials are wrong, or the session has ended. The cause is for administrators only.
+    Refused,
+    /// It can't be decided now, for this reason.
+    Unavailable(String),
+}
+
+/// A new session.
+#[derive(Clone)]
+pub struct SessionTicket {
+    /// The secret that the browser sends with each request. It has only characters of URLs.
+    pub id: String,
+    pub lifetime: Duration,
+}
+
+/// Why a node has not answered a query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum QueryError {
+    Forbidden(Forbidden),
+    Unavailable(String),
+}
+
+/// The node behind the console.
+pub trait Backend: Send + Sync + 'static {
+    fn about(&self) -> About;
+
+    /// The ids of all registered nodes, in order.
+    fn nodes(&self) -> Vec<i32>;
+
+    /// A client whose requests are those of the caller. It connects when it is first used.
+    fn client(&self, caller: &Caller) -> Arc<NetworkClient>;
+
+    /// Asks a node, which checks the caller's permissions.
+    fn ask<'a>(
+        &'a self,
+        node: i32,
+        caller: &'a Caller,
+        query: &'a Query,
+    ) -> BoxFuture<'a, Result<Answer, QueryError>>;
+
+    /// Whether the authorizer would allow an operation. This is not an attempt, so it is not audited.
+    fn allows(&self, caller: &Caller, operation: AclOperation, resource: Resource<'_>) -> bool;
+
+    fn login_methods(&self) -> LoginMethods;
+
+    /// Checks the credentials of one request.
+    fn authenticate(
+        &self,
+        credentials: Credentials,
+        address: IpAddr,
+    ) -> BoxFuture<'_, Result<Principal, LoginError>>;
+
+    /// Checks credentials, and opens a session.
+    fn open_session(
+        &self,
+        credentials: Credentials,
+        address: IpAddr,
+    ) -> BoxFuture<'_, Result<SessionTicket, LoginError>>;
+
+    /// The principal of a session, which any node may have opened.
+    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Principal, LoginError>>;
+
+    /// Ends a session. Fails with the reason if the node that has it can't be reached.
+    fn end_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), String>>;
+}
