@@ -113,34 +113,55 @@ impl ClientError {
     /// this type of resource. Other errors stay as they are. The cluster has no `name`.
     #[must_use]
     pub fn needs(mut self, operation: AclOperation, resource: ResourceType, name: &str) -> Self {
-        let (denied, noun, flag) = match resource {
-            ResourceType::Topic => (ErrorCode::TopicAuthorizationFailed, "topic", "--topic"),
-            ResourceType::Group => (ErrorCode::GroupAuthorizationFailed, "group", "--group"),
-            ResourceType::Cluster => (
-                ErrorCode::ClusterAuthorizationFailed,
-                "cluster",
-                "--cluster",
-            ),
+        use AclOperation::{Alter, Delete, Describe, Read, Write};
+        let (denied, noun) = match resource {
+            ResourceType::Topic => (ErrorCode::TopicAuthorizationFailed, "topic"),
+            ResourceType::Group => (ErrorCode::GroupAuthorizationFailed, "group"),
+            ResourceType::Cluster => (ErrorCode::ClusterAuthorizationFailed, "cluster"),
             ResourceType::TransactionalId => (
                 ErrorCode::TransactionalIdAuthorizationFailed,
                 "transactional id",
-                "--transactional-id",
             ),
-            _ => return self,
+            ResourceType::DelegationToken | ResourceType::User => return self,
         };
-        // An earlier request of the same job may have named its own permission.
+        let advice = |operation: AclOperation| {
+            let on = format!("{noun} {name}");
+            format!(
+                "not authorized for the {noun}: this needs {operation} on {}; an administrator can see why with: chronik acl list",
+                on.trim_end()
+            )
+        };
+        // An earlier request of the same job may have named its own permission. That stays, unless
+        // this one includes it.
+        let includes_describe = matches!(operation, Read | Write | Delete | Alter);
         if let Self::Refused { code, message, .. } = &mut self
             && *code == denied.code()
-            && access_advice(*code) == Some(message.as_str())
+            && (access_advice(*code) == Some(message.as_str())
+                || includes_describe && *message == advice(Describe))
         {
-            let (on, flag) = (format!("{noun} {name}"), format!("{flag} {name}"));
-            *message = format!(
-                "not authorized for the {noun}: this needs {operation} on {}; an administrator can see why with: chronik acl list {}",
-                on.trim_end(),
-                flag.trim_end()
-            );
+            *message = advice(operation);
         }
         self
+    }
+
+    /// This client refuses a change before it asks a broker for it.
+    pub(super) fn invalid(attempt: impl Into<String>, why: &str) -> Self {
+        Self::refused(attempt, ErrorCode::InvalidRequest.code(), Some(why))
+    }
+
+    /// The type and the name of the topic or group that does not exist, if that is the error.
+    pub(super) fn missing_name(&self) -> Option<(ResourceType, &str)> {
+        let Self::Refused {
+            attempt, message, ..
+        } = self
+        else {
+            return None;
+        };
+        match message.as_str() {
+            NO_TOPIC => Some((ResourceType::Topic, attempt.strip_prefix("topic ")?)),
+            NO_GROUP => Some((ResourceType::Group, attempt.strip_prefix("group ")?)),
+            _ => None,
+        }
     }
 
     /// Whether the broker answered with this error code.
@@ -177,6 +198,17 @@ impl ClientError {
             | Self::WrongProtocol { .. }
             | Self::Authentication { .. } => false,
         }
+    }
+}
+
+/// [`ClientError::needs`] for results.
+pub(super) trait Needs {
+    fn needs(self, operation: AclOperation, resource: ResourceType, name: &str) -> Self;
+}
+
+impl<T> Needs for Result<T, ClientError> {
+    fn needs(self, operation: AclOperation, resource: ResourceType, name: &str) -> Self {
+        self.map_err(|why| why.needs(operation, resource, name))
     }
 }
 
@@ -235,7 +267,19 @@ fn access_advice(code: i16) -> Option<&'static str> {
 /// Says what an error code means, and what to do if that is not clear. Codes that users rarely meet
 /// keep their number.
 fn explain(code: i16) -> String {
-    const EXPLANATIONS: [(ErrorCode, &str); 20] = [
+    const EXPLANATIONS: [(ErrorCode, &str); 23] = [
+        (
+            ErrorCode::GroupSubscribedToTopic,
+            "members of the group consume the topic; stop them first",
+        ),
+        (
+            ErrorCode::LogDirNotFound,
+            "the node has no such data directory",
+        ),
+        (
+            ErrorCode::OffsetOutOfRange,
+            "the partition has no such offset",
+        ),
         (
             ErrorCode::TransactionalIdNotFound,
             "there is no such transactional id",
@@ -373,6 +417,23 @@ mod tests {
             assert_eq!(error.to_string(), "topic t: there is no such topic");
             assert!(error.is(ErrorCode::UnknownTopicOrPartition) && error.is_retriable());
         }
+    }
+
+    #[test]
+    fn a_denial_names_the_permission_that_the_whole_job_needs() {
+        use AclOperation::{Create, Describe, Read, Write};
+        let needed = |steps: &[(AclOperation, ResourceType)]| {
+            let mut error =
+                ClientError::refused("", ErrorCode::TopicAuthorizationFailed.code(), None);
+            for (operation, resource) in steps {
+                error = error.needs(*operation, *resource, "t");
+            }
+            error.to_string()
+        };
+        let (topic, group) = (ResourceType::Topic, ResourceType::Group);
+        assert!(needed(&[(Describe, topic), (Write, topic)]).contains("needs WRITE on topic t;"));
+        assert!(needed(&[(Create, topic), (Write, topic)]).contains("needs CREATE on topic t;"));
+        assert!(!needed(&[(Read, group)]).contains("needs"));
     }
 
     #[test]

@@ -21,6 +21,7 @@ pub mod producer;
 pub mod records;
 mod retry;
 mod security;
+pub mod suggestion;
 pub mod units;
 
 pub use connection::BrokerConnection;

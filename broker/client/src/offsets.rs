@@ -106,6 +106,18 @@ pub async fn list_offsets_of_led(
     .await
 }
 
+/// Lists the last stable offsets, and leaves out partitions without a leader.
+pub async fn list_stable_offsets_of_led(
+    client: &Arc<NetworkClient>,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+    let (spec, isolation) = (OffsetSpec::Latest, IsolationLevel::ReadCommitted);
+    retry(client, || {
+        send_list_offsets(client, partitions, spec, isolation, Leaderless::Skip)
+    })
+    .await
+}
+
 /// What to do about partitions without a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Leaderless {

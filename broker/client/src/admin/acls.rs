@@ -12,7 +12,7 @@ use kafka_wire::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_wire::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use kafka_wire_core::StrBytes;
 
-use super::super::error::check;
+use super::super::error::{Needs, check};
 use super::super::{ClientError, NetworkClient};
 
 /// In a filter, the code that fits every type and every operation.
@@ -35,7 +35,8 @@ pub async fn list_acls(client: &NetworkClient) -> Result<Vec<AclBinding>, Client
         attempt,
         response.error_code,
         response.error_message.as_deref(),
-    )?;
+    )
+    .needs(AclOperation::Describe, ResourceType::Cluster, "")?;
     let resources = response.resources.iter();
     let acls =
         resources.flat_map(|resource| resource.acls.iter().map(move |acl| binding(resource, acl)));
@@ -85,6 +86,7 @@ pub async fn create_acls(client: &NetworkClient, acls: &[AclBinding]) -> Result<
             it.error_code,
             it.error_message.as_deref(),
         )
+        .needs(AclOperation::Alter, ResourceType::Cluster, "")
     })
 }
 
@@ -107,7 +109,11 @@ pub async fn delete_acls(client: &NetworkClient, acls: &[AclBinding]) -> Result<
     let response = client.any_broker().await?.send(&request).await?;
     let attempt = || "remove ACLs".to_owned();
     for result in &response.filter_results {
-        check(attempt, result.error_code, result.error_message.as_deref())?;
+        check(attempt, result.error_code, result.error_message.as_deref()).needs(
+            AclOperation::Alter,
+            ResourceType::Cluster,
+            "",
+        )?;
         for acl in &result.matching_acls {
             check(attempt, acl.error_code, acl.error_message.as_deref())?;
         }

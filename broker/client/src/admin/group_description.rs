@@ -49,6 +49,13 @@ pub struct MemberDescription {
     pub member_type: Option<&'static str>,
 }
 
+impl MemberDescription {
+    /// Its IP address, without the slash that Java puts before it.
+    pub fn address(&self) -> &str {
+        self.host.strip_prefix('/').unwrap_or(&self.host)
+    }
+}
+
 /// Describes a group of any type.
 pub async fn describe_group(
     client: &Arc<NetworkClient>,

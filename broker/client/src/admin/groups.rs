@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::message;
 use kafka_wire::list_groups_response::ListedGroup;
 use kafka_wire::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_wire::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_wire::{DeleteGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
 use kafka_wire_core::StrBytes;
 
 use super::super::assignor::Assignment;
-use super::super::error::{check, check_group};
+use super::super::error::{Needs, check, check_group};
 use super::super::offsets::TopicPartition;
 use super::super::retry::retry_coordinator;
 use super::super::{ClientError, NetworkClient};
@@ -19,7 +21,7 @@ use super::single;
 
 /// The newest version of OffsetCommit and OffsetFetch with topic names. Newer versions have topic
 /// ids.
-const NEWEST_VERSION_WITH_NAMES: i16 = 9;
+pub(super) const NEWEST_VERSION_WITH_NAMES: i16 = 9;
 
 /// Lists the groups of all coordinators, ordered by name.
 pub async fn list_groups(client: &Arc<NetworkClient>) -> Result<Vec<ListedGroup>, ClientError> {
@@ -52,6 +54,7 @@ pub async fn delete_group(client: &Arc<NetworkClient>, group: &str) -> Result<()
         check_group(group, attempt, result.error_code, None)
     })
     .await
+    .needs(AclOperation::Delete, ResourceType::Group, group)
 }
 
 /// Returns the committed offsets of a group, either of `partitions` or of all partitions that have
@@ -86,21 +89,36 @@ pub async fn committed_offsets(
             .await?
             .send_up_to(NEWEST_VERSION_WITH_NAMES, &request)
             .await?;
-        let result = single(response.groups, attempt)?;
-        check(attempt, result.error_code, None)?;
-        let mut offsets = BTreeMap::new();
-        for topic in result.topics {
-            for partition in topic.partitions {
-                check(attempt, partition.error_code, None)?;
-                if partition.committed_offset >= 0 {
-                    let id = (topic.name.as_str().to_owned(), partition.partition_index);
-                    offsets.insert(id, partition.committed_offset);
-                }
-            }
-        }
-        Ok(offsets)
+        fetched_offsets(single(response.groups, attempt)?)
     })
     .await
+}
+
+/// The committed offsets in a response.
+pub(super) fn fetched_offsets(
+    group: OffsetFetchResponseGroup,
+) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+    let attempt = || format!("fetch the offsets of group {}", group.group_id);
+    check(attempt, group.error_code, None).needs(
+        AclOperation::Describe,
+        ResourceType::Group,
+        &group.group_id,
+    )?;
+    let mut offsets = BTreeMap::new();
+    for topic in &group.topics {
+        for partition in &topic.partitions {
+            check(attempt, partition.error_code, None).needs(
+                AclOperation::Describe,
+                ResourceType::Topic,
+                &topic.name,
+            )?;
+            if partition.committed_offset >= 0 {
+                let id = (topic.name.as_str().to_owned(), partition.partition_index);
+                offsets.insert(id, partition.committed_offset);
+            }
+        }
+    }
+    Ok(offsets)
 }
 
 /// Commits offsets of a group. `member` has the generation and the member id. Without it, the group
@@ -139,12 +157,13 @@ pub async fn commit_offsets(
             .await?
             .send_up_to(NEWEST_VERSION_WITH_NAMES, &request)
             .await?;
-        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            check(
-                || format!("commit the offsets of group {group}"),
-                result.error_code,
-                None,
-            )?;
+        let attempt = || format!("commit the offsets of group {group}");
+        for topic in &response.topics {
+            for result in &topic.partitions {
+                check(attempt, result.error_code, None)
+                    .needs(AclOperation::Read, ResourceType::Group, group)
+                    .needs(AclOperation::Read, ResourceType::Topic, &topic.name)?;
+            }
         }
         Ok(())
     })

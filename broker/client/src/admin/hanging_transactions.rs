@@ -1,7 +1,8 @@
-//! Transactions that hang (KIP-664): they are open in a partition, and no coordinator will end them.
+//! Transactions that are open in a partition (KIP-664). They hang if no coordinator will end them.
 
 use std::collections::BTreeMap;
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use kafka_wire::describe_producers_request::TopicRequest;
@@ -11,7 +12,7 @@ use kafka_wire::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use kafka_wire_core::StrBytes;
 
 use super::{describe_transaction, list_transactions, single};
-use crate::error::check;
+use crate::error::{Needs, check};
 use crate::retry::retry;
 use crate::{ClientError, NetworkClient, PartitionMetadata, TopicMetadata};
 
@@ -24,6 +25,8 @@ pub struct OpenTransaction {
     pub topic: String,
     pub partition: i32,
     pub producer: ProducerState,
+    /// `None` if it hangs, or if the client may not describe it.
+    pub transactional_id: Option<String>,
     leader: i32,
 }
 
@@ -56,6 +59,25 @@ pub async fn find_hanging_transactions(
         Ok(hanging.into_values().collect())
     })
     .await
+}
+
+/// Lists the open transactions in these partitions of a topic, by partition and first offset. The
+/// first of a partition holds its last stable offset.
+pub async fn open_transactions_of(
+    client: &NetworkClient,
+    topic: &TopicMetadata,
+) -> Result<Vec<OpenTransaction>, ClientError> {
+    let open = open_transactions(client, std::slice::from_ref(topic)).await?;
+    let mut open: Vec<OpenTransaction> = open.into_values().collect();
+    if !open.is_empty() {
+        let listed = list_transactions(client, true).await?;
+        for it in &mut open {
+            let producer_id = it.producer.producer_id;
+            let own = listed.iter().find(|(_, it)| it.producer_id == producer_id);
+            it.transactional_id = own.map(|(_, it)| it.transactional_id.to_string());
+        }
+    }
+    Ok(open)
 }
 
 fn leader_of(topic: &str, partition: &PartitionMetadata) -> Result<i32, ClientError> {
@@ -106,7 +128,8 @@ async fn open_transactions(
                     || format!("producers of {topic}-{partition}"),
                     described.error_code,
                     None,
-                )?;
+                )
+                .needs(AclOperation::Read, ResourceType::Topic, topic)?;
                 let producers = described.active_producers.into_iter();
                 for producer in producers.filter(|it| it.current_txn_start_offset >= 0) {
                     let topic = topic.to_owned();
@@ -117,6 +140,7 @@ async fn open_transactions(
                             topic,
                             partition,
                             producer,
+                            transactional_id: None,
                             leader,
                         },
                     );
@@ -176,5 +200,9 @@ pub async fn abort_hanging_transaction(
         )
     };
     let topic = single(single(response.markers, attempt)?.topics, attempt)?;
-    check(attempt, single(topic.partitions, attempt)?.error_code, None)
+    check(attempt, single(topic.partitions, attempt)?.error_code, None).needs(
+        AclOperation::Alter,
+        ResourceType::Cluster,
+        "",
+    )
 }

@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::message;
 use kafka_wire::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_wire::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_wire::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use kafka_wire::{
     AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
 
-use super::super::error::{check, check_group};
+use super::super::error::{Needs, check, check_group};
 use super::super::offsets::TopicPartition;
 use super::super::retry::retry_coordinator;
 use super::super::{BrokerConnection, ClientError, NetworkClient};
@@ -75,20 +77,28 @@ pub async fn share_offsets(
             described => described?,
         };
         let result = single(coordinator.send(&request).await?.groups, attempt)?;
-        check(attempt, result.error_code, result.error_message.as_deref())?;
-        let mut offsets = ShareOffsets::default();
-        for topic in result.topics {
-            for partition in topic.partitions {
-                check(attempt, partition.error_code, None)?;
-                let id = (topic.topic_name.to_string(), partition.partition_index);
-                let known = |number: i64| (number >= 0).then(|| (id.clone(), number));
-                offsets.start_offsets.extend(known(partition.start_offset));
-                offsets.lags.extend(known(partition.lag));
-            }
-        }
-        Ok(Some(offsets))
+        described_offsets(result).map(Some)
     })
     .await
+}
+
+/// The offsets in a response.
+pub(super) fn described_offsets(
+    group: DescribeShareGroupOffsetsResponseGroup,
+) -> Result<ShareOffsets, ClientError> {
+    let attempt = || format!("fetch the offsets of group {}", group.group_id);
+    check(attempt, group.error_code, group.error_message.as_deref())?;
+    let mut offsets = ShareOffsets::default();
+    for topic in &group.topics {
+        for partition in &topic.partitions {
+            check(attempt, partition.error_code, None)?;
+            let id = (topic.topic_name.to_string(), partition.partition_index);
+            let known = |number: i64| (number >= 0).then(|| (id.clone(), number));
+            offsets.start_offsets.extend(known(partition.start_offset));
+            offsets.lags.extend(known(partition.lag));
+        }
+    }
+    Ok(offsets)
 }
 
 /// Sets the start offsets of a share group without members.
@@ -119,4 +129,5 @@ pub async fn alter_share_offsets(
         results.try_for_each(|result| check(attempt, result.error_code, None))
     })
     .await
+    .needs(AclOperation::Read, ResourceType::Group, group)
 }

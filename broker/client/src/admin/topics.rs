@@ -1,28 +1,28 @@
-//! Topics: their settings and their reassignments.
+//! Topics: their partitions and their reassignments.
+//!
+//! Any node takes a change of a topic, and answers once it has applied it. So the change goes to the
+//! node that the next request will ask.
 
 use std::sync::Arc;
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::message;
 use kafka_wire::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_wire::create_partitions_request::CreatePartitionsTopic;
 use kafka_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_wire::delete_topics_request::DeleteTopicState;
-use kafka_wire::describe_configs_request::DescribeConfigsResource;
-use kafka_wire::describe_configs_response::DescribeConfigsResourceResult;
-use kafka_wire::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_wire::{
-    AlterPartitionReassignmentsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsRequest, CreatePartitionsRequest, CreateTopicsRequest,
+    DeleteTopicsRequest, ListPartitionReassignmentsRequest,
 };
 use kafka_wire_core::StrBytes;
 
-use super::super::error::{check, check_topic};
+use super::super::error::{Needs, check, check_topic};
 use super::super::{ClientError, NetworkClient};
 use super::single;
 
 /// How long the cluster may take for a change, in ms.
 const TIMEOUT_MS: i32 = 30_000;
-/// The type of a topic in requests about settings.
-const TOPIC_RESOURCE: i8 = 2;
 
 /// A topic to create. The broker's defaults apply to what is `None`.
 #[derive(Debug, Clone)]
@@ -54,10 +54,14 @@ pub async fn create_topic(
         topics: vec![topic],
         timeout_ms: TIMEOUT_MS
     });
-    let response = client.controller().await?.send(&request).await?;
+    let response = client.any_broker().await?.send(&request).await?;
     let attempt = || format!("create topic {}", spec.name);
     let result = single(response.topics, attempt)?;
-    check(attempt, result.error_code, result.error_message.as_deref())?;
+    check(attempt, result.error_code, result.error_message.as_deref()).needs(
+        AclOperation::Create,
+        ResourceType::Topic,
+        &spec.name,
+    )?;
     Ok(result.num_partitions)
 }
 
@@ -70,7 +74,7 @@ pub async fn delete_topic(client: &Arc<NetworkClient>, name: &str) -> Result<(),
         topics: vec![topic],
         timeout_ms: TIMEOUT_MS
     });
-    let response = client.controller().await?.send(&request).await?;
+    let response = client.any_broker().await?.send(&request).await?;
     let attempt = || format!("delete topic {name}");
     let result = single(response.responses, attempt)?;
     check_topic(
@@ -79,63 +83,36 @@ pub async fn delete_topic(client: &Arc<NetworkClient>, name: &str) -> Result<(),
         result.error_code,
         result.error_message.as_deref(),
     )
+    .needs(AclOperation::Delete, ResourceType::Topic, name)
 }
 
-/// Returns the effective settings of a topic.
-pub async fn topic_configs(
-    client: &Arc<NetworkClient>,
-    topic: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
-    let resource = message!(DescribeConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: StrBytes::from(topic),
-        configuration_keys: None,
+/// Adds partitions to a topic, so that it has `total`.
+pub async fn add_partitions(
+    client: &NetworkClient,
+    name: &str,
+    total: i32,
+    validate_only: bool,
+) -> Result<(), ClientError> {
+    let topic = message!(CreatePartitionsTopic {
+        name: StrBytes::from(name),
+        count: total,
+        assignments: None
     });
-    let request = message!(DescribeConfigsRequest {
-        resources: vec![resource]
+    let request = message!(CreatePartitionsRequest {
+        topics: vec![topic],
+        timeout_ms: TIMEOUT_MS,
+        validate_only
     });
     let response = client.any_broker().await?.send(&request).await?;
-    let attempt = || format!("describe the settings of topic {topic}");
+    let attempt = || format!("add partitions to topic {name}");
     let result = single(response.results, attempt)?;
     check_topic(
-        topic,
-        attempt,
-        result.error_code,
-        result.error_message.as_deref(),
-    )?;
-    Ok(result.configs)
-}
-
-/// Changes settings of a topic. `None` resets a setting to its default.
-pub async fn alter_topic_configs(
-    client: &Arc<NetworkClient>,
-    topic: &str,
-    changes: &[(String, Option<String>)],
-) -> Result<(), ClientError> {
-    let change = |(name, value): &(String, Option<String>)| {
-        message!(AlterableConfig {
-            name: StrBytes::from(name.as_str()),
-            config_operation: i8::from(value.is_none()),
-            value: value.as_deref().map(StrBytes::from),
-        })
-    };
-    let resource = message!(AlterConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: StrBytes::from(topic),
-        configs: changes.iter().map(change).collect::<Vec<_>>(),
-    });
-    let request = message!(IncrementalAlterConfigsRequest {
-        resources: vec![resource]
-    });
-    let response = client.controller().await?.send(&request).await?;
-    let attempt = || format!("change the settings of topic {topic}");
-    let result = single(response.responses, attempt)?;
-    check_topic(
-        topic,
+        name,
         attempt,
         result.error_code,
         result.error_message.as_deref(),
     )
+    .needs(AclOperation::Alter, ResourceType::Topic, name)
 }
 
 /// A reassignment in progress.
@@ -175,7 +152,8 @@ pub async fn alter_reassignments(
         || format!("reassign topic {topic}"),
         response.error_code,
         response.error_message.as_deref(),
-    )?;
+    )
+    .needs(AclOperation::Alter, ResourceType::Cluster, "")?;
     for result in response
         .responses
         .iter()
@@ -201,7 +179,8 @@ pub async fn list_reassignments(
         || format!("list the reassignments of topic {topic}"),
         response.error_code,
         response.error_message.as_deref(),
-    )?;
+    )
+    .needs(AclOperation::Describe, ResourceType::Cluster, "")?;
     let partitions = response
         .topics
         .into_iter()

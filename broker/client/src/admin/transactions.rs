@@ -1,5 +1,6 @@
 //! Transactions, as their coordinators know them.
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::message;
 use kafka_wire::describe_transactions_response::TransactionState as DescribedTransaction;
 use kafka_wire::list_transactions_response::TransactionState as ListedTransaction;
@@ -7,7 +8,7 @@ use kafka_wire::{DescribeTransactionsRequest, InitProducerIdRequest, ListTransac
 use kafka_wire_core::StrBytes;
 
 use super::single;
-use crate::error::check;
+use crate::error::{Needs, check};
 use crate::retry::{retry, retry_coordinator};
 use crate::{ClientError, NetworkClient};
 
@@ -88,4 +89,5 @@ pub async fn fence_producer(
         )
     })
     .await
+    .needs(AclOperation::Write, ResourceType::TransactionalId, id)
 }

@@ -1,6 +1,7 @@
 //! The SCRAM credentials of users (KIP-554).
 
 use bytes::Bytes;
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_base::security::scram::ScramMechanism;
 use chronik_protocol::message;
 use kafka_wire::alter_user_scram_credentials_request::{
@@ -9,7 +10,7 @@ use kafka_wire::alter_user_scram_credentials_request::{
 use kafka_wire::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_wire_core::StrBytes;
 
-use super::super::error::check;
+use super::super::error::{Needs, check};
 use super::super::{ClientError, NetworkClient};
 use super::single;
 
@@ -29,7 +30,8 @@ pub async fn list_users(client: &NetworkClient) -> Result<Vec<ScramUser>, Client
         || "list users".to_owned(),
         response.error_code,
         response.error_message.as_deref(),
-    )?;
+    )
+    .needs(AclOperation::Describe, ResourceType::Cluster, "")?;
     let mut users = Vec::new();
     for user in response.results {
         check(
@@ -106,5 +108,9 @@ async fn alter(
 ) -> Result<(), ClientError> {
     let response = client.any_broker().await?.send(request).await?;
     let result = single(response.results, &attempt)?;
-    check(attempt, result.error_code, result.error_message.as_deref())
+    check(attempt, result.error_code, result.error_message.as_deref()).needs(
+        AclOperation::Alter,
+        ResourceType::Cluster,
+        "",
+    )
 }

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use kafka_wire::metadata_request::MetadataRequestTopic;
@@ -16,7 +17,7 @@ use kafka_wire_core::{StrBytes, Uuid};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::error::{check, check_topic};
+use super::error::{Needs, check, check_topic};
 use super::retry::{DelayCallback, RetryMonitor, retry, retry_while};
 use super::{BrokerConnection, ClientError, ClientSecurity};
 
@@ -231,7 +232,8 @@ impl NetworkClient {
 
     /// The connection to a group's coordinator. Waits while the group has none.
     pub async fn coordinator(&self, group: &str) -> Result<Arc<BrokerConnection>, ClientError> {
-        self.find_coordinator("group", 0, group).await
+        let found = self.find_coordinator("group", 0, group).await;
+        found.needs(AclOperation::Describe, ResourceType::Group, group)
     }
 
     /// The connection to the coordinator of a transactional id. Waits while it has none.
@@ -239,7 +241,8 @@ impl NetworkClient {
         &self,
         id: &str,
     ) -> Result<Arc<BrokerConnection>, ClientError> {
-        self.find_coordinator("transaction", 1, id).await
+        let found = self.find_coordinator("transaction", 1, id).await;
+        found.needs(AclOperation::Describe, ResourceType::TransactionalId, id)
     }
 
     async fn find_coordinator(
@@ -307,7 +310,8 @@ impl NetworkClient {
 
     /// Fetches the metadata of one topic.
     pub async fn topic(&self, name: &str) -> Result<TopicMetadata, ClientError> {
-        self.fetch_topic(name, false).await
+        let topic = self.fetch_topic(name, false).await;
+        topic.needs(AclOperation::Describe, ResourceType::Topic, name)
     }
 
     /// Like `topic`. If the topic does not exist, the broker creates it, provided that
