@@ -26,14 +26,14 @@ const HEAD: &str = "# Settings\n\n\
 
 const BROKER: &str = "\n## Brokers\n\n\
     Names, types and defaults are Kafka's. *Dynamic* settings can be changed while the broker runs, for one broker or as \
-    the default of all brokers (`kafka-configs --entity-type brokers`).\n";
+    the default of all brokers (`chronik broker config`).\n";
 
 const TOPIC: &str = "\n## Topics\n\n\
     You can set these settings when you create a topic, or later with `chronik topic config`. If a topic does not set a \
     value, the value of the broker setting applies.\n";
 
 const GROUP: &str = "\n## Groups\n\n\
-    You can set these settings for one group with `kafka-configs --entity-type groups`, also before the group exists. \
+    You can set these settings for one group with `chronik group config`, also before the group exists. \
     If a group does not set a value, the value of the broker setting applies. They do not apply to classic groups.\n";
 
 const WITHOUT_EFFECT: &str = "\n## Without effect\n\n\

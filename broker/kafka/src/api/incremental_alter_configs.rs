@@ -171,6 +171,10 @@ mod tests {
             (of(2, "a/b", &[]), ErrorCode::InvalidTopicException),
             (of(2, "", &[]), ErrorCode::InvalidRequest),
             (
+                of(16, "m", &[("interval.ms", 0, Some("bbb"))]),
+                ErrorCode::InvalidConfig,
+            ),
+            (
                 of(2, "t", &[("no.such", 0, Some("1"))]),
                 ErrorCode::InvalidConfig,
             ),

@@ -285,10 +285,27 @@ fn check(
             check_group(&layers, updated).map_err(with(ErrorCode::InvalidConfig))
         }
         ConfigResource::ClientMetrics(_) => {
-            check_client_metrics(updated).map_err(with(ErrorCode::InvalidRequest))?;
+            check_client_metrics(updated).map_err(|error| {
+                let code = client_metrics_error_code(&error, updated);
+                with(code)(error)
+            })?;
             let patterns = updated.get("match").map_or("", String::as_str);
             check_client_match(patterns).map_err(with(ErrorCode::InvalidConfig))
         }
+    }
+}
+
+/// In Kafka, only a value of the wrong type is an invalid config. An unknown name, or a number out of
+/// its range, is an invalid request.
+fn client_metrics_error_code(error: &CheckError, updated: &ConfigOverrides) -> ErrorCode {
+    let is_number = |name| {
+        updated
+            .get(name)
+            .is_some_and(|it: &String| it.trim().parse::<i32>().is_ok())
+    };
+    match error {
+        CheckError::InvalidValue(invalid) if !is_number(invalid.name) => ErrorCode::InvalidConfig,
+        _ => ErrorCode::InvalidRequest,
     }
 }
 

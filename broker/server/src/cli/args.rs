@@ -1,26 +1,33 @@
 //! Arguments that several commands share.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_base::io::path;
+use chronik_base::io::text::read_text_file;
 use chronik_base::record::Compression;
+use chronik_client::admin::suggest_name;
 use chronik_client::{
     ClientError, ClientSecurity, DEFAULT_BOOTSTRAP, NetworkClient, Properties, PropertyError,
 };
 use chronik_config::HostPort;
 use clap::{ArgMatches, Args, ValueEnum};
+use parking_lot::Mutex;
 
 use super::address_flags::{bootstrap_flag, command_config_flag};
 use super::output::{Output, OutputFormat};
 use super::{Failure, exit};
 
 /// The flags that every command accepts.
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(super) struct GlobalArgs {
     /// Kafka addresses of one or more nodes; the first that answers is used
     #[arg(
+        short,
         long,
+        visible_alias = "bootstrap-server",
+        alias = "brokers",
         global = true,
         value_name = "HOST:PORT[,…]",
         default_value = DEFAULT_BOOTSTRAP,
@@ -35,6 +42,7 @@ pub(super) struct GlobalArgs {
     /// Properties file with the client's settings for TLS and SASL, as for Kafka's tools
     #[arg(
         long,
+        aliases = ["consumer.config", "producer.config"],
         global = true,
         value_name = "FILE",
         env = "CHRONIK_COMMAND_CONFIG",
@@ -44,6 +52,9 @@ pub(super) struct GlobalArgs {
     /// Output format
     #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t = OutputFormat::Table)]
     pub(super) output: OutputFormat,
+    /// The client of the last `connect`.
+    #[arg(skip)]
+    client: Mutex<Option<Arc<NetworkClient>>>,
 }
 
 impl GlobalArgs {
@@ -56,7 +67,25 @@ impl GlobalArgs {
                 Failure::Usage(format!("--command-config {}: {why}", path.display()))
             })?,
         };
-        Ok(NetworkClient::connect_with(&bootstrap, security, Arc::new(report_retry)).await?)
+        let client =
+            NetworkClient::connect_with(&bootstrap, security, Arc::new(report_retry)).await?;
+        *self.client.lock() = Some(client.clone());
+        Ok(client)
+    }
+
+    /// Runs a command. If it fails because a topic or a group does not exist, suggests a similar name.
+    pub(super) async fn suggesting_names(
+        &self,
+        command: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let outcome = command.await;
+        let client = self.client.lock().take();
+        match (outcome, client) {
+            (Err(Failure::Broker(why)), Some(client)) => {
+                Err(suggest_name(&client, why).await.into())
+            }
+            (outcome, _) => outcome,
+        }
     }
 
     /// Returns the addresses to connect to, and how. The file's addresses come before the default,
@@ -123,6 +152,16 @@ pub(super) fn parse_setting(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("must be NAME=VALUE".to_owned()),
     }
+}
+
+/// Reads and parses a text file that an argument names.
+pub(super) fn parse_file<T, E: Display>(
+    path: &Path,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+) -> Result<T, Failure> {
+    let invalid = |why: &dyn Display| Failure::Usage(format!("{}: {why}", path.display()));
+    let text = read_text_file(path).map_err(|why| invalid(&why))?;
+    parse(&text).map_err(|why| invalid(&why))
 }
 
 /// The values of `--compression`.

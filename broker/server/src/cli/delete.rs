@@ -7,20 +7,23 @@ use super::Failure;
 use super::output::{ActionResult, Output};
 
 /// Deletes objects one by one, and prints those that were deleted. `kind` is `topic`, `group` or `user`.
+/// In a dry run, `delete` only checks a name.
 ///
 /// If the cluster refuses a deletion, for example because the topic does not exist, the next one is tried.
 /// Any other error ends the command: the cluster may be unreachable, and each attempt takes half a minute.
 pub(super) async fn delete_each<E: Into<Failure>>(
     kind: &'static str,
     names: Vec<String>,
+    dry_run: bool,
     stdout: Output,
     delete: impl AsyncFn(&str) -> Result<(), E>,
 ) -> Result<(), Failure> {
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+    let outcome = if dry_run { "would delete" } else { "deleted" };
     let mut names = names.into_iter();
     for name in names.by_ref() {
         match delete(&name).await {
-            Ok(()) => deleted.push(ActionResult::new("deleted", kind, name)),
+            Ok(()) => deleted.push(ActionResult::new(outcome, kind, name)),
             Err(error) => {
                 let error: Failure = error.into();
                 let is_refused = match &error {
@@ -67,7 +70,14 @@ mod tests {
                 address: "broker:9092".to_owned(),
             })
         };
-        let failed = delete_each("group", names, Output::stdout(OutputFormat::Table), delete).await;
+        let failed = delete_each(
+            "group",
+            names,
+            false,
+            Output::stdout(OutputFormat::Table),
+            delete,
+        )
+        .await;
         let message = failed.expect_err("nothing answers").to_string();
         assert!(message.ends_with("not tried: b, c"), "{message}");
     }

@@ -6,6 +6,7 @@ mod acl;
 mod address_flags;
 mod args;
 mod bench;
+mod broker;
 mod certificate;
 mod cluster;
 mod completions;
@@ -21,8 +22,10 @@ mod man;
 mod output;
 mod produce;
 mod progress;
+mod quota;
 pub mod reference;
 mod replica_moves;
+mod settings;
 mod start;
 mod topic;
 mod transaction;
@@ -40,7 +43,7 @@ pub use exit::Failure;
 use futures::future::LocalBoxFuture;
 
 /// A Kafka-compatible broker and its command-line tools.
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(
     name = "chronik",
     version,
@@ -62,14 +65,14 @@ enum Command {
     Start(start::StartArgs),
     /// Run a development cluster on this machine
     Dev(dev::DevArgs),
-    /// List, create, describe, configure, reassign and delete topics
+    /// List, create, describe, configure, reassign and delete topics, and delete their records
     #[command(subcommand)]
     Topic(topic::TopicCommand),
     /// Write each line of standard input to a topic as a record
     Produce(produce::ProduceArgs),
     /// Print the records of a topic
     Consume(consume::ConsumeArgs),
-    /// List, describe, reset and delete consumer groups
+    /// List, describe, configure, reset and delete consumer, share and streams groups
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// List, describe and abort transactions, and find those that hang
@@ -79,6 +82,12 @@ enum Command {
     User(user::UserArgs),
     /// List, add and remove ACLs, which say what each user may do
     Acl(acl::AclArgs),
+    /// List, set and remove quotas, which limit what clients may use
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
+    /// Show and change the settings of brokers, and show their data directories
+    #[command(subcommand)]
+    Broker(broker::BrokerCommand),
     /// Show the cluster's status and administer its nodes
     Cluster(cluster::ClusterArgs),
     /// Print the contents of segment, index and journal files
@@ -135,21 +144,35 @@ fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
     match command {
         Command::Start(args) => start::run(args),
         Command::Dev(args) => block_on(Box::pin(dev::run(args))),
-        Command::Topic(command) => block_on(Box::pin(topic::run(command, &global))),
-        Command::Produce(args) => block_on(Box::pin(produce::run(args, &global))),
-        Command::Consume(args) => block_on(Box::pin(consume::run(args, &global))),
-        Command::Group(command) => block_on(Box::pin(group::run(command, &global))),
-        Command::Transaction(command) => block_on(Box::pin(transaction::run(command, &global))),
+        Command::Topic(command) => block_on_client(&global, Box::pin(topic::run(command, &global))),
+        Command::Produce(args) => block_on_client(&global, Box::pin(produce::run(args, &global))),
+        Command::Consume(args) => block_on_client(&global, Box::pin(consume::run(args, &global))),
+        Command::Group(command) => block_on_client(&global, Box::pin(group::run(command, &global))),
+        Command::Transaction(command) => {
+            block_on_client(&global, Box::pin(transaction::run(command, &global)))
+        }
         Command::User(args) => block_on(Box::pin(user::run(args, &global))),
         Command::Acl(args) => block_on(Box::pin(acl::run(args, &global))),
+        Command::Quota(command) => block_on(Box::pin(quota::run(command, &global))),
+        Command::Broker(command) => {
+            block_on_client(&global, Box::pin(broker::run(command, &global)))
+        }
         Command::Cluster(args) => block_on(Box::pin(cluster::run(args, &global))),
         Command::Dump(args) => dump::run(&args, &global),
         Command::Certificate(args) => block_on(Box::pin(certificate::run(args))),
-        Command::Bench(command) => block_on(Box::pin(bench::run(command, &global))),
+        Command::Bench(command) => block_on_client(&global, Box::pin(bench::run(command, &global))),
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args),
         Command::Version => version::run(&global),
     }
+}
+
+/// Runs a command that names topics or groups.
+fn block_on_client(
+    global: &GlobalArgs,
+    command: LocalBoxFuture<'_, Result<(), Failure>>,
+) -> Result<(), Failure> {
+    block_on(Box::pin(global.suggesting_names(command)))
 }
 
 /// Runs an asynchronous command. One thread is enough for it. The command is boxed, so that the

@@ -4,13 +4,13 @@
 //! within their line. Other text must `escape` the names in it for that.
 
 use std::fmt::Display;
-use std::io::{self, BufWriter, Stdout, Write};
+use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write};
 
 use chronik_base::io::printable::{EscapingWriter, escape, escape_json, escape_lines};
 use clap::ValueEnum;
 use serde::Serialize;
 
-use super::Failure;
+use super::{Failure, exit};
 
 /// The values of `--output`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -72,6 +72,8 @@ pub(super) fn count_of(number: u64, noun: &str) -> String {
 pub(super) struct Output {
     format: OutputFormat,
     out: BufWriter<Stdout>,
+    /// What to say if a table has no rows.
+    if_empty: Option<&'static str>,
 }
 
 impl Output {
@@ -79,7 +81,15 @@ impl Output {
         Self {
             format,
             out: BufWriter::new(io::stdout()),
+            if_empty: None,
         }
+    }
+
+    /// Says this on standard error if a table has no rows. A terminal then gets no headings. A pipe
+    /// does, because scripts skip them.
+    pub(super) fn if_empty(mut self, note: &'static str) -> Self {
+        self.if_empty = Some(note);
+        self
     }
 
     /// Prints rows as a table, or as a JSON array of objects.
@@ -89,6 +99,12 @@ impl Output {
         rows: &[T],
         cells: impl Fn(&T) -> Vec<String>,
     ) -> Result<(), Failure> {
+        if let (Some(note), [], OutputFormat::Table) = (self.if_empty, rows, self.format) {
+            exit::note(note);
+            if self.out.get_ref().is_terminal() {
+                return Ok(());
+            }
+        }
         self.print(&rows, |rows| table(headings, rows.iter().map(cells)))
     }
 

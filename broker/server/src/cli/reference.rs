@@ -76,9 +76,18 @@ fn describe(command: &Command, path: &str, inherited: &[&str], page: &mut String
 fn name(argument: &Arg) -> String {
     let value = argument.get_value_names().map(|names| names.join(" "));
     let takes_value = argument.get_action().takes_values();
-    match (argument.get_long(), value.filter(|_| takes_value)) {
-        (Some(long), Some(value)) => format!("--{long} {value}"),
-        (Some(long), None) => format!("--{long}"),
+    let flags = argument.get_long_and_visible_aliases().map(|longs| {
+        let short = argument.get_short().map(|short| format!("-{short}"));
+        let longs = longs.iter().map(|long| format!("--{long}"));
+        short
+            .into_iter()
+            .chain(longs)
+            .collect::<Vec<_>>()
+            .join(", ")
+    });
+    match (flags, value.filter(|_| takes_value)) {
+        (Some(flags), Some(value)) => format!("{flags} {value}"),
+        (Some(flags), None) => flags,
         (None, value) => value.unwrap_or_else(|| argument.get_id().to_string()),
     }
     .replace('|', "\\|")

@@ -90,14 +90,17 @@ async fn list(client: &NetworkClient, only_open: bool, global: &GlobalArgs) -> R
         })
         .collect();
     let headings = ["TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR"];
-    global.stdout().print_table(&headings, &rows, |row| {
-        vec![
-            row.transactional_id.clone(),
-            row.state.clone(),
-            row.producer_id.to_string(),
-            row.coordinator.to_string(),
-        ]
-    })
+    global
+        .stdout()
+        .if_empty("there are no such transactions")
+        .print_table(&headings, &rows, |row| {
+            vec![
+                row.transactional_id.clone(),
+                row.state.clone(),
+                row.producer_id.to_string(),
+                row.coordinator.to_string(),
+            ]
+        })
 }
 
 #[derive(Serialize)]
@@ -203,15 +206,18 @@ fn print_hanging(hanging: Vec<OpenTransaction>, global: &GlobalArgs) -> Result<(
         })
         .collect();
     let headings = ["TOPIC", "PARTITION", "START OFFSET", "PRODUCER", "EPOCH"];
-    global.stdout().print_table(&headings, &rows, |row| {
-        vec![
-            row.topic.clone(),
-            row.partition.to_string(),
-            row.start_offset.to_string(),
-            row.producer_id.to_string(),
-            row.producer_epoch.to_string(),
-        ]
-    })
+    global
+        .stdout()
+        .if_empty("no transaction hangs")
+        .print_table(&headings, &rows, |row| {
+            vec![
+                row.topic.clone(),
+                row.partition.to_string(),
+                row.start_offset.to_string(),
+                row.producer_id.to_string(),
+                row.producer_epoch.to_string(),
+            ]
+        })
 }
 
 /// Refuses a transaction that a coordinator knows, because its other partitions may still commit.

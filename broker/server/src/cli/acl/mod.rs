@@ -14,6 +14,7 @@ use super::access::{Access, AccessArgs};
 use super::args::GlobalArgs;
 use super::cluster::send_command;
 use super::output::{count_of, table};
+use super::user::note_unknown_users;
 use super::{Failure, exit};
 use crate::admin::proto::{Acl, AclFilter, AlterAclsRequest, DescribeAclsRequest};
 
@@ -28,6 +29,7 @@ pub(super) struct AclArgs {
 #[derive(Debug, Subcommand)]
 enum AclCommand {
     /// List ACLs; a name also finds the wildcards and prefixes that include it
+    #[command(visible_alias = "ls")]
     List(AclSelection),
     /// Allow or deny operations on resources
     #[command(
@@ -39,8 +41,11 @@ enum AclCommand {
         #[command(flatten)]
         selection: AclSelection,
         /// Do not ask for confirmation; required if standard input is not a terminal
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
+        /// Only show the ACLs that would be removed
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -49,15 +54,27 @@ pub(super) async fn run(args: AclArgs, global: &GlobalArgs) -> Result<(), Failur
         AclCommand::List(selection) => {
             let mut acls = list(&args.access.connect(global).await?).await?;
             acls.retain(|acl| selection.lists(acl));
-            (None, acls)
+            let out = global.stdout().if_empty("there are no such ACLs");
+            return out.print_table(&HEADINGS, &rows(&acls), AclRow::cells);
         }
         AclCommand::Add(selection) => {
             let acls = Vec::from_iter(selection.bindings().map_err(Failure::Usage)?);
-            add(&args.access.connect(global).await?, &acls).await?;
+            let access = args.access.connect(global).await?;
+            add(&access, &acls).await?;
+            let principals = acls.iter().map(|acl| acl.entry.principal.as_str());
+            note_unknown_users(
+                &access,
+                principals.filter_map(|it| it.strip_prefix("User:")),
+            )
+            .await;
             note_closed_resources(&acls);
-            (Some("added"), acls)
+            ("added", acls)
         }
-        AclCommand::Remove { selection, yes } => {
+        AclCommand::Remove {
+            selection,
+            yes,
+            dry_run,
+        } => {
             if !selection.is_specific() {
                 return Err(Failure::Usage(
                     "give --principal, or a resource such as --topic".to_owned(),
@@ -66,24 +83,25 @@ pub(super) async fn run(args: AclArgs, global: &GlobalArgs) -> Result<(), Failur
             let access = args.access.connect(global).await?;
             let mut acls = list(&access).await?;
             acls.retain(|acl| selection.removes(acl));
-            if !acls.is_empty() {
+            if !acls.is_empty() && !dry_run {
                 if !yes {
                     confirm_removal(&acls)?;
                 }
                 remove(&access, &acls).await?;
             }
-            (Some("removed"), acls)
+            (if dry_run { "would remove" } else { "removed" }, acls)
         }
     };
-    global.stdout().print(&rows(&acls), |rows| match outcome {
-        None => acl_table(rows),
-        Some(outcome) if rows.is_empty() => format!("{outcome} no ACLs, because none fits\n"),
-        Some(outcome) => format!(
-            "{outcome} {}:\n{}",
-            count_of(rows.len() as u64, "ACL"),
-            acl_table(rows)
-        ),
-    })
+    global
+        .stdout()
+        .print(&rows(&acls), |rows| match rows.len() {
+            0 => format!("{outcome} no ACLs, because none fits\n"),
+            count => format!(
+                "{outcome} {}:\n{}",
+                count_of(count as u64, "ACL"),
+                acl_table(rows)
+            ),
+        })
 }
 
 /// All ACLs, in order.
@@ -192,27 +210,31 @@ fn rows(acls: &[AclBinding]) -> Vec<AclRow<'_>> {
     rows.collect()
 }
 
-fn acl_table(rows: &[AclRow<'_>]) -> String {
-    let headings = [
-        "PRINCIPAL",
-        "PERMISSION",
-        "OPERATION",
-        "RESOURCE",
-        "PATTERN",
-        "NAME",
-        "HOST",
-    ];
-    let cells = rows.iter().map(|it| {
+const HEADINGS: [&str; 7] = [
+    "PRINCIPAL",
+    "PERMISSION",
+    "OPERATION",
+    "RESOURCE",
+    "PATTERN",
+    "NAME",
+    "HOST",
+];
+
+impl AclRow<'_> {
+    fn cells(&self) -> Vec<String> {
         let cells = [
-            it.principal,
-            it.permission_type,
-            it.operation,
-            it.resource_type,
-            it.pattern_type,
-            it.name,
-            it.host,
+            self.principal,
+            self.permission_type,
+            self.operation,
+            self.resource_type,
+            self.pattern_type,
+            self.name,
+            self.host,
         ];
         cells.map(str::to_owned).into()
-    });
-    table(&headings, cells)
+    }
+}
+
+fn acl_table(rows: &[AclRow<'_>]) -> String {
+    table(&HEADINGS, rows.iter().map(AclRow::cells))
 }

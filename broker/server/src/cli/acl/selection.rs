@@ -18,10 +18,10 @@ pub(super) struct AclSelection {
     #[arg(long, value_name = "PRINCIPAL", value_parser = Principal::parse_typed)]
     principal: Vec<Principal>,
     /// Name of a topic, or * for all; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME")]
     topic: Vec<String>,
     /// Name of a group, or * for all; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME")]
     group: Vec<String>,
     /// A transactional id, or * for all; may be repeated
     #[arg(long, value_name = "ID")]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use chronik_base::io::text::read_text_file;
+use chronik_client::units::parse_size;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 
@@ -16,9 +17,9 @@ use crate::admin::proto::{
     DescribeClusterRequest, ListReassignmentsRequest, ReassignPartitionsRequest, Reassignment,
     SetThrottleRequest, Target,
 };
-use crate::cli::Failure;
 use crate::cli::output::{ActionResult, Output, join_ids};
 use crate::cli::replica_moves::warn_of_fenced_targets;
+use crate::cli::{Failure, exit};
 
 #[derive(Debug, Args)]
 pub(super) struct ReassignArgs {
@@ -58,7 +59,7 @@ struct CancelArgs {
 
 #[derive(Debug, Args)]
 struct ThrottleArgs {
-    /// Bytes per second, or none for no limit
+    /// Bytes per second, such as 50MiB, or none for no limit
     #[arg(value_name = "BYTES", value_parser = parse_rate_limit)]
     rate: RateLimit,
 }
@@ -70,9 +71,9 @@ struct RateLimit(Option<u64>);
 fn parse_rate_limit(text: &str) -> Result<RateLimit, String> {
     match text {
         "none" => Ok(RateLimit(None)),
-        _ => match text.parse() {
+        _ => match parse_size(text) {
             Ok(rate) if rate > 0 => Ok(RateLimit(Some(rate))),
-            _ => Err("must be a number of bytes above 0, or none".to_owned()),
+            _ => Err("must be a number of bytes above 0, such as 50MiB, or none".to_owned()),
         },
     }
 }
@@ -285,6 +286,7 @@ struct PlannedPartition {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
+    log_dirs: Option<Vec<String>>,
 }
 
 fn read_plan(path: &Path) -> Result<Vec<Target>, Failure> {
@@ -302,7 +304,13 @@ fn parse_plan(plan: &str) -> Result<Vec<Target>, String> {
             topic,
             partition,
             replicas,
+            log_dirs,
         } = planned;
+        if log_dirs.iter().flatten().any(|dir| dir != "any") {
+            exit::note(&format!(
+                "the log_dirs of {topic}:{partition} are ignored; see: chronik broker move-replica"
+            ));
+        }
         if replicas.is_empty() {
             return Err(format!(
                 "{topic}:{partition} has an empty list of replicas (to cancel a move: chronik cluster reassign cancel)"

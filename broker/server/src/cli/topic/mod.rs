@@ -1,39 +1,47 @@
 //! `chronik topic`: manages topics.
 
+mod delete_records;
+mod describe;
 mod reassign;
 
-use std::fmt::Write;
-use std::sync::Arc;
-
-use chronik_base::io::printable::escape;
-use chronik_client::admin::{self, TopicSpec};
-use chronik_client::offsets::{OffsetSpec, list_offsets_of_led};
-use chronik_client::{NetworkClient, TopicMetadata};
+use chronik_client::TopicMetadata;
+use chronik_client::admin::{self, ConfigResource, LogSize, TopicSpec};
+use chronik_client::units::format_size;
 use chronik_protocol::ErrorCode;
 use clap::{Args, Subcommand};
+use delete_records::DeleteRecordsArgs;
+use describe::DescribeArgs;
 use reassign::ReassignArgs;
 use serde::Serialize;
 
-use super::Failure;
 use super::args::{GlobalArgs, parse_setting};
 use super::delete::delete_each;
-use super::output::{ActionResult, cell_or_dash, count_of, join_ids, table};
-
-/// Kafka's `ConfigSource.TOPIC_CONFIG`: the value was set for the topic itself.
-const TOPIC_CONFIG_SOURCE: i8 = 1;
+use super::output::{ActionResult, cell_or_dash, count_of};
+use super::settings::{self, SettingArgs};
+use super::{Failure, exit};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TopicCommand {
     /// List topics
+    #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Create a topic
     Create(CreateArgs),
     /// Show a topic's partitions, their offsets, and the settings that were set for it
     Describe(DescribeArgs),
     /// Show or change a topic's settings
+    #[command(after_help = "Example: chronik topic config orders --set retention.ms=7d")]
     Config(ConfigArgs),
+    /// Add partitions to a topic; they can't be removed again
+    AddPartitions(AddPartitionsArgs),
     /// Move a topic's replicas to other nodes, or change the replication factor
     Reassign(ReassignArgs),
+    /// Delete the oldest records of a topic; its offsets continue
+    #[command(
+        alias = "trim-prefix",
+        after_help = "Example: chronik topic delete-records orders --before-timestamp 7d --dry-run"
+    )]
+    DeleteRecords(DeleteRecordsArgs),
     /// Delete topics and all their records
     Delete(DeleteArgs),
 }
@@ -41,8 +49,11 @@ pub(super) enum TopicCommand {
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
     /// Include internal topics
-    #[arg(long)]
+    #[arg(short, long)]
     internal: bool,
+    /// Show each topic's size, and the disk space of all its replicas on the nodes that are alive
+    #[arg(short, long)]
+    size: bool,
 }
 
 #[derive(Debug, Args)]
@@ -50,13 +61,14 @@ pub(super) struct CreateArgs {
     /// Name of the topic
     name: String,
     /// Number of partitions (default: the broker's num.partitions)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// Replicas per partition (default: the broker's default.replication.factor)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    #[arg(short, long, alias = "replicas", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Set a topic setting, by Kafka's name; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
+    /// Set a topic setting, by Kafka's name; durations and sizes may have units, such as 7d or
+    /// 10GiB; may be repeated
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_setting)]
     config: Vec<(String, String)>,
     /// Succeed if the topic already exists, and leave it unchanged
     #[arg(long)]
@@ -64,21 +76,27 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct DescribeArgs {
-    /// Name of the topic
-    name: String,
-}
-
-#[derive(Debug, Args)]
 pub(super) struct ConfigArgs {
     /// Name of the topic
     name: String,
-    /// Change a setting; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
-    set: Vec<(String, String)>,
-    /// Reset a setting to its default; may be repeated
-    #[arg(long, value_name = "NAME")]
-    unset: Vec<String>,
+    #[command(flatten)]
+    settings: SettingArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("count").required(true))]
+pub(super) struct AddPartitionsArgs {
+    /// Name of the topic
+    name: String,
+    /// Number of partitions to add
+    #[arg(short, long, group = "count", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    num: Option<i32>,
+    /// Number of partitions that the topic is to have
+    #[arg(long, group = "count", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    total: Option<i32>,
+    /// Only check the change
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -86,14 +104,21 @@ pub(super) struct DeleteArgs {
     /// Names of the topics
     #[arg(required = true)]
     names: Vec<String>,
+    /// Only check that the topics exist
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(super) async fn run(command: TopicCommand, global: &GlobalArgs) -> Result<(), Failure> {
     match command {
         TopicCommand::List(args) => list_topics(args, global).await,
         TopicCommand::Create(args) => create(args, global).await,
-        TopicCommand::Describe(args) => describe(args, global).await,
-        TopicCommand::Config(args) => config(args, global).await,
+        TopicCommand::Describe(args) => describe::run(args, global).await,
+        TopicCommand::Config(args) => {
+            settings::run(ConfigResource::Topic(args.name), args.settings, global).await
+        }
+        TopicCommand::AddPartitions(args) => add_partitions(args, global).await,
+        TopicCommand::DeleteRecords(args) => delete_records::run(args, global).await,
         TopicCommand::Reassign(args) => reassign::run(args, global).await,
         TopicCommand::Delete(args) => delete(args, global).await,
     }
@@ -110,6 +135,8 @@ struct TopicRow {
     #[serde(skip)]
     max_replicas: usize,
     internal: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size: Option<LogSize>,
 }
 
 impl TopicRow {
@@ -127,6 +154,7 @@ impl TopicRow {
             max_replicas: replicas().max().unwrap_or(0),
             internal: topic.internal,
             name: topic.name,
+            size: None,
         }
     }
 
@@ -140,21 +168,34 @@ impl TopicRow {
 }
 
 async fn list_topics(args: ListArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let topics = global.connect().await?.topics().await?;
-    let listed = topics
-        .into_iter()
-        .filter(|topic| args.internal || !topic.internal);
-    let rows: Vec<TopicRow> = listed.map(TopicRow::new).collect();
-    global
-        .stdout()
-        .print_table(&["TOPIC", "PARTITIONS", "REPLICAS", "ID"], &rows, |topic| {
-            vec![
-                topic.name.clone(),
-                topic.partitions.to_string(),
-                topic.replicas(),
-                topic.id.clone(),
-            ]
-        })
+    let client = global.connect().await?;
+    let topics = client.topics().await?.into_iter();
+    let listed = topics.filter(|topic| args.internal || !topic.internal);
+    let mut rows: Vec<TopicRow> = listed.map(TopicRow::new).collect();
+    let mut headings = vec!["TOPIC", "PARTITIONS", "REPLICAS", "ID"];
+    if args.size {
+        headings.extend(["SIZE", "ON DISK"]);
+        let sizes = admin::topic_sizes(&admin::describe_log_dirs(&client, None, None).await?);
+        for row in &mut rows {
+            row.size = sizes.get(&row.name).copied();
+        }
+    }
+    let out = global.stdout().if_empty("there are no topics");
+    out.print_table(&headings, &rows, |topic| {
+        let mut cells = vec![
+            topic.name.clone(),
+            topic.partitions.to_string(),
+            topic.replicas(),
+            topic.id.clone(),
+        ];
+        if args.size {
+            cells.push(cell_or_dash(topic.size.map(|it| format_size(it.bytes))));
+            cells.push(cell_or_dash(
+                topic.size.map(|it| format_size(it.disk_bytes)),
+            ));
+        }
+        cells
+    })
 }
 
 fn topic_id(topic: &TopicMetadata) -> String {
@@ -162,19 +203,24 @@ fn topic_id(topic: &TopicMetadata) -> String {
 }
 
 async fn create(args: CreateArgs, global: &GlobalArgs) -> Result<(), Failure> {
+    let configs = settings::plain_values(&args.config)?;
     let client = global.connect().await?;
+    let resource = ConfigResource::Topic(args.name.clone());
     let spec = TopicSpec {
         name: args.name,
         partitions: args.partitions,
         replication_factor: args.replication_factor,
-        configs: args.config,
+        configs,
     };
     let result = match admin::create_topic(&client, &spec).await {
         Err(why) if args.if_not_exists && why.is(ErrorCode::TopicAlreadyExists) => {
             ActionResult::new("unchanged", "topic", spec.name).with_detail("it exists already")
         }
         outcome => {
-            let partitions = u64::try_from(outcome?).unwrap_or(0);
+            let created =
+                outcome.map_err(|why| settings::with_suggestion(why, &resource, &args.config));
+            let partitions = u64::try_from(created?).unwrap_or(0);
+            settings::note_surprises(&resource, &args.config);
             ActionResult::new("created", "topic", spec.name)
                 .with_detail(count_of(partitions, "partition"))
         }
@@ -182,185 +228,42 @@ async fn create(args: CreateArgs, global: &GlobalArgs) -> Result<(), Failure> {
     global.stdout().print_results(&[result])
 }
 
+async fn add_partitions(args: AddPartitionsArgs, global: &GlobalArgs) -> Result<(), Failure> {
+    let client = global.connect().await?;
+    let before = client.topic(&args.name).await?.partitions.len() as i32;
+    let total = args
+        .total
+        .unwrap_or(before.saturating_add(args.num.unwrap_or(0)));
+    let partitions = count_of(total as u64, "partition");
+    if total == before {
+        let result = ActionResult::new("unchanged", "topic", args.name);
+        let detail = format!("it has {partitions} already");
+        return global.stdout().print_results(&[result.with_detail(detail)]);
+    }
+    admin::add_partitions(&client, &args.name, total, args.dry_run).await?;
+    exit::note(
+        "with more partitions, new records of a key may go to another one than its old records",
+    );
+    let outcome = if args.dry_run {
+        "would change"
+    } else {
+        "changed"
+    };
+    let result = ActionResult::new(outcome, "topic", args.name);
+    let detail = format!("from {before} to {partitions}");
+    global.stdout().print_results(&[result.with_detail(detail)])
+}
+
 async fn delete(args: DeleteArgs, global: &GlobalArgs) -> Result<(), Failure> {
     let client = global.connect().await?;
-    delete_each("topic", args.names, global.stdout(), async |name| {
-        admin::delete_topic(&client, name).await
-    })
-    .await
-}
-
-#[derive(Serialize)]
-struct TopicSetting {
-    name: String,
-    value: Option<String>,
-    default: bool,
-}
-
-async fn settings(client: &Arc<NetworkClient>, topic: &str) -> Result<Vec<TopicSetting>, Failure> {
-    let configs = admin::topic_configs(client, topic).await?;
-    let setting = |config: kafka_wire::describe_configs_response::DescribeConfigsResourceResult| {
-        TopicSetting {
-            name: config.name.to_string(),
-            value: config.value.map(|value| value.to_string()),
-            default: config.config_source != TOPIC_CONFIG_SOURCE,
+    let delete = async |name: &str| {
+        if args.dry_run {
+            client.topic(name).await.map(drop)
+        } else {
+            admin::delete_topic(&client, name).await
         }
     };
-    Ok(configs.into_iter().map(setting).collect())
-}
-
-async fn config(args: ConfigArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let client = global.connect().await?;
-    if args.set.is_empty() && args.unset.is_empty() {
-        let settings = settings(&client, &args.name).await?;
-        return global
-            .stdout()
-            .print_table(&["SETTING", "VALUE", ""], &settings, |setting| {
-                vec![
-                    setting.name.clone(),
-                    setting.value.clone().unwrap_or_default(),
-                    if setting.default {
-                        ""
-                    } else {
-                        "set for this topic"
-                    }
-                    .to_owned(),
-                ]
-            });
-    }
-    check_setting_names(&client, &args.name, &args.unset, global).await?;
-    let mut changes: Vec<(String, Option<String>)> = args
-        .set
-        .into_iter()
-        .map(|(name, value)| (name, Some(value)))
-        .collect();
-    changes.extend(args.unset.into_iter().map(|name| (name, None)));
-    admin::alter_topic_configs(&client, &args.name, &changes).await?;
-    let changed = changes.iter().map(|(name, value)| match value {
-        Some(value) => format!("{name}={value}"),
-        None => format!("{name} back to its default"),
-    });
-    let detail = changed.collect::<Vec<_>>().join(", ");
-    global
-        .stdout()
-        .print_results(&[ActionResult::new("changed", "topic", args.name).with_detail(detail)])
-}
-
-/// Rejects names of unknown settings, because the broker accepts any name in a reset to the
-/// default.
-async fn check_setting_names(
-    client: &Arc<NetworkClient>,
-    topic: &str,
-    names: &[String],
-    global: &GlobalArgs,
-) -> Result<(), Failure> {
-    if names.is_empty() {
-        return Ok(());
-    }
-    let settings = settings(client, topic).await?;
-    match names
-        .iter()
-        .find(|name| settings.iter().all(|setting| setting.name != **name))
-    {
-        Some(name) => Err(Failure::Failed(format!(
-            "topics have no setting {name} (see: chronik topic config {topic}{})",
-            global.bootstrap_flag()
-        ))),
-        None => Ok(()),
-    }
-}
-
-#[derive(Serialize)]
-struct TopicDescription {
-    name: String,
-    id: String,
-    internal: bool,
-    settings: Vec<TopicSetting>,
-    partitions: Vec<PartitionRow>,
-}
-
-#[derive(Serialize)]
-struct PartitionRow {
-    partition: i32,
-    leader: Option<i32>,
-    leader_epoch: i32,
-    replicas: Vec<i32>,
-    isr: Vec<i32>,
-    start_offset: Option<i64>,
-    end_offset: Option<i64>,
-}
-
-async fn describe(args: DescribeArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let client = global.connect().await?;
-    let topic = client.topic(&args.name).await?;
-    let all: Vec<(String, i32)> = topic
-        .partitions
-        .iter()
-        .map(|partition| (args.name.clone(), partition.index))
-        .collect();
-    // Only the leader of a partition knows its offsets.
-    let starts = list_offsets_of_led(&client, &all, OffsetSpec::Earliest).await?;
-    let ends = list_offsets_of_led(&client, &all, OffsetSpec::Latest).await?;
-    let partition = |partition: &chronik_client::PartitionMetadata| {
-        let key = (args.name.clone(), partition.index);
-        PartitionRow {
-            partition: partition.index,
-            leader: partition.leader,
-            leader_epoch: partition.leader_epoch,
-            replicas: partition.replicas.clone(),
-            isr: partition.isr.clone(),
-            start_offset: starts.get(&key).copied(),
-            end_offset: ends.get(&key).copied(),
-        }
-    };
-    let mut changed = settings(&client, &args.name).await?;
-    changed.retain(|setting| !setting.default);
-    let description = TopicDescription {
-        id: topic_id(&topic),
-        internal: topic.internal,
-        settings: changed,
-        partitions: topic.partitions.iter().map(partition).collect(),
-        name: topic.name,
-    };
-    global.stdout().print(&description, to_text)
-}
-
-fn to_text(topic: &TopicDescription) -> String {
-    let rows = topic.partitions.iter().map(|partition| {
-        vec![
-            partition.partition.to_string(),
-            partition
-                .leader
-                .map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
-            partition.leader_epoch.to_string(),
-            join_ids(&partition.replicas),
-            join_ids(&partition.isr),
-            cell_or_dash(partition.start_offset),
-            cell_or_dash(partition.end_offset),
-        ]
-    });
-    let mut text = format!("topic {} ({})\n", topic.name, topic.id);
-    for setting in &topic.settings {
-        let _ = writeln!(
-            text,
-            "  {}={}",
-            escape(&setting.name),
-            escape(setting.value.as_deref().unwrap_or(""))
-        );
-    }
-    text.push('\n');
-    text + &table(
-        &[
-            "PARTITION",
-            "LEADER",
-            "EPOCH",
-            "REPLICAS",
-            "ISR",
-            "START",
-            "END",
-        ],
-        rows,
-    )
+    delete_each("topic", args.names, args.dry_run, global.stdout(), delete).await
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use chronik_client::{ClientError, NetworkClient, PartitionMetadata};
 use clap::Args;
 use kafka_wire::DescribeClusterResponse;
 use serde::Serialize;
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::admin::replica_plan::{CandidateNode, plan_replicas};
@@ -24,6 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::cli) struct ReassignArgs {
     /// Name of the topic
     name: String,
@@ -31,7 +33,7 @@ pub(in crate::cli) struct ReassignArgs {
     #[arg(long, value_name = "NODE[,…]", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     to: Vec<i32>,
     /// Replicas per partition (default: unchanged)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
     /// Cancel the current moves and restore the replicas from before them
     #[arg(long, conflicts_with_all = ["to", "replication_factor", "dry_run"])]
@@ -39,6 +41,9 @@ pub(in crate::cli) struct ReassignArgs {
     /// Only show what would move
     #[arg(long)]
     dry_run: bool,
+    /// Change nothing, and print the moves as a plan for chronik cluster reassign start
+    #[arg(long, conflicts_with = "cancel")]
+    export: bool,
     /// Return as soon as the moves have started; they continue in the background
     #[arg(long)]
     detach: bool,
@@ -74,6 +79,12 @@ pub(super) async fn run(args: ReassignArgs, global: &GlobalArgs) -> Result<(), F
         moves.iter().flat_map(|it| it.to.iter().copied()),
         &fenced_nodes(&cluster),
     );
+    if args.export {
+        let partition = |it: &PlannedMove| json!({"topic": args.name, "partition": it.partition, "replicas": it.to});
+        let partitions: Vec<_> = moves.iter().map(partition).collect();
+        let plan = json!({"version": 1, "partitions": partitions});
+        return global.stdout().print(&plan, |plan| format!("{plan:#}\n"));
+    }
     if !args.dry_run && !moves.is_empty() {
         let targets: Vec<(i32, Option<Vec<i32>>)> = moves
             .iter()
@@ -96,6 +107,7 @@ pub(super) async fn run(args: ReassignArgs, global: &GlobalArgs) -> Result<(), F
     }
     global
         .stdout()
+        .if_empty("no replica needs to move")
         .print_table(&["PARTITION", "FROM", "TO"], &moves, |it| {
             vec![
                 it.partition.to_string(),

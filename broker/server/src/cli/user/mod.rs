@@ -2,22 +2,24 @@
 
 mod password;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use chronik_base::security::scram::{ITERATIONS, ScramMechanism};
 use chronik_client::ClientError;
 use chronik_client::admin::{self, ScramUser};
+use chronik_client::suggestion::did_you_mean;
 use chronik_protocol::ErrorCode;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use tonic::Status;
 
-use super::Failure;
 use super::access::{Access, AccessArgs};
 use super::args::GlobalArgs;
 use super::cluster::send_command;
 use super::delete::delete_each;
 use super::output::ActionResult;
+use super::{Failure, exit};
 use crate::admin::proto::{ListUsersRequest, SetUserPasswordRequest, UserCredential};
 
 const NO_USER: &str = "there is no such user";
@@ -33,6 +35,7 @@ pub(super) struct UserArgs {
 #[derive(Debug, Subcommand)]
 enum UserCommand {
     /// List the users and their mechanisms
+    #[command(visible_alias = "ls")]
     List,
     /// Create a user; the password comes from a prompt, standard input or --password-file
     Create {
@@ -49,6 +52,9 @@ enum UserCommand {
         /// Names of the users
         #[arg(required = true)]
         names: Vec<String>,
+        /// Only check that the users exist
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -86,12 +92,19 @@ pub(super) async fn run(args: UserArgs, global: &GlobalArgs) -> Result<(), Failu
     let access = args.access.connect(global).await?;
     let users = list(&access).await?;
     let find = |name: &str| users.iter().find(|user| user.name == name);
-    let existing = |name: &str| find(name).ok_or_else(|| no_user(&access, name));
+    let existing = |name: &str| find(name).ok_or_else(|| no_user(&access, name, &users));
     let (outcome, name) = match args.command {
         UserCommand::List => return print(&users, global),
-        UserCommand::Delete { names } => {
-            let delete = async |name: &str| delete(&access, existing(name)?).await;
-            return delete_each("user", names, global.stdout(), delete).await;
+        UserCommand::Delete { names, dry_run } => {
+            let delete = async |name: &str| {
+                let user = existing(name)?;
+                if dry_run {
+                    Ok(())
+                } else {
+                    delete(&access, user).await
+                }
+            };
+            return delete_each("user", names, dry_run, global.stdout(), delete).await;
         }
         UserCommand::Create { user, .. } if find(&user.name).is_none() => {
             set_password(&access, &user, &[]).await?;
@@ -117,16 +130,44 @@ pub(super) async fn run(args: UserArgs, global: &GlobalArgs) -> Result<(), Failu
         .print_results(&[ActionResult::new(outcome, "user", name)])
 }
 
-fn no_user(access: &Access, name: &str) -> Failure {
+/// Notes the names that have no password, because a typo in an ACL or a quota has no other sign.
+pub(super) async fn note_unknown_users<'a>(
+    access: &Access,
+    names: impl IntoIterator<Item = &'a str>,
+) {
+    // The subject of a certificate has an equals sign.
+    let may_have_password = |name: &&str| !["*", "ANONYMOUS"].contains(name) && !name.contains('=');
+    let names: BTreeSet<&str> = names.into_iter().filter(may_have_password).collect();
+    if names.is_empty() {
+        return;
+    }
+    let users = match list(access).await {
+        // The change itself does not need this permission.
+        Err(Failure::Broker(why)) if why.is(ErrorCode::ClusterAuthorizationFailed) => return,
+        Err(why) => return exit::note(&format!("can't check that the users exist: {why}")),
+        Ok(users) => users,
+    };
+    for name in names {
+        if users.iter().all(|user| user.name != name) {
+            exit::note(&format!(
+                "there is no user {name} yet, unless it logs in with a certificate or a token{}",
+                did_you_mean(name, users.iter().map(|user| user.name.as_str()))
+            ));
+        }
+    }
+}
+
+fn no_user(access: &Access, name: &str, users: &[ScramUser]) -> Failure {
+    let suggestion = did_you_mean(name, users.iter().map(|user| user.name.as_str()));
+    let why = format!("{NO_USER}{suggestion}");
     let attempt = format!("user {name}");
     match access {
         Access::Kafka(_) => {
-            ClientError::refused(attempt, ErrorCode::ResourceNotFound.code(), Some(NO_USER)).into()
+            ClientError::refused(attempt, ErrorCode::ResourceNotFound.code(), Some(&why)).into()
         }
-        Access::Admin(_) => Status::not_found(format!(
-            "{attempt}: {NO_USER}; see: chronik user list --admin"
-        ))
-        .into(),
+        Access::Admin(_) => {
+            Status::not_found(format!("{attempt}: {why}; see: chronik user list --admin")).into()
+        }
     }
 }
 
@@ -227,9 +268,10 @@ fn print(users: &[ScramUser], global: &GlobalArgs) -> Result<(), Failure> {
         credentials: user.credentials.iter().map(credential).collect(),
     });
     let headings = ["NAME", "MECHANISMS", "ITERATIONS"];
-    global
-        .stdout()
-        .print_table(&headings, &rows.collect::<Vec<_>>(), |row| {
+    global.stdout().if_empty("there are no users").print_table(
+        &headings,
+        &rows.collect::<Vec<_>>(),
+        |row| {
             let join = |cell: fn(&CredentialRow) -> String| {
                 row.credentials
                     .iter()
@@ -242,5 +284,6 @@ fn print(users: &[ScramUser], global: &GlobalArgs) -> Result<(), Failure> {
                 join(|it| it.mechanism.to_owned()),
                 join(|it| it.iterations.to_string()),
             ]
-        })
+        },
+    )
 }

@@ -1,0 +1,218 @@
+//! `chronik topic describe`: a topic's settings, and the replicas, offsets and sizes of its
+//! partitions.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use chronik_base::io::printable::escape;
+use chronik_client::admin::{self, ConfigResource, LogSize};
+use chronik_client::offsets::{OffsetSpec, list_offsets_of_led, list_stable_offsets_of_led};
+use chronik_client::units::format_size;
+use chronik_client::{NetworkClient, TopicMetadata};
+use chronik_protocol::ErrorCode;
+use clap::Args;
+use serde::Serialize;
+
+use super::topic_id;
+use crate::cli::args::GlobalArgs;
+use crate::cli::output::{cell_or_dash, join_ids, table};
+use crate::cli::settings::{self, SettingRow};
+use crate::cli::{Failure, exit};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct DescribeArgs {
+    /// Name of the topic
+    name: String,
+    /// Show the size of each partition's largest replica
+    #[arg(short, long)]
+    size: bool,
+}
+
+#[derive(Serialize)]
+struct TopicDescription {
+    name: String,
+    id: String,
+    internal: bool,
+    /// `None` if the user may not see them.
+    settings: Option<Vec<SettingRow>>,
+    partitions: Vec<PartitionRow>,
+}
+
+#[derive(Serialize)]
+struct PartitionRow {
+    partition: i32,
+    leader: Option<i32>,
+    leader_epoch: i32,
+    replicas: Vec<i32>,
+    isr: Vec<i32>,
+    start_offset: Option<i64>,
+    end_offset: Option<i64>,
+    last_stable_offset: Option<i64>,
+    /// The transaction that holds the last stable offset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    open_transaction: Option<TransactionRow>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size: Option<LogSize>,
+}
+
+#[derive(Serialize)]
+struct TransactionRow {
+    producer_id: i64,
+    transactional_id: Option<String>,
+}
+
+impl PartitionRow {
+    /// The last stable offset, if it is before the end.
+    fn held_offset(&self) -> Option<i64> {
+        self.last_stable_offset
+            .filter(|it| Some(*it) < self.end_offset)
+    }
+}
+
+pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), Failure> {
+    let client = global.connect().await?;
+    let topic = client.topic(&args.name).await?;
+    let mut partitions = partition_rows(&client, &topic).await?;
+    add_open_transactions(&client, &topic, &mut partitions).await;
+    if args.size {
+        let dirs = admin::describe_log_dirs(&client, None, Some(&topic)).await?;
+        let sizes = admin::partition_sizes(&dirs);
+        for row in &mut partitions {
+            row.size = sizes.get(&(topic.name.clone(), row.partition)).copied();
+        }
+    }
+    let settings = match settings::describe(&client, &ConfigResource::Topic(args.name)).await {
+        Err(why) if why.is(ErrorCode::TopicAuthorizationFailed) => {
+            exit::note(&why.to_string());
+            None
+        }
+        all => Some(all?.into_iter().filter(|it| !it.default).collect()),
+    };
+    let description = TopicDescription {
+        id: topic_id(&topic),
+        internal: topic.internal,
+        settings,
+        partitions,
+        name: topic.name,
+    };
+    let to_text = |it: &TopicDescription| to_text(it, args.size, &global.bootstrap_flag());
+    global.stdout().print(&description, to_text)
+}
+
+async fn partition_rows(
+    client: &Arc<NetworkClient>,
+    topic: &TopicMetadata,
+) -> Result<Vec<PartitionRow>, Failure> {
+    let key = |index: i32| (topic.name.clone(), index);
+    let all: Vec<(String, i32)> = topic.partitions.iter().map(|it| key(it.index)).collect();
+    // Only the leader of a partition knows its offsets.
+    let starts = list_offsets_of_led(client, &all, OffsetSpec::Earliest).await?;
+    let ends = list_offsets_of_led(client, &all, OffsetSpec::Latest).await?;
+    // After the ends, so that new records do not look like an open transaction.
+    let stable = list_stable_offsets_of_led(client, &all).await?;
+    let rows = topic.partitions.iter().map(|partition| {
+        let key = key(partition.index);
+        let end_offset = ends.get(&key).copied();
+        PartitionRow {
+            partition: partition.index,
+            leader: partition.leader,
+            leader_epoch: partition.leader_epoch,
+            replicas: partition.replicas.clone(),
+            isr: partition.isr.clone(),
+            start_offset: starts.get(&key).copied(),
+            end_offset,
+            last_stable_offset: stable.get(&key).copied().min(end_offset),
+            open_transaction: None,
+            size: None,
+        }
+    });
+    Ok(rows.collect())
+}
+
+/// Finds out who holds the last stable offsets. That needs more permissions and more nodes than the
+/// rest, so a failure is only a note.
+async fn add_open_transactions(
+    client: &NetworkClient,
+    topic: &TopicMetadata,
+    rows: &mut [PartitionRow],
+) {
+    let mut held = topic.clone();
+    let mut is_held = rows.iter().map(|row| row.held_offset().is_some());
+    held.partitions.retain(|_| is_held.next() == Some(true));
+    let open = match admin::open_transactions_of(client, &held).await {
+        Ok(open) => open,
+        Err(why) => return exit::note(&why.to_string()),
+    };
+    for row in rows {
+        let first = open.iter().find(|it| it.partition == row.partition);
+        row.open_transaction = first.map(|it| TransactionRow {
+            producer_id: it.producer.producer_id,
+            transactional_id: it.transactional_id.clone(),
+        });
+    }
+}
+
+fn to_text(topic: &TopicDescription, with_size: bool, bootstrap_flag: &str) -> String {
+    let mut text = format!("topic {} ({})\n", topic.name, topic.id);
+    for setting in topic.settings.iter().flatten() {
+        let value = setting.value.as_deref().unwrap_or_default();
+        let _ = writeln!(text, "  {}={}", escape(&setting.name), escape(value));
+    }
+    text.push('\n');
+    text += &partition_table(&topic.partitions, with_size);
+    let held = topic.partitions.iter();
+    let held = held.filter_map(|row| Some((row, row.held_offset()?)));
+    for (position, (row, offset)) in held.enumerate() {
+        let holder = match &row.open_transaction {
+            None => String::new(),
+            Some(TransactionRow {
+                producer_id,
+                transactional_id: Some(id),
+            }) => format!(
+                " of producer {producer_id}, transactional id {}",
+                escape(id)
+            ),
+            Some(TransactionRow { producer_id, .. }) => format!(
+                " of producer {producer_id} (see: chronik transaction find-hanging{bootstrap_flag})"
+            ),
+        };
+        let _ = writeln!(
+            text,
+            "{}partition {}: read_committed consumers wait at offset {offset} for an open transaction{holder}",
+            if position == 0 { "\n" } else { "" },
+            row.partition
+        );
+    }
+    text
+}
+
+fn partition_table(rows: &[PartitionRow], with_size: bool) -> String {
+    let with_stable = rows.iter().any(|row| row.held_offset().is_some());
+    let mut headings = vec![
+        "PARTITION",
+        "LEADER",
+        "EPOCH",
+        "REPLICAS",
+        "ISR",
+        "START",
+        "END",
+    ];
+    headings.extend(with_size.then_some("SIZE"));
+    headings.extend(with_stable.then_some("STABLE"));
+    let cells = rows.iter().map(|row| {
+        let mut cells = vec![
+            row.partition.to_string(),
+            row.leader
+                .map_or_else(|| "none".to_owned(), |it| it.to_string()),
+            row.leader_epoch.to_string(),
+            join_ids(&row.replicas),
+            join_ids(&row.isr),
+            cell_or_dash(row.start_offset),
+            cell_or_dash(row.end_offset),
+        ];
+        cells.extend(with_size.then(|| cell_or_dash(row.size.map(|it| format_size(it.bytes)))));
+        cells.extend(with_stable.then(|| cell_or_dash(row.last_stable_offset)));
+        cells
+    });
+    table(&headings, cells)
+}
