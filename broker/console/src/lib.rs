@@ -10,8 +10,21 @@
     deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::string_slice)
 )]
 
+mod assets;
 pub mod backend;
+mod components;
 pub mod facts;
+mod failure;
+mod format;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod json;
+mod listing;
+mod pages;
+mod params;
+mod search;
+pub mod site;
+mod view;
 mod viewer;
 
 pub use viewer::{NODE_TIMEOUT, Viewer, ask_each};

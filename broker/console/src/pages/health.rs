@@ -1,0 +1,148 @@
+//! The health of the cluster in one sentence.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::components::Level;
+use crate::facts::{Cluster, DiskState, NodeStatus};
+use crate::format::count;
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Health {
+    pub level: Level,
+    pub summary: String,
+}
+
+impl Health {
+    /// Names the first cause and the worst effect. `statuses` lacks the nodes that did not answer.
+    pub(crate) fn new(cluster: &Cluster, statuses: &BTreeMap<i32, NodeStatus>) -> Self {
+        let problems: Vec<_> = [cause(cluster, statuses), effect(cluster)]
+            .into_iter()
+            .flatten()
+            .collect();
+        let level = problems.iter().map(|(level, _)| *level).max();
+        let parts: Vec<_> = problems.into_iter().map(|(_, text)| text).collect();
+        let mut summary = match (level, cluster.nodes.len()) {
+            (Some(_), _) => parts.join("; "),
+            (None, 1) => "The node is healthy".to_owned(),
+            (None, nodes) => format!("All {nodes} nodes are healthy"),
+        };
+        if let Some(first) = summary.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        Self {
+            level: level.unwrap_or(Level::Good),
+            summary,
+        }
+    }
+}
+
+fn cause(cluster: &Cluster, statuses: &BTreeMap<i32, NodeStatus>) -> Option<(Level, String)> {
+    let nodes = |is_meant: &dyn Fn(&crate::facts::Node) -> bool, one: &str, several: &str| {
+        let ids: Vec<_> = cluster
+            .nodes
+            .iter()
+            .filter(|it| is_meant(it))
+            .map(|it| it.id)
+            .collect();
+        let text = match ids[..] {
+            [] => return None,
+            [id] => format!("node {id} {one}"),
+            [first, second] => format!("nodes {first} and {second} {several}"),
+            _ => format!("{} nodes {several}", ids.len()),
+        };
+        Some((Level::Warning, text))
+    };
+    let disk = |status: &NodeStatus| {
+        let problem = status.disks.iter().find_map(|disk| match disk.state {
+            DiskState::Online => None,
+            DiskState::Full => Some("is full"),
+            DiskState::Stalled => Some("is stalled"),
+            DiskState::Failed => Some("has failed"),
+        })?;
+        Some((
+            Level::Bad,
+            format!("a disk of node {} {problem}", status.node),
+        ))
+    };
+    nodes(&|it| it.fenced, "is down", "are down")
+        .or_else(|| {
+            nodes(
+                &|it| !statuses.contains_key(&it.id),
+                "does not answer",
+                "do not answer",
+            )
+        })
+        .or_else(|| statuses.values().find_map(disk))
+}
+
+fn effect(cluster: &Cluster) -> Option<(Level, String)> {
+    if cluster.controller.is_none() {
+        return Some((Level::Bad, "the cluster has no controller".to_owned()));
+    }
+    let partitions = cluster.partitions;
+    let effects = [
+        (partitions.offline, Level::Bad, "offline"),
+        (
+            partitions.under_min_isr,
+            Level::Bad,
+            "below min.insync.replicas",
+        ),
+        (
+            partitions.under_replicated,
+            Level::Warning,
+            "under-replicated",
+        ),
+    ];
+    let (number, level, state) = effects.into_iter().find(|(number, ..)| *number > 0)?;
+    let verb = if number == 1 { "is" } else { "are" };
+    Some((
+        level,
+        format!("{} {verb} {state}", count(number, "partition")),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::{Node, PartitionCounts};
+
+    #[test]
+    fn the_sentence_has_the_cause_and_the_worst_effect() {
+        let node = |id, fenced| Node {
+            id,
+            fenced,
+            ..Node::default()
+        };
+        let mut cluster = Cluster {
+            controller: Some(1),
+            nodes: vec![node(1, false), node(2, true)],
+            partitions: PartitionCounts {
+                under_replicated: 41,
+                ..PartitionCounts::default()
+            },
+            ..Cluster::default()
+        };
+        let health = |cluster: &Cluster| {
+            let health = Health::new(cluster, &BTreeMap::new());
+            (health.level, health.summary)
+        };
+        let expected = "Node 2 is down; 41 partitions are under-replicated";
+        assert_eq!(health(&cluster), (Level::Warning, expected.to_owned()));
+        cluster.partitions.offline = 1;
+        assert_eq!(
+            health(&cluster),
+            (
+                Level::Bad,
+                "Node 2 is down; 1 partition is offline".to_owned()
+            )
+        );
+        cluster.nodes[1].fenced = false;
+        cluster.controller = None;
+        assert_eq!(
+            health(&cluster).1,
+            "Nodes 1 and 2 do not answer; the cluster has no controller"
+        );
+    }
+}

@@ -1,0 +1,399 @@
+//! One record: its key, value and headers as JSON, text or hex, and their download.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use chronik_base::record::batch::TimestampType;
+use chronik_base::security::acl::AclOperation;
+use chronik_base::security::authorizer::Resource;
+use maud::{Markup, html};
+use serde::{Serialize, Serializer};
+
+use crate::components::frame::sheet_header;
+use crate::components::{Icon, text, topic_link, topic_url};
+use crate::failure::Failure;
+use crate::format::{self, exact};
+use crate::json;
+use crate::params::Url;
+use crate::search::{Direction, Filter, Record, Search, TopicSource};
+use crate::view::{Context, Page, View};
+
+/// How much of a key or a value is shown, in bytes. A download has all of it.
+const SHOWN_BYTES: usize = 64 << 10;
+const SHOWN_HEADER_BYTES: usize = 1 << 10;
+const PREVIEW_BYTES: usize = 256;
+const PREVIEW_HEX_BYTES: usize = 48;
+
+/// The first bytes of a key, a value or a part of a header.
+#[derive(Debug, Serialize)]
+pub(crate) struct Payload {
+    #[serde(rename = "base64", serialize_with = "as_base64")]
+    bytes: Bytes,
+    /// Of all its bytes.
+    size: u32,
+}
+
+fn as_base64<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&BASE64_STANDARD.encode(bytes))
+}
+
+impl Payload {
+    pub(crate) fn new(all: &Bytes, limit: usize) -> Self {
+        Self {
+            bytes: all.slice(..all.len().min(limit)),
+            size: all.len() as u32,
+        }
+    }
+
+    fn is_cut(&self) -> bool {
+        self.bytes.len() < self.size as usize
+    }
+
+    /// The serializers of schema registries begin with a zero and the id of the schema. An integer of
+    /// 8 bytes usually begins with zeros too, so it does not count.
+    fn schema_id(&self) -> Option<u32> {
+        let [0, a, b, c, d, _, ..] = self.bytes[..] else {
+            return None;
+        };
+        Some(u32::from_be_bytes([a, b, c, d])).filter(|id| *id > 0 && self.size != 8)
+    }
+
+    /// `None` for bytes that people can't read.
+    fn text(&self) -> Option<&str> {
+        text::as_utf8(&self.bytes, self.is_cut()).filter(|it| !it.contains('\0'))
+    }
+
+    fn document(&self) -> Option<&str> {
+        let content = self
+            .bytes
+            .get(if self.schema_id().is_some() { 5 } else { 0 }..)?;
+        let is_json = if self.is_cut() {
+            json::begins_like_document
+        } else {
+            json::is_document
+        };
+        text::as_utf8(content, self.is_cut()).filter(|it| is_json(it))
+    }
+}
+
+/// A key or a value in a cell. `if_null` names a missing one.
+pub(crate) fn preview(payload: Option<&Payload>, if_null: &str) -> Markup {
+    let Some(payload) = payload else {
+        return html! { span.tag { (if_null) } };
+    };
+    let start = Payload {
+        bytes: payload
+            .bytes
+            .slice(..payload.bytes.len().min(PREVIEW_BYTES)),
+        size: payload.size,
+    };
+    html! {
+        @if let Some(id) = start.schema_id() { span.tag { "schema " (id) } " " }
+        @if let Some(document) = start.document() {
+            (text::compact_json(document))
+        } @else if let Some(readable) = start.text() {
+            (text::text(readable))
+        } @else {
+            span.muted { (text::hex(start.bytes.get(..PREVIEW_HEX_BYTES).unwrap_or(&start.bytes))) }
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Header {
+    name: Payload,
+    value: Option<Payload>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct RecordView {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub key: Option<Payload>,
+    pub value: Option<Payload>,
+    /// The first of `header_count`.
+    headers: Vec<Header>,
+    header_count: u32,
+}
+
+impl From<Record> for RecordView {
+    fn from(record: Record) -> Self {
+        let header = |(name, value): &(Bytes, Option<Bytes>)| Header {
+            name: Payload::new(name, SHOWN_HEADER_BYTES),
+            value: value
+                .as_ref()
+                .map(|it| Payload::new(it, SHOWN_HEADER_BYTES)),
+        };
+        Self {
+            partition: record.partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.map(|it| Payload::new(&it, SHOWN_BYTES)),
+            value: record.value.map(|it| Payload::new(&it, SHOWN_BYTES)),
+            headers: record.headers.iter().map(header).collect(),
+            header_count: record.header_count as u32,
+        }
+    }
+}
+
+impl RecordView {
+    pub(super) fn url(&self, path: &'static str, topic: &str) -> Url {
+        topic_url(path, topic)
+            .with("partition", self.partition)
+            .with("offset", self.offset)
+    }
+
+    /// Of the key and the value.
+    pub(super) fn size(&self) -> u64 {
+        self.key
+            .iter()
+            .chain(&self.value)
+            .map(|it| u64::from(it.size))
+            .sum()
+    }
+}
+
+/// The record of the parameters `topic`, `partition` and `offset`.
+async fn fetch(cx: &Context<'_>) -> Result<Record, Failure> {
+    let (params, client) = (cx.params(), &cx.viewer.client);
+    let (partition, offset): (i32, i64) = (
+        params.required_number("partition")?,
+        params.required_number("offset")?,
+    );
+    let topic = &client.topic(params.name("topic")?).await?;
+    cx.require(AclOperation::Read, Resource::Topic(&topic.name))?;
+    let source = TopicSource { client, topic };
+    let absent = |why| {
+        Failure::not_found(format!(
+            "{}-{partition} has no record at offset {offset}{why}.",
+            topic.name
+        ))
+    };
+    let ranges = source.ranges(&[partition]).await?;
+    if ranges
+        .get(&partition)
+        .is_some_and(|it| !it.contains(&offset))
+        || partition as usize >= topic.partitions.len()
+    {
+        return Err(absent(""));
+    }
+    let search = Search {
+        direction: Direction::Forward,
+        ranges: [(partition, offset..offset.saturating_add(1))].into(),
+        filter: Filter::All,
+        limit: 1,
+    };
+    let mut step = search.step(&source).await?;
+    match (step.records.pop(), step.skipped.pop()) {
+        (Some(record), _) => Ok(record),
+        (None, Some(skipped)) => Err(Failure::unavailable(format!(
+            "The record can't be read: {}",
+            skipped.why
+        ))),
+        (None, None) if step.remaining > 0 => Err(Failure::unavailable(
+            "The partition's leader did not answer in time.",
+        )),
+        (None, None) => Err(absent(": it was compacted away, or it ends a transaction")),
+    }
+}
+
+pub(crate) struct Download {
+    pub name: String,
+    pub content: Bytes,
+}
+
+/// All bytes of the value, or with `part=key` of the key.
+pub(crate) async fn download(cx: &Context<'_>) -> Result<Download, Failure> {
+    let part = cx
+        .params()
+        .choice("part", &[("value", "value"), ("key", "key")])?;
+    let record = fetch(cx).await?;
+    let content = if part == "key" {
+        record.key
+    } else {
+        record.value
+    };
+    Ok(Download {
+        // The topic exists, so its name has only characters that are safe in a header.
+        name: format!(
+            "{}-{}-{}.{part}",
+            cx.params().text("topic"),
+            record.partition,
+            record.offset
+        ),
+        content: content.ok_or_else(|| Failure::not_found(format!("The record has no {part}.")))?,
+    })
+}
+
+#[derive(Serialize)]
+pub(crate) struct Detail {
+    topic: String,
+    record: RecordView,
+    is_log_append_time: bool,
+    compression: String,
+    producer_id: Option<i64>,
+    is_transactional: bool,
+}
+
+impl View for Detail {
+    async fn load(cx: &Context<'_>) -> Result<Self, Failure> {
+        let record = fetch(cx).await?;
+        let batch = record.batch;
+        Ok(Self {
+            topic: cx.params().text("topic").to_owned(),
+            record: record.into(),
+            is_log_append_time: batch.timestamp_type() == TimestampType::LogAppendTime,
+            compression: format!("{:?}", batch.compression()).to_lowercase(),
+            producer_id: Some(batch.producer_id).filter(|it| *it >= 0),
+            is_transactional: batch.is_transactional(),
+        })
+    }
+
+    fn render(&self, cx: &Context<'_>) -> Page {
+        let record = &self.record;
+        let url = record.url("/record", &self.topic);
+        let following = topic_url("/records", &self.topic)
+            .with("partition", record.partition)
+            .with("from", "offset")
+            .with("at", record.offset);
+        let title = format!(
+            "Offset {} of partition {}",
+            exact(record.offset),
+            record.partition
+        );
+        let body = html! {
+            section.panel.sheet.record {
+                (sheet_header(html! { (title) }))
+                div.body {
+                    dl.facts {
+                        dt { "Topic" } dd { (topic_link(&self.topic)) }
+                        dt { @if self.is_log_append_time { "Appended" } @else { "Created" } }
+                        dd {
+                            time { (format::time(record.timestamp_ms, format::DATE_AND_TIME)) " UTC" }
+                            span.muted { " · " (format::age(record.timestamp_ms, cx.now_ms)) }
+                        }
+                        dt { "Compression" } dd { (self.compression) }
+                        @if let Some(id) = self.producer_id {
+                            dt { "Producer id" } dd { (id) @if self.is_transactional { span.tag { "in a transaction" } } }
+                        }
+                    }
+                    (self.section(cx, "Key", "key", record.key.as_ref()))
+                    (self.section(cx, "Value", "value", record.value.as_ref()))
+                    @if !record.headers.is_empty() { (self.headers()) }
+                    div.actions {
+                        a.button href=(url) data-copy { (Icon::Link) "Copy link" }
+                        a.button href=(following) { "Read on from here" }
+                    }
+                }
+            }
+        };
+        Page::fixed(title, body)
+    }
+}
+
+impl Detail {
+    /// The parameter with the name of the part chooses its format.
+    fn section(
+        &self,
+        cx: &Context<'_>,
+        label: &str,
+        part: &str,
+        payload: Option<&Payload>,
+    ) -> Markup {
+        let Some(payload) = payload else {
+            return html! { section { header { h2 { (label) } span.muted { @if part == "key" { "null" } @else { "null, a tombstone" } } } } };
+        };
+        let document = payload.document();
+        let shown = match cx.params().text(part) {
+            chosen @ ("text" | "hex") => chosen,
+            _ if document.is_some() => "json",
+            _ if payload.text().is_some() => "text",
+            _ => "hex",
+        };
+        let formats = [("json", "JSON"), ("text", "Text"), ("hex", "Hex")];
+        html! {
+            section {
+                header {
+                    h2 { (label) }
+                    span.muted {
+                        (format::size(u64::from(payload.size)))
+                        @if let Some(id) = payload.schema_id() { " · schema " (id) }
+                        @if payload.is_cut() { " · the first " (format::size(SHOWN_BYTES as u64)) " are shown" }
+                    }
+                    nav.segments aria-label={ "Format of the " (part) } {
+                        @for (name, label) in formats.into_iter().skip(document.is_none().into()) {
+                            a #{ (part) "-" (name) } href=(cx.url.clone().with(part, name)) data-sheet aria-current=[(name == shown).then_some("true")] { (label) }
+                        }
+                    }
+                    a.button.quiet href=(self.record.url("/record/download", &self.topic).with("part", part)) download title={ "Download the " (part) } { (Icon::Download) }
+                }
+                pre.(shown) {
+                    @match (shown, document) {
+                        ("json", Some(document)) => (text::indented_json(document)),
+                        ("hex", _) => (text::hex_dump(&payload.bytes)),
+                        // The parser would drop a line end right after the tag.
+                        _ => span { (text::lossless(&payload.bytes)) },
+                    }
+                }
+            }
+        }
+    }
+
+    fn headers(&self) -> Markup {
+        let record = &self.record;
+        let content = |it: &Payload| html! { (text::lossless(&it.bytes)) @if it.is_cut() { "…" } };
+        html! {
+            section {
+                header {
+                    h2 { "Headers" }
+                    span.muted {
+                        @if record.headers.len() < record.header_count as usize { "the first " (record.headers.len()) " of " }
+                        (record.header_count)
+                    }
+                }
+                dl.facts.mono {
+                    @for it in &record.headers {
+                        dt { (content(&it.name)) }
+                        dd { @match &it.value { Some(value) => (content(value)), None => span.tag { "null" } } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn shown(bytes: &[u8]) -> String {
+        preview(
+            Some(&Payload::new(&Bytes::copy_from_slice(bytes), SHOWN_BYTES)),
+            "",
+        )
+        .into_string()
+    }
+
+    #[test]
+    fn a_preview_fits_the_kind_of_its_bytes() {
+        assert_eq!(shown(b"a < b"), "a &lt; b");
+        assert!(shown(br#"{"id":9223372036854775807}"#).contains(">9223372036854775807<"));
+        assert!(shown(b"\0\0\0\0\x07\x02\xff").contains("schema 7"));
+        assert_eq!(
+            shown(&70_000_000_i64.to_be_bytes()),
+            r#"<span class="muted">00 00 00 00 04 2c 1d 80 </span>"#
+        );
+        // The cut falls inside a character.
+        assert!(shown(format!("a{}", "ü".repeat(200)).as_bytes()).ends_with('ü'));
+    }
+
+    proptest! {
+        #[test]
+        fn a_preview_is_short_whatever_the_record(bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
+            prop_assert!(shown(&bytes).len() < 50 * PREVIEW_BYTES);
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The settings of a topic, and the form that changes one.
+
+use chronik_base::security::acl::AclOperation;
+use chronik_base::security::authorizer::Resource;
+use chronik_client::admin::{ConfigResource, ConfigSource, alter_configs, describe_configs};
+use chronik_client::units::{readable_setting, setting_value};
+use maud::html;
+use serde::Serialize;
+
+use super::topic;
+use super::topics::TopicRow;
+use crate::components::form::{self, Emphasis, Field, Form};
+use crate::components::table::{self, Column, table};
+use crate::components::{Level, nothing, state, text, topic_url};
+use crate::failure::Failure;
+use crate::listing::Words;
+use crate::view::{Action, Context, Outcome, Page, View};
+
+#[derive(Serialize)]
+struct SettingRow {
+    name: String,
+    value: Option<String>,
+    /// `topic`, `broker` or `default`.
+    source: &'static str,
+}
+
+impl SettingRow {
+    fn is_changed(&self) -> bool {
+        self.source == "topic"
+    }
+}
+
+/// Those that are set for the topic come first.
+async fn settings(cx: &Context<'_>, topic: &str) -> Result<Vec<SettingRow>, Failure> {
+    let settings =
+        describe_configs(&cx.viewer.client, &ConfigResource::Topic(topic.to_owned())).await?;
+    let rows = settings.into_iter().map(|it| SettingRow {
+        name: it.name,
+        value: it.value,
+        source: match it.source {
+            ConfigSource::Topic => "topic",
+            ConfigSource::Default => "default",
+            _ => "broker",
+        },
+    });
+    let mut rows: Vec<_> = rows.collect();
+    rows.sort_by_key(|it| !it.is_changed());
+    Ok(rows)
+}
+
+/// The value that brokers take for one with a unit, such as `7d`.
+pub(super) fn plain_value(field: &str, name: &str, value: &str) -> Result<String, Failure> {
+    setting_value(name, value)
+        .map_err(|why| Failure::invalid(field, &format!("is not valid for {name}: {why}")))
+}
+
+#[derive(Serialize)]
+pub(crate) struct Settings {
+    #[serde(skip)]
+    topic: TopicRow,
+    settings: Vec<SettingRow>,
+}
+
+impl View for Settings {
+    async fn load(cx: &Context<'_>) -> Result<Self, Failure> {
+        let name = cx.params().name("topic")?;
+        let mut settings = settings(cx, name).await?;
+        let words = Words::new(cx.params());
+        settings.retain(|it| words.are_in(&[&it.name]));
+        let topic = TopicRow::new(&cx.viewer.client.topic(name).await?, None);
+        Ok(Self { topic, settings })
+    }
+
+    fn render(&self, cx: &Context<'_>) -> Page {
+        let topic = &self.topic.name;
+        let needs = [(AclOperation::AlterConfigs, Resource::Topic(topic))];
+        let columns = [
+            Column::text("Setting"),
+            Column::text("Value"),
+            Column::text("Source"),
+            Column::actions(),
+        ];
+        let rows = html! {
+            @for it in &self.settings {
+                @let value = it.value.as_deref().unwrap_or_default();
+                tr data-key=(it.name) {
+                    td.mono { @if it.is_changed() { strong { (it.name) } } @else { (it.name) } }
+                    td.fill {
+                        (text::name(value))
+                        @if let Some(readable) = readable_setting(&it.name, value) { span.tag { (readable) } }
+                    }
+                    td {
+                        @match it.source {
+                            "topic" => (state(Level::Info, "Set for this topic")),
+                            "broker" => span.muted { "Set for the brokers" },
+                            _ => span.muted { "Default" },
+                        }
+                    }
+                    td { div.actions { (form::button(cx, "Edit", Emphasis::Plain, &topic_url("/topic/configure", topic).with("name", &it.name), &needs)) } }
+                }
+            }
+        };
+        let body = html! {
+            (topic::header(cx, &self.topic))
+            section.panel {
+                (table::filter(cx, "Filter settings", html! {}))
+                @if self.settings.is_empty() { (nothing("No setting matches.")) } @else { (table(cx, "Settings", &columns, rows)) }
+            }
+        };
+        Page::live(format!("Settings of {topic}"), body)
+    }
+}
+
+#[derive(Serialize)]
+pub(crate) struct Configure {
+    topic: String,
+    setting: SettingRow,
+}
+
+impl View for Configure {
+    async fn load(cx: &Context<'_>) -> Result<Self, Failure> {
+        let (topic, name) = (cx.params().name("topic")?, cx.params().name("name")?);
+        let setting = settings(cx, topic)
+            .await?
+            .into_iter()
+            .find(|it| it.name == name);
+        let setting =
+            setting.ok_or_else(|| Failure::not_found(format!("Topics have no setting {name}.")))?;
+        Ok(Self {
+            topic: topic.to_owned(),
+            setting,
+        })
+    }
+
+    fn render(&self, cx: &Context<'_>) -> Page {
+        let setting = &self.setting;
+        let value = setting.value.as_deref().unwrap_or_default();
+        let fields = html! {
+            (form::operator_warning(cx, "ChronikTopic"))
+            p { "The change applies to " (text::name(&self.topic)) " at once." }
+            (Field::new(cx, "value", &setting.name).initial(value).hint("Durations and sizes may have a unit, such as 7d or 10GiB.").input())
+            @if setting.is_changed() { (form::checkbox(cx, "reset", "Use the default instead")) }
+        };
+        Form::new(
+            cx,
+            "Change setting",
+            &["topic", "name"],
+            topic_url("/topic/settings", &self.topic),
+        )
+        .page(cx, fields)
+    }
+}
+
+impl Action for Configure {
+    const DONE: &'static str = "The setting was changed.";
+
+    async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
+        let params = cx.params();
+        let (topic, name) = (params.name("topic")?, params.name("name")?);
+        let value = match params.raw("value") {
+            _ if params.flag("reset") => None,
+            Some(value) => Some(plain_value("value", name, value)?),
+            None => return Err(Failure::invalid("value", "is missing")),
+        };
+        let resource = ConfigResource::Topic(topic.to_owned());
+        alter_configs(
+            &cx.viewer.client,
+            &resource,
+            &[(name.to_owned(), value)],
+            false,
+        )
+        .await?;
+        Ok(topic_url("/topic/settings", topic).into())
+    }
+}

@@ -1,0 +1,242 @@
+//! Reads and searches the records of a topic in bounded steps. Each step returns a [`Cursor`], with
+//! which the page asks for the next one. So a search ends when its page is closed, and the node
+//! keeps nothing between steps.
+
+mod filter;
+mod scan;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::ops::Range;
+use std::str::FromStr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::record::batch::BatchHeader;
+pub(crate) use filter::Filter;
+use futures::future::join_all;
+use scan::{Budget, Scan};
+use serde::Serialize;
+pub(crate) use source::TopicSource;
+use tokio::time::{Instant, timeout_at};
+
+use crate::failure::Failure;
+
+/// With the time to render it, a step ends within two seconds.
+const STEP_TIME: Duration = Duration::from_millis(1500);
+/// The bytes that a step may fetch and decompress.
+const STEP_BYTES: usize = 64 << 20;
+const CONCURRENT_FETCHES: usize = 8;
+/// The size of a fetch, in bytes. It is smaller if there are many partitions, so that a step reaches
+/// all of them.
+const FETCH_BYTES: Range<usize> = 16 << 10..1 << 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Forward,
+    Backward,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Record {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    /// The first of `header_count`.
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
+    pub header_count: usize,
+    pub batch: BatchHeader,
+}
+
+/// Offsets that could not be searched.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Skipped {
+    pub partition: i32,
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub why: String,
+}
+
+/// An offset in each partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Cursor(pub BTreeMap<i32, i64>);
+
+impl Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (partition, offset) in &self.0 {
+            write!(f, "{partition}-{offset}_")?;
+        }
+        f.write_str("1")
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = ();
+
+    /// The last part is the version of the format. It also keeps an empty cursor from being empty
+    /// text.
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let entry = |entry: &str| {
+            let (partition, offset) = entry.split_once('-')?;
+            Some((partition.parse().ok()?, offset.parse().ok()?))
+        };
+        let entries = text.strip_suffix('1').ok_or(())?.split_terminator('_');
+        entries
+            .map(entry)
+            .collect::<Option<_>>()
+            .map(Self)
+            .ok_or(())
+    }
+}
+
+/// Where the batches of a topic come from.
+pub(crate) trait Source {
+    /// The batches from the one with this offset on. The first is whole, whatever its size.
+    async fn fetch(&self, partition: i32, offset: i64, max_bytes: usize) -> Result<Bytes, Failure>;
+}
+
+#[derive(Debug)]
+pub(crate) struct Search {
+    pub direction: Direction,
+    /// The offsets to examine, by partition.
+    pub ranges: BTreeMap<i32, Range<i64>>,
+    pub filter: Filter,
+    /// The most records that a step returns.
+    pub limit: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Step {
+    /// Each partition's in the order of their offsets, and merged by their timestamps.
+    pub records: Vec<Record>,
+    pub skipped: Vec<Skipped>,
+    /// Where the partitions continue that have offsets left.
+    pub cursor: Cursor,
+    /// The number of those offsets.
+    pub remaining: i64,
+}
+
+impl Search {
+    /// Leaves out what the steps before this cursor have examined.
+    pub(crate) fn resume(&mut self, cursor: &Cursor) {
+        self.ranges.retain(|partition, range| {
+            let Some(position) = cursor.0.get(partition) else {
+                return false;
+            };
+            match self.direction {
+                Direction::Forward => range.start = range.start.max(*position),
+                Direction::Backward => range.end = range.end.min(*position),
+            }
+            !range.is_empty()
+        });
+    }
+
+    /// The number of offsets to examine.
+    pub(crate) fn size(&self) -> i64 {
+        let sizes = self.ranges.values().map(|it| (it.end - it.start).max(0));
+        sizes.fold(0, i64::saturating_add)
+    }
+
+    pub(crate) async fn step(&self, source: &impl Source) -> Result<Step, Failure> {
+        self.step_within(source, Budget::of_step()).await
+    }
+
+    async fn step_within(&self, source: &impl Source, mut budget: Budget) -> Result<Step, Failure> {
+        let scan = |(partition, range): (&i32, &Range<i64>)| {
+            Scan::new(*partition, self.direction, range.clone(), self.limit)
+        };
+        let mut scans: Vec<Scan> = self.ranges.iter().map(scan).collect();
+        let mut records = Vec::new();
+        while records.len() < self.limit {
+            // A partition without a known next match may have the record that comes first.
+            if scans.iter().any(Scan::needs_fetch) && !budget.is_spent() {
+                self.fetch_round(source, &mut scans, &mut budget).await?;
+            } else if let Some(record) = self.take_next(&mut scans) {
+                records.push(record);
+            } else {
+                break;
+            }
+        }
+        let mut step = Step {
+            records,
+            skipped: Vec::new(),
+            cursor: Cursor::default(),
+            remaining: 0,
+        };
+        for mut scan in scans {
+            let left = scan.remaining();
+            // A later step meets again what lies beyond the cursor.
+            scan.skipped
+                .retain(|it| !left.contains(&it.first_offset) || !left.contains(&it.last_offset));
+            step.skipped.append(&mut scan.skipped);
+            if !left.is_empty() {
+                let position = match self.direction {
+                    Direction::Forward => left.start,
+                    Direction::Backward => left.end,
+                };
+                step.cursor.0.insert(scan.partition, position);
+                step.remaining = step.remaining.saturating_add(left.end - left.start);
+            }
+        }
+        Ok(step)
+    }
+
+    /// Fetches once for each partition that needs it.
+    async fn fetch_round(
+        &self,
+        source: &impl Source,
+        scans: &mut [Scan],
+        budget: &mut Budget,
+    ) -> Result<(), Failure> {
+        let max_bytes =
+            (STEP_BYTES / 4 / scans.len().max(1)).clamp(FETCH_BYTES.start, FETCH_BYTES.end);
+        let mut waiting: Vec<&mut Scan> = scans.iter_mut().filter(|it| it.needs_fetch()).collect();
+        for group in waiting.chunks_mut(CONCURRENT_FETCHES) {
+            if budget.is_spent() {
+                break;
+            }
+            let mut fetches = Vec::new();
+            for scan in &*group {
+                let fetch = source.fetch(scan.partition, scan.fetch_offset(), max_bytes);
+                fetches.push(timeout_at(budget.deadline, fetch));
+            }
+            for (scan, response) in group.iter_mut().zip(join_all(fetches).await) {
+                match response {
+                    Ok(Ok(data)) => scan.examine(data, &self.filter, budget),
+                    Ok(Err(why)) if why.is_forbidden() => return Err(why),
+                    Ok(Err(why)) => scan.abandon(why.message),
+                    // The next step asks again.
+                    Err(_elapsed) => {}
+                }
+                // Other pages share this thread.
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_next(&self, scans: &mut [Scan]) -> Option<Record> {
+        let with_match = scans.iter_mut().filter(|scan| !scan.matches.is_empty());
+        let time = |scan: &&mut Scan| scan.matches.front().map(|it| it.timestamp_ms);
+        let first = match self.direction {
+            Direction::Forward => with_match.min_by_key(time),
+            Direction::Backward => with_match.max_by_key(time),
+        };
+        first?.matches.pop_front()
+    }
+}
+
+/// Examines a response in both directions, for the fuzz target.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn examine(response: Bytes, filter: &Filter) {
+    for direction in [Direction::Forward, Direction::Backward] {
+        let mut scan = Scan::new(0, direction, 0..40, 10);
+        scan.examine(response.clone(), filter, &mut Budget::of_step());
+        assert!(scan.remaining().start >= 0 && scan.remaining().end <= 40);
+    }
+}

@@ -1,0 +1,180 @@
+//! Searches in logs that are kept in memory.
+
+use std::cell::Cell;
+
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::record::batch::set_offset_and_epoch;
+use chronik_base::record::{BatchBuilder, Compression};
+use proptest::prelude::*;
+
+use super::*;
+
+/// The batches of each partition, with their offsets.
+#[derive(Debug, Default)]
+struct Logs {
+    partitions: BTreeMap<i32, Vec<(Range<i64>, Bytes)>>,
+    /// The size at which a response is cut, even inside a batch.
+    response_bytes: usize,
+    fetches: Cell<usize>,
+}
+
+impl Logs {
+    /// Appends a batch after a gap, such as compaction leaves. A record's timestamp is its offset.
+    fn append(
+        &mut self,
+        partition: i32,
+        gap: i64,
+        codec: Compression,
+        values: &[impl AsRef<[u8]>],
+    ) -> i64 {
+        let log = self.partitions.entry(partition).or_default();
+        let base = log.last().map_or(0, |(offsets, _)| offsets.end) + gap;
+        let mut batch = BatchBuilder::new(codec);
+        for (offset, value) in (base..).zip(values) {
+            batch.push(offset, None, Some(value.as_ref()), std::iter::empty());
+        }
+        let mut batch = batch.build().to_vec();
+        set_offset_and_epoch(&mut batch, Offset::new(base), LeaderEpoch::new(0));
+        log.push((base..base + values.len() as i64, batch.into()));
+        base
+    }
+
+    fn search(&self, direction: Direction, text: &str, limit: usize) -> Search {
+        let ranges =
+            (self.partitions.iter()).map(|(index, log)| (*index, 0..log.last().unwrap().0.end));
+        Search {
+            direction,
+            ranges: ranges.collect(),
+            filter: Filter::Text(text.to_owned()),
+            limit,
+        }
+    }
+}
+
+impl Source for Logs {
+    async fn fetch(&self, partition: i32, offset: i64, _: usize) -> Result<Bytes, Failure> {
+        self.fetches.set(self.fetches.get() + 1);
+        let log = self.partitions.get(&partition);
+        let log = log.ok_or_else(|| Failure::unavailable("no leader"))?;
+        let batches = log.iter().filter(|(offsets, _)| offsets.end > offset);
+        let first = batches.clone().next().map_or(0, |(_, batch)| batch.len());
+        let bytes = batches.flat_map(|(_, batch)| batch.iter().copied());
+        Ok(bytes.take(self.response_bytes.max(first)).collect())
+    }
+}
+
+fn step(search: &Search, logs: &Logs, bytes: usize) -> Step {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build();
+    let deadline = Instant::now() + Duration::from_secs(3600);
+    let step = search.step_within(logs, Budget { deadline, bytes });
+    runtime.unwrap().block_on(step).unwrap()
+}
+
+/// Follows the cursors to the end. Returns the offset and partition of each record.
+fn all_steps(mut search: Search, logs: &Logs, bytes: usize) -> Vec<(i64, i32)> {
+    let mut found = Vec::new();
+    for _ in 0..10_000 {
+        let step = step(&search, logs, bytes);
+        assert!(step.records.len() <= search.limit && step.skipped.is_empty());
+        found.extend(step.records.iter().map(|it| (it.offset, it.partition)));
+        if step.remaining == 0 {
+            return found;
+        }
+        search.resume(&step.cursor.to_string().parse().unwrap());
+    }
+    panic!("the search does not end");
+}
+
+proptest! {
+    #[test]
+    fn the_steps_return_each_match_once_and_in_order(
+        batches in prop::collection::vec(
+            (0..3, prop_oneof![Just(0), 0..200_i64], any::<bool>(), prop::collection::vec("[ab]{2}", 1..12)),
+            1..25,
+        ),
+        is_forward: bool,
+        limit in 1..30_usize,
+        response_bytes in 0..600_usize,
+        budget in prop_oneof![Just(STEP_BYTES), 6000..9000_usize],
+    ) {
+        let mut logs = Logs { response_bytes, ..Logs::default() };
+        let mut expected = Vec::new();
+        for (partition, gap, is_compressed, values) in &batches {
+            let codec = if *is_compressed { Compression::Snappy } else { Compression::None };
+            let base = logs.append(*partition, *gap, codec, values);
+            let matches = (base..).zip(values).filter(|(_, value)| *value == "ab");
+            expected.extend(matches.map(|(offset, _)| (offset, *partition)));
+        }
+        expected.sort_unstable();
+        let direction = if is_forward { Direction::Forward } else { Direction::Backward };
+        let mut found = all_steps(logs.search(direction, "ab", limit), &logs, budget);
+        if !is_forward {
+            found.reverse();
+        }
+        if budget != STEP_BYTES {
+            // A step that is cut short returns what it has, so only each partition is in order.
+            found.sort_by_key(|(_, partition)| *partition);
+            expected.sort_by_key(|(_, partition)| *partition);
+        }
+        prop_assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn any_response_ends_the_step(data: Vec<u8>, is_forward: bool) {
+        let mut logs = Logs::default();
+        logs.partitions.insert(0, vec![(0..1000, data.into())]);
+        let direction = if is_forward { Direction::Forward } else { Direction::Backward };
+        prop_assert_eq!(step(&logs.search(direction, "a", 10), &logs, STEP_BYTES).remaining, 0);
+    }
+}
+
+#[test]
+fn a_batch_that_is_too_large_is_skipped_with_a_notice() {
+    let mut logs = Logs::default();
+    logs.append(0, 0, Compression::None, &["a"]);
+    logs.append(0, 0, Compression::Zstd, &[vec![b'a'; 17 << 20]]);
+    logs.append(0, 0, Compression::None, &["a"]);
+    let step = step(&logs.search(Direction::Forward, "a", 10), &logs, STEP_BYTES);
+    assert_eq!(
+        step.records.iter().map(|it| it.offset).collect::<Vec<_>>(),
+        [0, 2]
+    );
+    assert_eq!(step.skipped[0].first_offset, 1);
+    assert!(step.skipped[0].why.contains("larger than the limit"));
+}
+
+#[test]
+fn a_step_ends_when_its_bytes_are_spent() {
+    let mut logs = Logs::default();
+    for _ in 0..100 {
+        logs.append(0, 0, Compression::None, &[[b'x'; 1000]]);
+    }
+    let step = step(&logs.search(Direction::Forward, "a", 10), &logs, 10_000);
+    assert_eq!((logs.fetches.get(), step.remaining), (10, 90));
+}
+
+#[test]
+fn a_partition_that_fails_is_named_and_the_others_are_shown() {
+    let mut logs = Logs::default();
+    logs.append(0, 0, Compression::None, &["a"]);
+    let mut search = logs.search(Direction::Backward, "a", 10);
+    search.ranges.insert(1, 0..5);
+    let step = step(&search, &logs, STEP_BYTES);
+    assert_eq!((step.records.len(), step.skipped[0].partition), (1, 1));
+}
+
+#[test]
+fn a_batch_with_very_many_records_is_searched_to_its_end() {
+    let mut logs = Logs::default();
+    let mut values = vec!["x"; 25_000];
+    (values[0], values[24_999]) = ("a", "a");
+    logs.append(0, 0, Compression::None, &values);
+    for direction in [Direction::Forward, Direction::Backward] {
+        assert_eq!(
+            all_steps(logs.search(direction, "a", 10), &logs, STEP_BYTES).len(),
+            2
+        );
+    }
+}
