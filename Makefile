@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test test-long sim lint check-macos bench wire-diff fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
+.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench wire-diff fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -28,6 +28,14 @@ test: ## every test that needs no Kubernetes: unit, property, real processes, re
 
 test-long: ## the same, with more seeds, cases and rounds
 	JOBS=$(JOBS) CHRONIK_LONG=1 tests/run
+
+console-test: ## only the tests of the web console in a browser; needs chromium, npm and Python
+	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
+	tests/console/run
+
+screenshots: ## pictures of every page of the web console, into target/screenshots; needs chromium and Python
+	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
+	tests/console/run screenshots target/screenshots
 
 # Its own profile: the runtime's draws can be seeded only by what Tokio calls unstable.
 sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long

@@ -1,0 +1,161 @@
+"""Runs three nodes with the console, passwords and ACLs."""
+
+import base64
+import itertools
+import json
+import os
+import socket
+import subprocess
+import time
+import urllib.error
+import urllib.parse
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+# Only a failing test waits this long.
+DEADLINE_SECONDS = 60
+NODES = range(3)
+PORTS = ["kafka", "open", "wal_receiver", "grpc", "http", "console"]
+PASSWORD = "a password for tests"
+
+T = TypeVar("T")
+
+
+def wait_until(what: str, condition: Callable[[], T]) -> T:
+    """Returns the first true result of `condition`."""
+    deadline = time.monotonic() + DEADLINE_SECONDS
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"waited {DEADLINE_SECONDS} s until {what}"
+        time.sleep(0.1)
+    return result
+
+
+def reserve_port(index: int) -> socket.socket:
+    """Returns a bound socket. It keeps the system from giving its port away, but a node can listen on it."""
+    first = os.environ.get("FIRST_PORT")
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", int(first) + index if first else 0))
+    return reservation
+
+
+class Cluster:
+    """The console logs in as the listener KAFKA does. On the listener OPEN, everybody is a super user."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.reservations = {key: reserve_port(index) for index, key in enumerate(itertools.product(NODES, PORTS))}
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def __enter__(self) -> "Cluster":
+        try:
+            for node in NODES:
+                self.start(node)
+            wait_until("the nodes are ready", lambda: all(self.is_ready(node) for node in NODES))
+            self.command("user", "create", "admin", stdin=PASSWORD)
+            wait_until("admin can log in", self.accepts_admin)
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for node in list(self.processes):
+            self.kill(node)
+        for reservation in self.reservations.values():
+            reservation.close()
+
+    def address(self, name: str, node: int = 0) -> str:
+        return "{}:{}".format(*self.reservations[node, name].getsockname())
+
+    def url(self, path: str = "", **params: object) -> str:
+        query = f"?{urllib.parse.urlencode(params)}" if params else ""
+        return f"http://{self.address('console')}{path}{query}"
+
+    def start(self, node: int) -> None:
+        settings = {f"{name}_addr": self.address(name, node) for name in PORTS[2:]} | {
+            "node_id": node,
+            "cluster_id": "console-tests",
+            "initial_voters": ",".join(f"{it}@{self.address('grpc', it)}" for it in NODES),
+            "data_dir": self.folder / f"data-{node}",
+            "listeners": f"KAFKA://{self.address('kafka', node)},OPEN://{self.address('open', node)}",
+            "listener.security.protocol.map": "KAFKA:SASL_PLAINTEXT,OPEN:PLAINTEXT",
+            "console_listener": "KAFKA",
+            "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": "User:admin;User:ANONYMOUS",
+            "default.replication.factor": 3,
+            "min.insync.replicas": 2,
+            "group.initial.rebalance.delay.ms": 0,
+            "offsets.topic.num.partitions": 3,
+            "transaction.state.log.num.partitions": 3,
+            "share.coordinator.state.topic.num.partitions": 3,
+            "auto.leader.rebalance.enable": "false",
+            # So that a transaction can hang.
+            "transaction.partition.verification.enable": "false",
+        }
+        flags = [f"--set={name}={value}" for name, value in settings.items()]
+        with (self.folder / f"log-{node}").open("ab") as log:
+            command = [os.environ["CHRONIK_BIN"], "start", *flags]
+            self.processes[node] = subprocess.Popen(command, env={}, stdout=log, stderr=log)
+
+    def kill(self, node: int) -> None:
+        process = self.processes.pop(node)
+        process.kill()
+        process.wait()
+
+    def is_ready(self, node: int) -> bool:
+        assert self.processes[node].poll() is None, (self.folder / f"log-{node}").read_text()
+        try:
+            fetch(urllib.request.Request(f"http://{self.address('http', node)}/readyz"))
+        except OSError:
+            return False
+        return True
+
+    def accepts_admin(self) -> bool:
+        try:
+            return bool(self.get("/users"))
+        except OSError:
+            return False
+
+    def command(self, *arguments: str, stdin: str = "") -> str:
+        """Runs a command of `chronik`, and returns its output."""
+        command = [os.environ["CHRONIK_BIN"], *arguments, "--bootstrap", self.address("open")]
+        ran = subprocess.run(command, env={}, input=stdin, text=True, capture_output=True, timeout=DEADLINE_SECONDS)
+        assert ran.returncode == 0, ran.stderr
+        return ran.stdout
+
+    def get(self, path: str, /, **params: object) -> Any:
+        return self.call(urllib.request.Request(self.url(f"/api/v1{path}", **params)))
+
+    def post(self, path: str, /, **params: object) -> Any:
+        body, headers = json.dumps(params).encode(), {"Content-Type": "application/json"}
+        return self.call(urllib.request.Request(self.url(f"/api/v1{path}"), body, headers))
+
+    def call(self, request: urllib.request.Request) -> Any:
+        request.add_header("Authorization", "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode())
+        return json.loads(fetch(request))
+
+    def client_settings(self, user: str = "admin", client_id: str = "test") -> dict[str, Any]:
+        """For librdkafka."""
+        return {
+            "bootstrap.servers": self.address("kafka"),
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "SCRAM-SHA-256",
+            "sasl.username": user,
+            "sasl.password": PASSWORD,
+            "client.id": client_id,
+            "log_level": 0,
+        }
+
+
+def fetch(request: urllib.request.Request) -> bytes:
+    without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with without_proxy.open(request, timeout=DEADLINE_SECONDS) as response:
+            return bytes(response.read())
+    except urllib.error.HTTPError as error:
+        error.add_note(error.read().decode(errors="replace"))
+        raise
