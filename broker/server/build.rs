@@ -1,7 +1,7 @@
-//! Compiles the protobuf definition of the admin service without an installed `protoc`.
+//! Compiles the protobuf definitions of the admin service and of the console without an installed `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let names = ["admin.proto"];
+    let names = ["admin.proto", "console.proto"];
     for name in names {
         println!("cargo:rerun-if-changed=../proto/{name}");
     }

@@ -16,6 +16,7 @@ mod broker_without_effect;
 pub mod check;
 mod cluster;
 mod connection_overrides;
+mod console;
 mod definition;
 pub mod describe;
 mod environment;
@@ -43,6 +44,7 @@ pub use broker::{
 };
 pub use cluster::{ClusterConfig, InitialVoter, LinkSecurity};
 pub use connection_overrides::parse_connection_overrides;
+pub use console::{ConsoleConfig, ConsoleUrl};
 pub use definition::{ConfigDefinition, InvalidValue, UpdateMode, Validator};
 pub use environment::environment;
 pub use error::ConfigError;

@@ -13,6 +13,7 @@ use chronik_core::metadata::Endpoint;
 use chronik_core::wal::Durability;
 
 use super::cluster::ClusterConfig;
+use super::console::ConsoleConfig;
 use super::listeners::{ListenerConfig, SecurityProtocol};
 use super::{ConfigLayers, PoolSettings, PoolSizes, Resources};
 
@@ -90,6 +91,8 @@ pub struct NodeConfig {
     pub http_addr: HostPort,
     /// The directory with the certificate of the HTTP port. `None` if it is plaintext.
     pub http_tls_dir: Option<PathBuf>,
+    /// `None` if the web console is off.
+    pub console: Option<ConsoleConfig>,
     /// The data directories, at least one.
     pub data_dirs: Vec<PathBuf>,
     pub node_id: NodeId,
@@ -199,6 +202,34 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "",
         documentation: "Directory with `tls.crt` and `tls.key`, which makes the HTTP server use TLS. Changed files are \
                         reloaded.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "console_addr",
+        default: "",
+        documentation: "Address of the [web console](../operate/console.md), `HOST:PORT`. Without it the console is off, and \
+                        the node neither collects nor gives other nodes anything for it.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "console_listener",
+        default: "",
+        documentation: "Name of the listener whose authentication and TLS settings the console has. Required with \
+                        `console_addr` if there are several listeners.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "console_url",
+        default: "",
+        documentation: "URL at which browsers reach the console, `https://HOST[:PORT]`. Without it the console answers \
+                        only under `localhost` and IP addresses.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "console_read_only",
+        default: "",
+        documentation: "Whether the console refuses all changes. By default it refuses those of anonymous users, unless \
+                        `console_addr` is a loopback address and `console_url` is not set.",
         synonyms: &[],
     },
     NodeSetting {

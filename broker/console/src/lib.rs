@@ -2,7 +2,9 @@
 //! through queries that the nodes authorize. In reading order:
 //!
 //! 1. [`backend`] is what the node provides: clients, logins, sessions, and answers to queries.
-//! 2. [`Viewer`] is what a page gets: the person, a client, and the [`facts`] that Kafka's APIs lack.
+//! 2. [`Gate`] guards each request, and finds out who has sent it.
+//! 3. [`Viewer`] is what a page gets: the person, a client, and the [`facts`] that Kafka's APIs lack.
+//! 4. [`site`] has the routes, which lead to the `pages`.
 
 // A panic ends the node.
 #![cfg_attr(
@@ -18,6 +20,7 @@ mod failure;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod gate;
 mod json;
 mod listing;
 mod pages;
@@ -27,4 +30,5 @@ pub mod site;
 mod view;
 mod viewer;
 
+pub use gate::{Browser, Gate, GateOptions, REQUEST_TIMEOUT};
 pub use viewer::{NODE_TIMEOUT, Viewer, ask_each};

@@ -18,6 +18,7 @@ use crate::authorization::AuditLog;
 use crate::common::fenced_brokers::FencedBrokers;
 use crate::common::fetch_session::FetchSessionCache;
 use crate::common::offload::OffloadPools;
+use crate::diagnostics::Diagnostics;
 use crate::share_partition::SharePartitions;
 use crate::throttling::Throttler;
 
@@ -50,6 +51,8 @@ pub struct Broker {
     pub settings: Arc<Settings>,
     /// What the authorizer has denied.
     pub audit: AuditLog,
+    /// `None` unless the web console is on.
+    pub diagnostics: Option<Arc<Diagnostics>>,
     /// Fetch sessions (KIP-227).
     pub fetch_sessions: Arc<FetchSessionCache>,
     /// Threads for work that would block a network thread.

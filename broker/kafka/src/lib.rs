@@ -9,7 +9,8 @@
 //! 5. [`authorization`] checks the permissions of a request, and [`throttling`] applies quotas.
 //! 6. [`share_partition`] keeps track of the records that are delivered to share groups.
 //!
-//! [`metrics`] counts requests and connections. No other module imports a handler from [`api`].
+//! [`metrics`] counts requests and connections, and [`diagnostics`] follows clients for the web
+//! console. No other module imports a handler from [`api`].
 
 pub mod api;
 pub mod api_spec;
@@ -17,6 +18,7 @@ mod authentication;
 pub mod authorization;
 mod broker;
 pub mod common;
+pub mod diagnostics;
 pub mod metrics;
 pub mod network;
 mod request_context;
@@ -31,6 +33,7 @@ pub mod testing;
 mod tests;
 pub mod throttling;
 
+pub use self::authentication::{WebAuthenticator, WebLogin, WebLoginError};
 pub use self::broker::Broker;
 pub use self::network::serve;
 pub use self::request_context::RequestContext;

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::api_spec::ApiSpec;
+use crate::diagnostics::Diagnostics;
 use crate::session::Session;
 
 /// A request whose header has been decoded.
@@ -91,6 +92,11 @@ pub trait ApiRequestHandler: Send + Sync + 'static {
     /// long to hold the connection before closing it.
     fn admit_connection(&self, _ip: IpAddr) -> Result<(), Duration> {
         Ok(())
+    }
+
+    /// Where clients and refusals are recorded, if anywhere.
+    fn diagnostics(&self) -> Option<&Arc<Diagnostics>> {
+        None
     }
 
     /// Called when the connection from this address ends, before another can have the address.

@@ -9,6 +9,7 @@ use chronik_core::metadata::ListenerId;
 
 use crate::authentication::Reauthentication;
 use crate::authorization::DecisionCache;
+use crate::diagnostics::{ClientTracker, Diagnostics};
 use crate::throttling::ConnectionThrottle;
 
 /// The client of a connection. It exists from the end of the authentication on, and all requests
@@ -26,6 +27,8 @@ pub struct Session {
     pub(super) reauthentication: Option<Reauthentication>,
     pub(super) decisions: DecisionCache,
     pub(super) throttle: ConnectionThrottle,
+    /// `None` unless the web console is on.
+    pub(super) tracker: Option<ClientTracker>,
 }
 
 impl Session {
@@ -38,7 +41,19 @@ impl Session {
             reauthentication: None,
             decisions: DecisionCache::default(),
             throttle: ConnectionThrottle::default(),
+            tracker: None,
         }
+    }
+
+    pub(crate) fn listener_name(&self) -> &str {
+        self.listener.name.as_deref().unwrap_or("PLAINTEXT")
+    }
+
+    /// Lists the client among those of the node, unless it is listed already.
+    pub(crate) fn track(&mut self, diagnostics: &Arc<Diagnostics>) -> &ClientTracker {
+        let tracker = self.tracker.take();
+        let tracker = tracker.unwrap_or_else(|| ClientTracker::new(diagnostics, self));
+        self.tracker.insert(tracker)
     }
 
     /// A client of a node that has one plaintext listener.

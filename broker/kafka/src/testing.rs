@@ -82,6 +82,7 @@ impl TestBroker {
             settings,
             withdrawn: tokio::sync::watch::channel(false).1,
             audit: AuditLog::default(),
+            diagnostics: None,
             fetch_sessions: Arc::new(FetchSessionCache::new(10)),
             offload: OffloadPools::new(&sizes),
             response_memory: ResponseMemory::new(sizes.response_bytes),

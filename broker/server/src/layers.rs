@@ -13,16 +13,23 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "http node kafka client config datadir logging raft wal metadata security io",
+        "http node console kafka client config datadir logging raft wal metadata security io",
     ),
     (
         "http",
-        "node kafka coordinator client logging stream raft log wal metadata security io ids",
+        "node latest_offsets kafka coordinator client logging stream raft log wal metadata security io ids",
     ),
     (
         "node",
-        "kafka coordinator admin config datadir stream raft log wal metadata protocol io ids",
+        "console_backend kafka coordinator admin config datadir stream raft log wal metadata protocol io ids",
     ),
+    (
+        "console_backend",
+        "latest_offsets console kafka coordinator client stream raft log metadata security record io ids",
+    ),
+    ("latest_offsets", "kafka client metadata io ids"),
+    // It can't bypass authorization, because it reaches the cluster only as a client.
+    ("console", "client security protocol record io ids"),
     (
         "kafka",
         "coordinator config stream log wal metadata security protocol record io ids",
@@ -56,7 +63,14 @@ const CRATES_OF_MODULES: [(&str, &str); 3] = [
 ];
 
 /// The crates that are one row of [`LAYERS`] each. `kafka` is `chronik_kafka`, in `broker/kafka`.
-const MODULE_CRATES: [&str; 5] = ["client", "config", "coordinator", "kafka", "protocol"];
+const MODULE_CRATES: [&str; 6] = [
+    "client",
+    "config",
+    "console",
+    "coordinator",
+    "kafka",
+    "protocol",
+];
 
 /// The modules of the metadata plane. They must not use modules that handle messages.
 const METADATA_PLANE: [&str; 5] = ["raft", "metadata", "security", "io", "ids"];

@@ -5,6 +5,8 @@
 //! - [`http`]: health checks and metrics
 //! - [`node`]: starts and stops both planes and the coordinators
 //! - [`admin`]: the gRPC service for the operator and for `chronik cluster`
+//! - `console_backend`: what the web console gets from a node
+//! - `latest_offsets`: the ends of partitions, for the lag of groups
 //! - [`datadir`]: the data directory's identity, lock and format version
 //! - `sim`: whole clusters on simulated disks and networks, in tests only
 //!
@@ -12,8 +14,10 @@
 
 pub mod admin;
 pub mod cli;
+mod console_backend;
 pub mod datadir;
 pub mod http;
+mod latest_offsets;
 #[cfg(test)]
 mod layers;
 pub mod node;

@@ -36,6 +36,7 @@
 //! - `node`: [`RaftNode`], which the rest of the broker holds.
 //! - `peers_service`: the gRPC service that passes peers' requests to it.
 //! - [`bootstrap`]: how a node becomes part of a cluster.
+//! - `observer`: each applied entry, for the timeline of the web console.
 //! - `probe_dialler`: whether another node's process is alive, for the controller.
 
 pub mod bootstrap;
@@ -47,6 +48,7 @@ mod error;
 mod member_list;
 pub mod message_check;
 mod node;
+mod observer;
 pub mod peers;
 mod peers_service;
 mod probe_dialler;
@@ -62,6 +64,7 @@ pub use bootstrap::{BootstrapAction, BootstrapError, BootstrapPeers};
 pub use driver::{FatalHandler, RaftRunMode};
 pub use error::RaftError;
 pub use node::{RaftNode, RaftOptions};
+pub use observer::{AppliedEntry, ApplyObserver};
 pub use peers::LocalNode;
 pub use peers_service::PeersService;
 pub use probe_dialler::ProbeDialler;

@@ -28,8 +28,8 @@ use super::error::ConfigError;
 use super::machine::{BlankMachine, Machine};
 use super::origin::ConfigOrigin;
 use super::{
-    ClusterConfig, ConfigLayers, LinkSecurity, NODE_SETTINGS, NamedAddress, NodeConfig, Resources,
-    broker_definition,
+    ClusterConfig, ConfigLayers, ConsoleConfig, LinkSecurity, ListenerConfig, NODE_SETTINGS,
+    NamedAddress, NodeConfig, Resources, broker_definition, console,
 };
 
 /// The effective value of each setting that was given, by its canonical name.
@@ -207,8 +207,10 @@ fn build_config(
         let given = names.filter(|name| settings.contains_key(*name));
         without_effect.extend(given.map(str::to_owned));
     }
+    let listeners = listeners::listeners(&settings, &prefixed, &mut without_effect)?;
     let config = NodeConfig {
-        listeners: listeners::listeners(&settings, &prefixed, &mut without_effect)?,
+        console: console_config(&settings, &listeners, &mut without_effect)?,
+        listeners,
         without_effect,
         warnings: Vec::new(),
         has_quorum_variables: false,
@@ -253,6 +255,28 @@ fn build_config(
         .check(config.node_id, explicit_ids)
         .map_err(ConfigError::Contradiction)?;
     Ok(config)
+}
+
+/// Returns the settings of the console, if `console_addr` turns it on. An empty value counts as none,
+/// so that a later source can take a setting back.
+fn console_config(
+    settings: &EffectiveSettings,
+    listeners: &[ListenerConfig],
+    without_effect: &mut Vec<String>,
+) -> Result<Option<ConsoleConfig>, ConfigError> {
+    let mut settings = settings.clone();
+    settings.retain(|name, raw| name.starts_with("console_") && !raw.value.trim().is_empty());
+    let Some(address) = optional_setting(&settings, "console_addr", str::parse)? else {
+        without_effect.extend(settings.keys().map(ToString::to_string));
+        return Ok(None);
+    };
+    let listener = settings.get("console_listener").map(|raw| raw.value.trim());
+    Ok(Some(ConsoleConfig {
+        address,
+        listener: console::find_listener(listeners, listener).map_err(ConfigError::Listener)?,
+        url: optional_setting(&settings, "console_url", str::parse)?,
+        read_only: optional_setting(&settings, "console_read_only", parse::boolean)?,
+    }))
 }
 
 fn resources(

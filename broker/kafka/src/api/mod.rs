@@ -95,6 +95,7 @@ use kafka_wire::KafkaRequest;
 use self::produce::DelayedProduce;
 use crate::api_spec::{APIS, ApiSpec, find};
 use crate::authorization::denial;
+use crate::diagnostics::Diagnostics;
 use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 use crate::throttling::ThrottledResponse;
 use crate::{Broker, RequestContext};
@@ -408,6 +409,10 @@ impl ApiRequestHandler for Arc<Broker> {
 
     fn admit_connection(&self, ip: IpAddr) -> Result<(), Duration> {
         self.throttler.admit_connection(ip)
+    }
+
+    fn diagnostics(&self) -> Option<&Arc<Diagnostics>> {
+        self.diagnostics.as_ref()
     }
 
     fn connection_closed(&self, peer: SocketAddr) {

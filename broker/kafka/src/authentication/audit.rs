@@ -4,10 +4,12 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::SocketAddr;
 
 use chronik_base::io::rate_limited_log::RateLimitedLog;
+use chronik_base::security::Principal;
 use chronik_base::security::sasl::{LoginFailure, SaslMechanism};
 
 use super::SaslAcceptor;
 use crate::common::errors::shortened;
+use crate::diagnostics::{Refusal, RefusalKind, bounded};
 
 const ADDRESS_GROUPS: usize = 16;
 const USER_GROUPS: usize = 16;
@@ -42,6 +44,9 @@ impl LoginAttempt<'_> {
 
     pub(super) fn failed(&self, failure: &LoginFailure) {
         self.count(false);
+        if let Some(diagnostics) = &self.acceptor.broker.diagnostics {
+            diagnostics.refused(self.refusal(failure));
+        }
         let limits = &FAILED_LOGINS[group(self.peer.ip(), ADDRESS_GROUPS)];
         let Some(line) = limits[group((&failure.user, self.mechanism), USER_GROUPS)].line() else {
             return;
@@ -59,6 +64,23 @@ impl LoginAttempt<'_> {
             self.kind(),
             shortened(failure.cause.to_string())
         );
+    }
+
+    fn refusal(&self, failure: &LoginFailure) -> Refusal {
+        let user = failure.user.as_deref();
+        Refusal {
+            kind: RefusalKind::Login,
+            principal: user.map(|it| Principal::user(&bounded(it)).to_string()),
+            address: self.peer.ip(),
+            listener: self.acceptor.listener.clone(),
+            client_id: None,
+            attempt: match (self.peer.port(), self.mechanism) {
+                (0, _) => "login to the console".to_owned(),
+                (_, Some(mechanism)) => format!("login with {mechanism}"),
+                (_, None) => "login".to_owned(),
+            },
+            cause: bounded(&failure.cause.to_string()),
+        }
     }
 
     fn kind(&self) -> &'static str {

@@ -201,7 +201,12 @@ impl SaslAcceptor {
     /// Takes a step without blocking the network thread. A token that the known keys don't verify is
     /// checked again after the next download, because the provider may just have changed its key.
     /// Only the current keys can prove it wrong.
-    async fn step(self: &Arc<Self>, exchange: Exchange, token: Bytes, peer: SocketAddr) -> Step {
+    pub(super) async fn step(
+        self: &Arc<Self>,
+        exchange: Exchange,
+        token: Bytes,
+        peer: SocketAddr,
+    ) -> Step {
         if exchange.hashes_password() {
             let _turn = self.hashing.lock(peer.ip()).await;
             let acceptor = Arc::clone(self);

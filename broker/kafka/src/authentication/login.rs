@@ -21,6 +21,7 @@ use super::{AuthenticationError, Reauthentication, SaslAcceptor};
 use crate::api_spec::{self, API_VERSIONS_KEY, ApiSpec, SASL_AUTHENTICATE_KEY, SASL_HANDSHAKE_KEY};
 use crate::common::fenced_brokers::is_librdkafka;
 use crate::common::version_negotiation;
+use crate::diagnostics::ClientTracker;
 use crate::network::connection::{CloseReason, frame_len};
 use crate::session::Session;
 
@@ -55,6 +56,7 @@ impl SaslAcceptor {
             authenticator: Authenticator::new(Arc::clone(self), peer),
             has_versions: false,
             is_librdkafka: false,
+            software: None,
             has_bare_tokens: false,
         };
         let timeout = LOGIN_TIMEOUT + self.config.failure_delay;
@@ -63,6 +65,9 @@ impl SaslAcceptor {
             .map_err(|_| AuthenticationError::TimedOut)??;
         let mut session = Session::new(listener, peer, principal);
         session.is_librdkafka = driver.is_librdkafka.into();
+        if let (Some(diagnostics), Some(software)) = (&self.broker.diagnostics, driver.software) {
+            session.track(diagnostics).set_software(software);
+        }
         session.reauthentication = Reauthentication::if_expiring(driver.authenticator);
         Ok(session)
     }
@@ -75,6 +80,8 @@ struct LoginDriver<'a> {
     /// Whether an ApiVersions request has succeeded. Only a handshake may follow then.
     has_versions: bool,
     is_librdkafka: bool,
+    /// The client's library, for the web console.
+    software: Option<String>,
     /// After a handshake of version 0, frames are tokens without a request header.
     has_bare_tokens: bool,
 }
@@ -172,6 +179,9 @@ impl<'a> LoginDriver<'a> {
         let response = version_negotiation::respond(&self.acceptor.broker, &body, request.version);
         self.has_versions = response.error_code == 0;
         self.is_librdkafka = is_librdkafka(&body);
+        if self.acceptor.broker.diagnostics.is_some() {
+            self.software = ClientTracker::software_of(&body);
+        }
         Ok(self.respond(request, response).await?)
     }
 

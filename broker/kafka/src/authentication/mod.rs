@@ -2,7 +2,8 @@
 //!
 //! `login` runs on a new connection, before any other request is read. `reauthentication` renews or
 //! ends the session later. Both pass the client's messages to an `Authenticator`, which drives the
-//! mechanisms of `security::sasl`. `jwks` downloads the keys that sign tokens.
+//! mechanisms of `security::sasl`. `jwks` downloads the keys that sign tokens. `web_login` checks the
+//! passwords and tokens of browsers.
 
 mod address_locks;
 mod audit;
@@ -13,6 +14,7 @@ mod metrics;
 mod reauthentication;
 #[cfg(test)]
 mod tests;
+mod web_login;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use self::jwks::SigningKeys;
 use self::login::{LOGIN_TIMEOUT, MAX_LARGE_FRAMES};
 pub(super) use self::metrics::AuthenticationMetrics;
 pub(super) use self::reauthentication::Reauthentication;
+pub use self::web_login::{WebAuthenticator, WebLogin, WebLoginError};
 use crate::Broker;
 use crate::api_spec::ApiSpec;
 use crate::metrics::{ListenerMetrics, ReasonLabel};

@@ -15,6 +15,7 @@ use tracing::Level;
 use super::shortened;
 use crate::RequestContext;
 use crate::api_spec::APIS;
+use crate::diagnostics::{Refusal, RefusalKind, bounded};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct DenialLabels {
@@ -76,6 +77,9 @@ impl AuditLog {
         rule: Rule<'_>,
     ) {
         self.count(resource.resource_type(), operation, 1);
+        if let Some(diagnostics) = &context.broker.diagnostics {
+            diagnostics.refused(refusal(context, operation, resource, rule));
+        }
         let now = context.broker.clock.monotonic();
         let admitted = self.limiter.lock().admit(&context.session.principal, now);
         if let Some(left_out) = admitted {
@@ -90,6 +94,25 @@ impl AuditLog {
                 "denied an operation"
             );
         }
+    }
+}
+
+fn refusal(
+    context: &RequestContext,
+    operation: AclOperation,
+    resource: Resource<'_>,
+    rule: Rule<'_>,
+) -> Refusal {
+    let (session, api) = (&context.session, context.api.name());
+    let (kind, name) = (resource.resource_type(), shortened(resource.name()));
+    Refusal {
+        kind: RefusalKind::Operation,
+        principal: Some(bounded(session.principal.as_str())),
+        address: session.peer.ip(),
+        listener: session.listener_name().to_owned(),
+        client_id: Some(bounded(context.client_id.as_str())),
+        attempt: format!("{operation} on {kind} {name} ({api})"),
+        cause: bounded(&rule.to_string()),
     }
 }
 

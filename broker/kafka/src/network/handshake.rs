@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 use super::connection::CloseReason;
 use crate::Broker;
-use crate::authentication::SaslAcceptor;
+use crate::authentication::{SaslAcceptor, WebAuthenticator};
 use crate::metrics::ListenerMetrics;
 use crate::session::Session;
 
@@ -69,7 +69,7 @@ impl Handshake {
     }
 
     /// Gives SASL the broker that knows the users. Must be called before the first client is accepted.
-    pub(crate) fn attach(&self, broker: &Arc<Broker>, metrics: &Arc<ListenerMetrics>) {
+    pub fn attach(&self, broker: &Arc<Broker>, metrics: &Arc<ListenerMetrics>) {
         if let Some(Sasl { config, acceptor }) = &self.sasl {
             let (broker, metrics) = (Arc::clone(broker), Arc::clone(metrics));
             acceptor.get_or_init(|| SaslAcceptor::new(&self.name, config.clone(), broker, metrics));
@@ -79,6 +79,27 @@ impl Handshake {
     fn sasl_acceptor(&self) -> Option<&Arc<SaslAcceptor>> {
         let acceptor = self.sasl.as_ref()?.acceptor.get();
         Some(acceptor.expect("the broker is attached before the listener is served"))
+    }
+
+    /// Checks the logins to the web console. `None` if the listener has no SASL.
+    pub fn web_authenticator(&self) -> Option<WebAuthenticator> {
+        self.sasl_acceptor().cloned().map(WebAuthenticator)
+    }
+
+    /// Runs the listener's TLS handshake with a browser. Returns also who the client is, unless SASL
+    /// decides that. The error is for the log.
+    pub async fn accept_browser(
+        &self,
+        stream: TcpStream,
+    ) -> Result<(TlsStream, Principal), String> {
+        let tls = self.tls.as_ref().ok_or("the listener has no TLS")?;
+        let stream = tls.acceptor.accept(stream).await;
+        let stream = stream.map_err(|why| why.to_string())?;
+        let principal = match self.sasl {
+            Some(_) => Principal::anonymous(),
+            None => tls.principal(&stream).map_err(|why| why.to_string())?,
+        };
+        Ok((stream, principal))
     }
 
     /// The handshake of a node's only listener, in which nothing is exchanged.

@@ -26,6 +26,7 @@ use super::listener_context::{ListenerContext, ListenerEvent};
 use super::open_sockets::OpenSockets;
 use super::pending_connections::{PendingConnection, PendingConnections};
 use super::request_memory::RequestMemory;
+use crate::diagnostics::{Diagnostics, Refusal};
 use crate::metrics::{ListenerMetrics, ReasonLabel};
 use crate::request_handler::{ApiRequestHandler, ResponseFuture};
 
@@ -75,6 +76,10 @@ impl Listener {
             socket,
             handshake: Arc::new(handshake),
         })
+    }
+
+    pub fn handshake(&self) -> &Arc<Handshake> {
+        &self.handshake
     }
 
     /// The bound address.
@@ -260,6 +265,8 @@ impl<H: ApiRequestHandler> Connections<H> {
             }
             Err(exceeded @ QuotaExceeded::MaxConnectionsPerIp) => {
                 tracing::debug!(%peer, "connection rejected: {exceeded}");
+                let diagnostics = self.context.handler.diagnostics();
+                record_refusal(diagnostics, peer, &accepted.handshake, &exceeded);
                 let reason = ReasonLabel::MaxConnectionsPerIp;
                 self.context.metrics.connection_rejected(reason);
             }
@@ -268,8 +275,12 @@ impl<H: ApiRequestHandler> Connections<H> {
     }
 
     /// Closes a connection whose address has exceeded its quota.
-    fn close_after(&mut self, pause: Duration, Accepted { stream, peer, .. }: Accepted) {
-        tracing::debug!(%peer, "connection rejected: connection_creation_rate is reached");
+    fn close_after(&mut self, pause: Duration, accepted: Accepted) {
+        let (stream, peer) = (accepted.stream, accepted.peer);
+        let cause = "connection_creation_rate is reached";
+        tracing::debug!(%peer, "connection rejected: {cause}");
+        let diagnostics = self.context.handler.diagnostics();
+        record_refusal(diagnostics, peer, &accepted.handshake, &cause);
         let reason = ReasonLabel::ConnectionCreationRate;
         self.context.metrics.connection_rejected(reason);
         let Ok(permit) = Arc::clone(&self.held).try_acquire_owned() else {
@@ -292,6 +303,7 @@ impl<H: ApiRequestHandler> Connections<H> {
         let pending = handshake.is_required().then(|| self.pending.add(peer.ip()));
         let context = Arc::clone(&self.context);
         let metrics = Arc::clone(&context.metrics);
+        let diagnostics = context.handler.diagnostics().cloned();
         metrics.accepted.inc();
         metrics.connections.inc();
         let socket = self.sockets.add(&accepted.stream);
@@ -303,6 +315,9 @@ impl<H: ApiRequestHandler> Connections<H> {
             metrics.connections.dec();
             metrics.connection_closed(reason.label());
             log_closed(&reason, peer, handshake.listener_name());
+            if reason.is_refusal() {
+                record_refusal(diagnostics.as_ref(), peer, &handshake, &reason);
+            }
             if let Some(unfinished) = unfinished {
                 unfinished.await;
             }
@@ -355,13 +370,16 @@ async fn serve_connection<H: ApiRequestHandler>(
         }
     };
     // The state of a TLS handshake is large, and the task outlasts it.
-    let (stream, session) = tokio::select! {
+    let (stream, mut session) = tokio::select! {
         biased;
         done = Box::pin(handshake.run(stream, peer)) => done?,
         () = evicted => return Err(CloseReason::Evicted),
         event = close_signal.triggered() => return Err(CloseReason::Listener(event)),
     };
     drop(pending);
+    if let Some(diagnostics) = context.handler.diagnostics() {
+        session.track(diagnostics);
+    }
     let session = Arc::new(session);
     let served = match stream {
         ClientStream::Plaintext(stream) => Connection::new(context, stream, session).serve().await,
@@ -369,6 +387,18 @@ async fn serve_connection<H: ApiRequestHandler>(
     };
     drop(slot);
     Ok(served)
+}
+
+fn record_refusal(
+    diagnostics: Option<&Arc<Diagnostics>>,
+    peer: SocketAddr,
+    handshake: &Handshake,
+    cause: &dyn std::fmt::Display,
+) {
+    if let Some(diagnostics) = diagnostics {
+        let listener = handshake.listener_name();
+        diagnostics.refused(Refusal::of_connection(peer, listener, &cause.to_string()));
+    }
 }
 
 fn log_delayed(peer: SocketAddr, reason: &dyn std::fmt::Display) {

@@ -2,11 +2,13 @@
 //!
 //! A [`listener`] accepts connections within the [`limits`] and [`connection_quotas`], and spreads
 //! them over the network threads. The [`handshake`] encrypts a connection and authenticates its
-//! client. A `connection` cuts its bytes into requests and sends the responses in order.
+//! client. A `connection` cuts its bytes into requests and sends the responses in order. The web
+//! console has connections that are [`in_process`].
 
 pub(crate) mod connection;
 pub mod connection_quotas;
 pub mod handshake;
+pub mod in_process;
 pub mod limits;
 pub mod listener;
 pub(crate) mod listener_context;

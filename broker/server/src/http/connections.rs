@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::ConnectInfo;
-use axum::http::Request;
+use axum::http::{Extensions, Request};
+use chronik_base::io::net::Stream;
 use chronik_base::io::net::tls::acceptor::ReloadingAcceptor;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_kafka::network::connection_quotas::{ConnectionQuotas, ConnectionSlot};
 use chronik_kafka::network::limits::ConnectionLimits;
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -28,20 +29,20 @@ static ACCEPT_FAILURES: RateLimitedLog =
 /// Limits on HTTP connections. They can be low, because the only clients are probes, metrics
 /// collectors and administrators.
 #[derive(Debug, Clone)]
-pub(super) struct HttpLimits {
-    pub(super) max_connections: usize,
+pub(crate) struct HttpLimits {
+    pub(crate) max_connections: usize,
     /// Keeps one address from taking the connections that probes need.
-    pub(super) max_connections_per_ip: usize,
+    pub(crate) max_connections_per_ip: usize,
     /// Maximum size of a request line with its headers.
-    pub(super) max_head_bytes: usize,
+    pub(crate) max_head_bytes: usize,
     /// Maximum time until the request line and headers have arrived, for each request of a
     /// connection.
-    pub(super) head_timeout: Duration,
+    pub(crate) head_timeout: Duration,
     /// Time after which a connection is closed. A request in progress then gets `shutdown_grace`.
-    pub(super) max_lifetime: Duration,
+    pub(crate) max_lifetime: Duration,
     /// How long a closing connection waits for the client to finish its request and to read the
     /// response.
-    pub(super) shutdown_grace: Duration,
+    pub(crate) shutdown_grace: Duration,
 }
 
 impl Default for HttpLimits {
@@ -60,10 +61,35 @@ impl Default for HttpLimits {
 /// How long to wait after an accept that failed.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// Prepares a new connection, within a limited time. Returns the stream for HTTP, and what each of its
+/// requests gets to know about the client.
+pub(crate) type Acceptor = Arc<
+    dyn Fn(
+            TcpStream,
+            SocketAddr,
+        ) -> BoxFuture<'static, Result<(Box<dyn Stream>, Extensions), String>>
+        + Send
+        + Sync,
+>;
+
+/// The acceptor of a port that does not ask who its clients are.
+pub(super) fn acceptor(tls: Option<Arc<ReloadingAcceptor>>) -> Acceptor {
+    Arc::new(move |stream, _| {
+        let tls = tls.clone();
+        Box::pin(async move {
+            let stream: Box<dyn Stream> = match tls {
+                Some(tls) => Box::new(tls.accept(stream).await.map_err(|why| why.to_string())?),
+                None => Box::new(stream),
+            };
+            Ok((stream, Extensions::new()))
+        })
+    })
+}
+
 /// Accepts connections until `stop` is cancelled, and waits for them to end.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
-    tls: Option<Arc<ReloadingAcceptor>>,
+    acceptor: Acceptor,
     router: Router,
     limits: HttpLimits,
     stop: CancellationToken,
@@ -101,7 +127,7 @@ pub(super) async fn serve(
                     client,
                     _slot: slot,
                 };
-                connections.spawn(connection.accept(stream, tls.clone(), stop.clone()));
+                connections.spawn(connection.accept(stream, acceptor.clone(), stop.clone()));
             }
             Err(_too_many) => {
                 tracing::debug!(%client, "HTTP connection rejected: too many are open");
@@ -120,17 +146,12 @@ struct HttpConnection {
 }
 
 impl HttpConnection {
-    async fn accept(
-        self,
-        stream: TcpStream,
-        tls: Option<Arc<ReloadingAcceptor>>,
-        stop: CancellationToken,
-    ) {
-        let Some(tls) = tls else {
-            return self.serve(stream, stop).await;
-        };
-        match stop.run_until_cancelled(Box::pin(tls.accept(stream))).await {
-            Some(Ok(stream)) => self.serve(Box::new(stream), stop).await,
+    async fn accept(self, stream: TcpStream, acceptor: Acceptor, stop: CancellationToken) {
+        match stop
+            .run_until_cancelled(acceptor(stream, self.client))
+            .await
+        {
+            Some(Ok((stream, extensions))) => self.serve(stream, extensions, stop).await,
             Some(Err(error)) => {
                 tracing::debug!(client = %self.client, "HTTP connection failed: {error}");
             }
@@ -138,7 +159,7 @@ impl HttpConnection {
         }
     }
 
-    async fn serve(self, stream: impl AsyncRead + AsyncWrite + Unpin, stop: CancellationToken) {
+    async fn serve(self, stream: Box<dyn Stream>, extensions: Extensions, stop: CancellationToken) {
         let Self {
             router,
             limits,
@@ -148,6 +169,7 @@ impl HttpConnection {
         let router = TowerToHyperService::new(router);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(ConnectInfo(client));
+            request.extensions_mut().extend(extensions.clone());
             router.call(request)
         });
         let connection = http1::Builder::new()
@@ -195,7 +217,13 @@ mod tests {
             let address = listener.local_addr().expect("it is bound");
             let router = Router::new().route("/", get(|| async { "page" }));
             let stop = CancellationToken::new();
-            let task = tokio::spawn(serve(listener, None, router, limits, stop.clone()));
+            let task = tokio::spawn(serve(
+                listener,
+                acceptor(None),
+                router,
+                limits,
+                stop.clone(),
+            ));
             Self {
                 address,
                 stop,

@@ -1,6 +1,6 @@
 //! The HTTP server of a node: liveness, readiness, metrics and the log level.
 
-mod connections;
+pub(crate) mod connections;
 pub mod metrics;
 
 use std::net::{IpAddr, SocketAddr};
@@ -76,7 +76,15 @@ pub async fn serve(
     state: HttpState,
     stop: CancellationToken,
 ) {
-    connections::serve(listener, tls, router(state), HttpLimits::default(), stop).await;
+    let acceptor = connections::acceptor(tls);
+    connections::serve(
+        listener,
+        acceptor,
+        router(state),
+        HttpLimits::default(),
+        stop,
+    )
+    .await;
 }
 
 fn router(state: HttpState) -> Router {

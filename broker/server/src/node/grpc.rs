@@ -35,6 +35,7 @@ use crate::admin::proto::admin_server::AdminServer;
 use crate::admin::{
     AdminOptions, AdminService, CallerAuthenticator, ClaimedIdentity, GrpcNodes, LeaderView,
 };
+use crate::console_backend::{ConsoleServer, ConsoleService};
 
 /// The admin service behind the check of the caller's certificate. Without mutual TLS, it accepts
 /// every caller.
@@ -42,6 +43,21 @@ type AuthenticatedAdmin = InterceptedService<AdminServer<AdminService>, CallerAu
 
 /// A service that only other nodes may call.
 type PeerService<S> = DeferredService<InterceptedService<S, PeerAuthenticator>>;
+
+/// The place of the service for the consoles of other nodes. It is filled when this node's console
+/// starts.
+#[derive(Clone)]
+pub(super) struct ConsoleRoute(PeerService<ConsoleServer<ConsoleService>>);
+
+impl ConsoleRoute {
+    pub(super) fn serve(&self, cluster_id: &str, service: ConsoleService) {
+        let cluster = cluster_id.into();
+        self.0.set(ConsoleServer::with_interceptor(
+            service,
+            PeerAuthenticator { cluster },
+        ));
+    }
+}
 
 /// How long the shutdown waits until clients have closed their connections. A client that does not
 /// respond must not delay it.
@@ -53,6 +69,7 @@ pub(super) struct GrpcServer {
     transactions: PeerService<TransactionsServer<TransactionService>>,
     share_groups: PeerService<ShareGroupsServer<ShareCoordinator>>,
     partition_leaders: PeerService<PartitionLeadersServer<HighWatermarks>>,
+    pub(super) console: ConsoleRoute,
     /// Ends all running requests.
     stop_requests: CancellationToken,
 }
@@ -64,6 +81,7 @@ impl GrpcServer {
         listener: Box<dyn Listener>,
         local_node: LocalNode,
         was_empty: bool,
+        has_console: bool,
         tasks: &mut TaskGroup,
     ) -> Self {
         let stop_requests = CancellationToken::new();
@@ -72,12 +90,18 @@ impl GrpcServer {
         let transactions = DeferredService::new(stop_requests.clone());
         let share_groups = DeferredService::new(stop_requests.clone());
         let partition_leaders = DeferredService::new(stop_requests.clone());
-        let routes = Routes::new(PeersService::server(peers.clone()))
+        let mut routes = Routes::new(PeersService::server(peers.clone()))
             .add_service(admin.clone())
             .add_service(transactions.clone())
             .add_service(share_groups.clone())
             .add_service(partition_leaders.clone());
+        let console = ConsoleRoute(DeferredService::new(stop_requests.clone()));
+        // The service reads records on behalf of any principal, so no node has it unasked.
+        if has_console {
+            routes = routes.add_service(console.0.clone());
+        }
         let server = Self {
+            console,
             peers,
             admin,
             transactions,

@@ -49,29 +49,32 @@ use chronik_coordinator::{CoordinatorContext, CoordinatorTasks, Coordinators};
 use chronik_core::log::LogDirs;
 use chronik_core::metadata::controller::{ControllerOptions, ControllerService};
 use chronik_core::metadata::quorum::QuorumView;
-use chronik_core::metadata::{Image, ListenerEndpoints, MetadataPlane};
+use chronik_core::metadata::{Image, ListenerEndpoints, ListenerId, MetadataPlane};
 use chronik_core::raft::{LocalNode, ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
 use chronik_core::stream::links::LinkMetrics;
 use chronik_core::stream::{ReplicaManager, move_replicas};
 use chronik_core::wal::{self, WalOptions};
-use chronik_kafka::Broker;
 use chronik_kafka::authorization::AuditLog;
 use chronik_kafka::common::fenced_brokers::FencedBrokers;
 use chronik_kafka::common::fetch_session::FetchSessionCache;
 use chronik_kafka::common::offload::OffloadPools;
+use chronik_kafka::diagnostics::Diagnostics;
+use chronik_kafka::metrics::ListenerMetrics;
 use chronik_kafka::share_partition::SharePartitions;
 use chronik_kafka::throttling::Throttler;
+use chronik_kafka::{Broker, WebAuthenticator};
 use chronik_protocol::response_memory::ResponseMemory;
 pub use disk_watchdog::DiskWatchdog;
 use endpoints::EndpointPublisher;
 use futures::TryFutureExt as _;
-use grpc::GrpcServer;
+use grpc::{ConsoleRoute, GrpcServer};
 use storage::Storage;
 pub use storage::{JOURNAL_DIR, wal_options};
 use tasks::{TaskGroup, TaskResult};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::console_backend::{BackendOptions, ConsoleService, NodeBackend};
 use crate::datadir::{DataDir, DataDirs};
 
 /// Everything outside of the process that a node uses. The simulation replaces it.
@@ -145,6 +148,8 @@ pub struct Planes {
     pub addresses: AdvertisedAddresses,
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
+    network: Arc<dyn Network>,
+    console_route: ConsoleRoute,
     dir: DataDir,
     /// Whether the cluster answered when the leaders were moved away. If it did not, the rest of
     /// the shutdown does not wait for it again.
@@ -333,6 +338,8 @@ impl Planes {
             addresses,
             settings,
             clock: io.clock,
+            network: io.network,
+            console_route: grpc_server.console.clone(),
             dir,
             cluster_reachable: true,
             replica_tasks,
@@ -353,6 +360,7 @@ impl Planes {
         let config = self.settings.static_broker_config();
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let sizes = self.pool_sizes();
+        let has_console = self.settings.config().console.is_some();
         Arc::new(Broker {
             node: self.node,
             groups: self.coordinators.groups.clone(),
@@ -366,6 +374,7 @@ impl Planes {
             logs: self.logs.clone(),
             withdrawn: self.disk.withdrawn(),
             audit: AuditLog::default(),
+            diagnostics: has_console.then(|| Diagnostics::new(self.clock.clone())),
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
             offload: OffloadPools::new(&sizes),
             response_memory: ResponseMemory::new(sizes.response_bytes),
@@ -374,6 +383,31 @@ impl Planes {
             settings: self.settings.clone(),
             clock: self.clock.clone(),
         })
+    }
+
+    /// Builds what the web console needs, and starts to serve the consoles of other nodes. To be called
+    /// once. `listener` and `authenticator` are those of `console_listener`.
+    pub(crate) fn console_backend(
+        &self,
+        broker: &Arc<Broker>,
+        listener: ListenerId,
+        authenticator: Option<WebAuthenticator>,
+        metrics: Arc<ListenerMetrics>,
+        runtime: tokio::runtime::Handle,
+    ) -> Arc<NodeBackend> {
+        let backend = NodeBackend::new(BackendOptions {
+            broker: broker.clone(),
+            raft: self.raft.clone(),
+            network: self.network.clone(),
+            listener,
+            authenticator,
+            metrics,
+            runtime,
+        });
+        let service = ConsoleService::new(&backend);
+        self.console_route
+            .serve(self.raft.image().cluster_id(), service);
+        backend
     }
 
     /// The watchdogs of the disks of all data directories.
@@ -483,8 +517,13 @@ impl MetadataServices {
         let options = raft_group::raft_options(io, limits, dir, &local_node, fatal_errors);
         let has_metadata = raft_group::open_data_dir(&options, dir, config.durability)?;
         let mut tasks = TaskGroup::new();
-        let grpc_server =
-            GrpcServer::serve(grpc_listener, local_node.clone(), !has_metadata, &mut tasks);
+        let grpc_server = GrpcServer::serve(
+            grpc_listener,
+            local_node.clone(),
+            !has_metadata,
+            config.console.is_some(),
+            &mut tasks,
+        );
         let raft = tokio::select! {
             biased;
             raft = raft_group::join(options, dir, &config.cluster, grpc_server.peers_service()) => raft?,

@@ -1,6 +1,7 @@
 //! The process of a node. It starts and stops everything in order: signals, HTTP, both planes
-//! (`node`), and the Kafka listeners. If any task ends by itself, the process ends too.
+//! (`node`), the Kafka listeners and the console. If any task ends by itself, the process ends too.
 
+mod console;
 mod listeners;
 mod machine;
 mod network;
@@ -138,10 +139,12 @@ struct Server {
     /// Whether a client without any settings can use the first listener.
     is_open: bool,
     http_addr: SocketAddr,
+    /// The address and the URL of the console, if it is on.
+    console: Option<(SocketAddr, String)>,
     advertised_addr: String,
     planes: Planes,
     readiness: Arc<Readiness>,
-    /// Serves Kafka clients. Stops first.
+    /// Serve Kafka clients and the console. They stop first.
     kafka_tasks: TaskGroup,
     /// Serve health and metrics. They stop last.
     http_tasks: TaskGroup,
@@ -156,6 +159,8 @@ impl Server {
         let dir = &dirs.metadata;
         let kafka_listeners = listeners::bind_kafka(&config).await?;
         let http_listener = listeners::bind_http(&config).await?;
+        let console = listeners::bind_console(&config, &kafka_listeners).await?;
+        let console_addresses = console.as_ref().map(|it| (it.address, it.url()));
         let kafka_addr = kafka_listeners[0].local_addr();
         let listeners = config.listeners.iter().zip(&kafka_listeners);
         let listeners =
@@ -232,6 +237,9 @@ impl Server {
                 unreachable!("the metrics are set once because a node starts once")
             });
         let mut kafka_tasks = TaskGroup::new();
+        if let Some(console) = console {
+            console.serve(&planes, &broker, &kafka_metrics, &mut kafka_tasks)?;
+        }
         kafka_tasks.spawn("serve Kafka clients", |stop| {
             serve_kafka(
                 kafka_listeners,
@@ -250,6 +258,7 @@ impl Server {
             listeners,
             is_open,
             http_addr,
+            console: console_addresses,
             advertised_addr: advertised_addr.to_string(),
             planes,
             readiness,
@@ -271,10 +280,14 @@ impl Server {
             wal = %self.planes.addresses.wal,
             grpc = %self.planes.addresses.grpc,
             http = %self.http_addr,
+            console = self.console.as_ref().map(|it| it.0.to_string()),
             data_dir = self.data_dir,
             ms = start_duration.as_millis() as u64,
             "ready"
         );
+        if let Some((_, url)) = &self.console {
+            tracing::info!("the web console is at {url}");
+        }
         if self.is_open {
             quick_start::QuickStart::new(&program_name(), self.kafka_addr).log();
         }

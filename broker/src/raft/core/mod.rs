@@ -22,6 +22,7 @@ use raft::{Config, RawNode, SnapshotStatus, StateRole, Storage as _};
 
 use super::error::RaftError;
 use super::message_check::{check_committed_entries, check_message};
+use super::observer::ObserverSlot;
 use super::proposals::{PendingProposals, ProposalId};
 use super::raft_id::{RaftId, voting_roles};
 use super::stats::RaftStats;
@@ -85,6 +86,7 @@ pub struct RaftCore<W> {
     leader_since: u64,
     contacts: BTreeMap<NodeId, MemberContact>,
     stats: Arc<RaftStats>,
+    pub(super) observer: ObserverSlot,
     /// Size of the entries since the last snapshot was begun.
     log_bytes: u64,
     snapshot_bytes: u64,
@@ -143,6 +145,7 @@ impl<W> RaftCore<W> {
             leader_since: 0,
             contacts: BTreeMap::new(),
             stats: Arc::default(),
+            observer: ObserverSlot::default(),
             log_bytes,
             snapshot_bytes,
             is_snapshot_running: false,

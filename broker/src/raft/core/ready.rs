@@ -13,6 +13,7 @@ use raft::{INVALID_ID, StateRole};
 use super::{CoreOutput, RaftCore};
 use crate::metadata::{Command, ElectionKind, Outcome, ProposeError, State, codec, snapshot};
 use crate::raft::error::RaftError;
+use crate::raft::observer::AppliedEntry;
 use crate::raft::proposals::ProposalId;
 use crate::raft::raft_id::voting_roles;
 use crate::raft::storage::entry_bytes;
@@ -149,13 +150,34 @@ impl<W> RaftCore<W> {
                     .map(|waiter| (waiter, Err(ProposeError::LeaderChanged))),
             );
             let context = entry.context.clone();
-            let outcome = self.apply(entry)?;
+            let outcome = self.apply_and_report(entry)?;
             if let Some((waiter, proposed_at)) = self.proposals.complete(&context) {
                 self.stats.committed(now.saturating_sub(proposed_at));
                 output.decided.push((waiter, Ok(outcome)));
             }
         }
         Ok(())
+    }
+
+    /// Applies an entry, and shows it to the observer if there is one.
+    fn apply_and_report(&mut self, entry: Entry) -> Result<Outcome, RaftError> {
+        let Some(observer) = self.observer.get().cloned() else {
+            return self.apply(entry);
+        };
+        let has_command = entry.entry_type == EntryType::EntryNormal && !entry.data.is_empty();
+        // `apply` fails if the command can't be decoded.
+        let command = has_command.then(|| codec::decode(entry.data.clone()).ok());
+        let (term, before) = (entry.term, self.state.image());
+        let outcome = self.apply(entry)?;
+        observer.applied(&AppliedEntry {
+            term,
+            leader: self.leader().filter(|_| self.term() == term),
+            command: command.flatten().as_ref(),
+            outcome: &outcome,
+            before: &before,
+            after: &self.state.image(),
+        });
+        Ok(outcome)
     }
 
     fn apply(&mut self, entry: Entry) -> Result<Outcome, RaftError> {

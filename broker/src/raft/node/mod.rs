@@ -28,6 +28,7 @@ use super::driver::{Driver, FatalHandler, LeaderAndTerm, PublishedState, RaftRun
 use super::driver_input::{DriverInput, DriverInputSender};
 use super::error::RaftError;
 use super::member_list::MemberList;
+use super::observer::{ApplyObserver, ObserverSlot};
 use super::peers::LocalNode;
 use super::raft_id::RaftId;
 use super::stats::RaftStats;
@@ -84,6 +85,7 @@ pub struct RaftNode {
     /// From the last reply to a heartbeat.
     full_disks: ArcSwap<FullDisks>,
     stats: Arc<RaftStats>,
+    observer: ObserverSlot,
     pub(super) known_members: Arc<KnownMembers>,
     stop: CancellationToken,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -186,6 +188,7 @@ impl RaftNode {
             heartbeat_sink: OnceLock::new(),
             full_disks: ArcSwap::default(),
             stats: Arc::clone(core.stats()),
+            observer: Arc::clone(&core.observer),
             known_members,
             stop: CancellationToken::new(),
             thread: Mutex::new(None),
@@ -231,6 +234,14 @@ impl RaftNode {
         assert!(
             self.heartbeat_sink.set(sink).is_ok(),
             "a process has one controller"
+        );
+    }
+
+    /// Shows all further entries to an observer. To be called once.
+    pub fn set_observer(&self, observer: Arc<dyn ApplyObserver>) {
+        assert!(
+            self.observer.set(observer).is_ok(),
+            "a node has one observer"
         );
     }
 

@@ -304,6 +304,19 @@ impl Partition {
             .collect()
     }
 
+    /// Each follower with the end of what it has flushed, if it has acknowledged anything in this
+    /// epoch. Empty if this node does not lead.
+    pub fn follower_positions(&self) -> Vec<(NodeId, Option<Offset>)> {
+        let state = self.state.lock();
+        let Some(leader) = state.leader() else {
+            return Vec::new();
+        };
+        let followers = leader.isr.replicas().filter(|node| *node != self.node);
+        followers
+            .map(|node| (node, leader.isr.flushed_end(node)))
+            .collect()
+    }
+
     /// Checks which followers lag. Also sends the leader's offsets to them, because retention moves
     /// the log start without a notification.
     pub(in crate::stream) fn tick(&self, now: Duration, lag_max: Duration) {

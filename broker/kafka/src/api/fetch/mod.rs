@@ -146,6 +146,9 @@ async fn read(
     for (target, (_, data)) in delayed_fetch.targets.iter().zip(&result.partitions) {
         if let Ok(partition) = &target.replica {
             count_request(partition, data);
+            if let Some(tracker) = &context.session.tracker {
+                tracker.fetched(partition.topic(), data.size());
+            }
         }
     }
     context.throttle.record_fetch(result.bytes);

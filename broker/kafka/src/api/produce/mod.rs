@@ -207,6 +207,9 @@ impl RequestAppender {
         let partition = find_replica(&self.context.broker, topic, records.index)?;
         let batch = self.check_batch(&partition, records);
         let (batch, acks) = batch.inspect_err(|_| count_request(&partition, true))?;
+        if let Some(tracker) = &self.context.session.tracker {
+            tracker.produced(partition.topic(), batch.len());
+        }
         Ok(PartitionBatch {
             index: records.index,
             partition,

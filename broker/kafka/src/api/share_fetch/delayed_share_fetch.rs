@@ -53,6 +53,10 @@ impl ShareFetchTarget {
         }
     }
 
+    pub(super) fn topic(&self) -> &Arc<str> {
+        self.partition.replica().topic()
+    }
+
     /// Acquires records of a read that began at `from`, and keeps the batches that have any.
     /// Returns their bytes.
     fn acquire(

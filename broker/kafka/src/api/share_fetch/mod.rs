@@ -81,7 +81,15 @@ async fn fetch(
             }
         }
     } else if context.throttle.admit_fetch() {
-        acquire(&member, params, &partitions, deadline, &mut response).await;
+        acquire(
+            context,
+            &member,
+            params,
+            &partitions,
+            deadline,
+            &mut response,
+        )
+        .await;
         context.throttle.record_fetch(response.record_bytes());
         let answered = response
             .partitions
@@ -175,6 +183,7 @@ fn update_session(
 
 /// Acquires records. Adds the partitions with something to report to the response.
 async fn acquire(
+    context: &RequestContext,
     member: &ShareMember<'_>,
     params: ShareFetchParams,
     partitions: &[SessionPartition],
@@ -203,6 +212,12 @@ async fn acquire(
     let fetch = DelayedShareFetch::new(member.broker, params);
     response.reservation = fetch.run(&mut targets, deadline).await;
     for target in targets {
+        if let Some(tracker) = &context.session.tracker {
+            tracker.fetched(
+                target.topic(),
+                target.records.iter().map(bytes::Bytes::len).sum(),
+            );
+        }
         if target.acquisition.count > 0 {
             // The right may have been revoked during the wait. The locks of the records then expire.
             if let Err(error) = member.authorize_again(target.id) {

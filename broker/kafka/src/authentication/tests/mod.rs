@@ -4,6 +4,7 @@ mod client;
 mod login;
 mod oauth;
 mod reauthentication;
+mod web_login;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

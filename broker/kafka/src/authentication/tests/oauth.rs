@@ -169,3 +169,20 @@ async fn a_new_key_is_not_called_invalid_while_the_provider_is_down() {
     provider.login(&old, 3600).await.0.assert_served().await;
     assert_eq!(provider.login(&old, -60).await.1.auth_bytes, INVALID_TOKEN);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_browser_logs_in_with_a_token_for_as_long_as_that_is_valid() {
+    use crate::{WebAuthenticator, WebLoginError};
+    let provider = Provider::start(None).await;
+    let issuer = provider.publish("key");
+    let authenticator = WebAuthenticator(Arc::clone(&provider.listener.acceptor));
+    let now = provider.listener.test.broker.clock.wall_ms() / 1000;
+    let address = Ipv4Addr::LOCALHOST.into();
+    let token = issuer.token("service", now + 600, json!({}));
+    let login = authenticator.check_token(&token, address).await.unwrap();
+    assert_eq!(login.principal.as_str(), "User:service");
+    assert!((500..700).contains(&login.valid_for.unwrap().as_secs()));
+    let expired = issuer.token("service", now - 600, json!({}));
+    let refused = authenticator.check_token(&expired, address).await;
+    assert_eq!(refused.err(), Some(WebLoginError::Refused));
+}

@@ -56,6 +56,12 @@ pub(crate) enum CloseReason {
 }
 
 impl CloseReason {
+    /// Whether the node has turned the client away, for a cause that nothing else records.
+    pub(crate) fn is_refusal(&self) -> bool {
+        use ReasonLabel::{BadRequest, SessionExpired, Tls};
+        matches!(self.label(), BadRequest | SessionExpired | Tls)
+    }
+
     /// The label in the metrics.
     pub(crate) fn label(&self) -> ReasonLabel {
         match self {

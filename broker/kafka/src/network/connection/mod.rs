@@ -79,7 +79,7 @@ struct SerialRequest {
     request: InFlightRequest,
 }
 
-/// A client connection. `T` is a TCP stream, a TLS stream, or that of a test.
+/// A client connection. `T` is a TCP stream, a TLS stream, or one in memory.
 pub(crate) struct Connection<H: ApiRequestHandler, T> {
     listener: Arc<ListenerContext<H>>,
     stream: T,
@@ -261,9 +261,11 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
 
     fn finish(&mut self, request: &InFlightRequest, response: ApiResponse) {
         self.last_activity = Instant::now();
-        self.listener
-            .metrics
-            .request_finished(request.api, self.last_activity - request.received_at);
+        let latency = self.last_activity - request.received_at;
+        self.listener.metrics.request_finished(request.api, latency);
+        if let Some(tracker) = &self.session.tracker {
+            tracker.request_finished(request.api, latency);
+        }
         match response {
             ApiResponse::AuthenticationFailed(body) => {
                 let header_version = request.api.response_header_version(request.version);

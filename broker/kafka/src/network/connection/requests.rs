@@ -69,6 +69,9 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
     pub(super) fn poll_throttle(&mut self, cx: &mut Context<'_>) {
         if let Some(time) = self.session.throttle.take_pending() {
             self.throttled = Some(Box::pin(tokio::time::sleep(time)));
+            if let Some(tracker) = &self.session.tracker {
+                tracker.throttled(time);
+            }
         }
         let is_over = |timer: &mut Pin<Box<Sleep>>| timer.as_mut().poll(cx).is_ready();
         if self.throttled.take_if(is_over).is_some() {
@@ -183,6 +186,9 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
         if client_id != self.client_id.as_bytes() {
             self.client_id = StrBytes::try_from(Bytes::copy_from_slice(&client_id))
                 .expect("the header is only decoded if the client id is UTF-8");
+            if let Some(tracker) = &self.session.tracker {
+                tracker.set_client_id(self.client_id.as_str());
+            }
         }
         let started = self.listener.handler.start(ApiRequest {
             api,

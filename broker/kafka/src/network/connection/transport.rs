@@ -20,7 +20,6 @@ impl Transport for TcpStream {
 
 impl Transport for Box<TlsStream> {}
 
-#[cfg(test)]
 impl Transport for tokio::io::DuplexStream {}
 
 #[cfg(test)]

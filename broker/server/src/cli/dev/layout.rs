@@ -9,6 +9,7 @@ use chronik_config::canonical_name;
 const WAL_RECEIVER_PORT_OFFSET: u16 = 199;
 const GRPC_PORT_OFFSET: u16 = 299;
 const HTTP_PORT_OFFSET: u16 = 399;
+const CONSOLE_PORT_OFFSET: u16 = 499;
 
 /// The possible numbers of initial voters, the largest first.
 const VOTER_COUNTS: [u16; 3] = [5, 3, 1];
@@ -118,6 +119,10 @@ impl ClusterLayout {
                 self.replication_factor().to_string(),
             ),
             ("min.insync.replicas".to_owned(), min_insync.to_owned()),
+            (
+                "console_addr".to_owned(),
+                format!("127.0.0.1:{}", self.base_port + CONSOLE_PORT_OFFSET + node),
+            ),
         ];
         self.own_settings(node)
             .into_iter()
@@ -214,8 +219,9 @@ mod tests {
             config.cluster.wal_receiver_addr.port,
             config.cluster.grpc_addr.port,
             config.http_addr.port,
+            config.console.expect("the console is on").address.port,
         ];
-        assert_eq!(ports, [9092, 9291, 9391, 9491]);
+        assert_eq!(ports, [9092, 9291, 9391, 9491, 9591]);
         assert_eq!(layout(2).bootstrap(), "localhost:9092,localhost:9093");
     }
 }

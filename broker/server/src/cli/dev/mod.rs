@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_base::io::signals::StopSignals;
-use chronik_config::HostPort;
+use chronik_config::{HostPort, NodeConfig};
 use clap::Args;
 use futures::future::{join_all, try_join_all};
 use layout::ClusterLayout;
@@ -40,7 +40,8 @@ const UNOPTIMISED_NOTE: &str = if cfg!(debug_assertions) {
 };
 
 /// The nodes have the ids 0, 1, … and serve Kafka clients on the ports P, P+1, …. A node's other
-/// ports are higher than its Kafka port: replication by 199, gRPC by 299, HTTP by 399.
+/// ports are higher than its Kafka port: replication by 199, gRPC by 299, HTTP by 399, the web
+/// console by 499.
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
     /// Number of nodes
@@ -60,7 +61,7 @@ pub(super) struct DevArgs {
 /// Runs the cluster until a stop signal arrives or a node can't start.
 pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     let layout = ClusterLayout::new(args.nodes, args.base_port, args.data_dir, args.set);
-    let is_open = check_layout(&layout).await?;
+    let first = check_layout(&layout).await?;
     let mut stop = StopSignals::listen().map_err(failed)?;
     let mut nodes = Vec::new();
     for id in layout.nodes() {
@@ -69,7 +70,7 @@ pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     let running = async {
         wait_until_ready(&layout, &mut nodes).await?;
         upgrade(&layout).await;
-        print_instructions(&layout, &nodes, is_open)?;
+        print_instructions(&layout, &nodes, &first)?;
         try_join_all(nodes.iter_mut().map(NodeSupervisor::keep_running)).await
     };
     let outcome = tokio::select! {
@@ -81,24 +82,27 @@ pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
 }
 
 /// Checks the settings and ports of all nodes. Without the check of the ports, another cluster on
-/// the same addresses would be mistaken for this one. Returns whether clients need no settings.
-async fn check_layout(layout: &ClusterLayout) -> Result<bool, Failure> {
+/// the same addresses would be mistaken for this one. Returns the first node's settings.
+async fn check_layout(layout: &ClusterLayout) -> Result<NodeConfig, Failure> {
     layout.check().map_err(Failure::Usage)?;
     let deadline = Instant::now() + PORT_TIMEOUT;
-    let mut is_open = true;
+    let mut first = None;
     for node in layout.nodes() {
         let environment = chronik_config::environment()
             .filter(|(name, _)| !supervisor::CLIENT_VARIABLES.contains(&name.as_str()));
         let config = chronik_config::load(None, environment, layout.settings(node))
             .map_err(|why| Failure::Usage(why.to_string()))?;
-        is_open &= config.is_open();
+        let console = config.console.as_ref().map(|it| &it.address);
         let cluster = &config.cluster;
         for address in [
             &config.listeners[0].address,
             &cluster.wal_receiver_addr,
             &cluster.grpc_addr,
             &config.http_addr,
-        ] {
+        ]
+        .into_iter()
+        .chain(console)
+        {
             let port_failure = |why| {
                 Failure::Usage(format!(
                     "node {node} can't listen on {address} (see --base-port): {why}"
@@ -108,8 +112,9 @@ async fn check_layout(layout: &ClusterLayout) -> Result<bool, Failure> {
                 .await
                 .map_err(port_failure)?;
         }
+        first.get_or_insert(config);
     }
-    Ok(is_open)
+    Ok(first.expect("--nodes is at least 1"))
 }
 
 /// Waits until a node can listen on an address.
@@ -163,7 +168,7 @@ async fn upgrade(layout: &ClusterLayout) {
 fn print_instructions(
     layout: &ClusterLayout,
     nodes: &[NodeSupervisor],
-    is_open: bool,
+    first: &NodeConfig,
 ) -> Result<(), Failure> {
     use std::io::Write as _;
     let bootstrap = layout.bootstrap();
@@ -172,7 +177,13 @@ fn print_instructions(
         .unwrap_or_else(|| "chronik".to_owned());
     let first_pid = nodes.first().expect("--nodes is at least 1").pid();
     let (replicas, admin) = (layout.replication_factor(), layout.admin());
-    let login = if is_open {
+    let console = first.console.as_ref().map_or_else(String::new, |console| {
+        format!(
+            "The web console is at http://localhost:{}\n\n",
+            console.address.port
+        )
+    });
+    let login = if first.is_open() {
         String::new()
     } else {
         format!(
@@ -181,7 +192,7 @@ fn print_instructions(
         )
     };
     let text = format!(
-        "\n{} serve{} {bootstrap}; data and logs are in {}. Press Ctrl-C to stop.\n\nTo try it, run in another terminal:\n\
+        "\n{} serve{} {bootstrap}; data and logs are in {}. Press Ctrl-C to stop.\n\n{console}To try it, run in another terminal:\n\
          \x20 export CHRONIK_BOOTSTRAP={bootstrap} CHRONIK_ADMIN={admin}\n{login}\
          \x20 {program} topic create greetings --partitions 3 --replication-factor {replicas}\n\
          \x20 echo 'hello, log' | {program} produce greetings\n\

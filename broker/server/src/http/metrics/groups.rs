@@ -15,8 +15,8 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
 
 use super::encode::{encode_counter, encode_gauge, encode_gauge_family};
-use super::latest_offsets::LatestOffsets;
 use super::series_encoder::{MAX_SERIES, SeriesEncoder};
+use crate::latest_offsets::LatestOffsets;
 
 /// The groups that this node coordinates, and their offsets.
 #[derive(Debug, Default)]

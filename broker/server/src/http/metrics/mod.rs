@@ -6,7 +6,6 @@ mod data_dirs;
 mod encode;
 mod format;
 mod groups;
-mod latest_offsets;
 mod pools;
 mod process;
 mod series_encoder;
@@ -22,12 +21,12 @@ use chronik_kafka::Broker;
 use chronik_kafka::metrics::ListenerMetrics;
 pub use format::ExpositionFormat;
 use groups::{CoordinatedGroups, GroupsCollector, LatestGroups};
-use latest_offsets::LatestOffsets;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 use series_encoder::MAX_SERIES;
 use transactions::TransactionsCollector;
 
+use crate::latest_offsets::LatestOffsets;
 use crate::node::Planes;
 
 /// All metrics of a running node.

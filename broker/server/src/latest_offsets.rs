@@ -28,11 +28,11 @@ const MAX_AGE: Duration = Duration::from_mins(1);
 const MAX_PARTITIONS: usize = 1000;
 
 /// A partition by the name of its topic and its index.
-pub(super) type TopicPartition = (Arc<str>, i32);
+pub(crate) type TopicPartition = (Arc<str>, i32);
 
 /// Finds the latest offsets, and keeps them for a while.
 #[derive(Default)]
-pub(super) struct LatestOffsets(Mutex<KnownOffsets>);
+pub(crate) struct LatestOffsets(Mutex<KnownOffsets>);
 
 #[derive(Default)]
 struct KnownOffsets {
@@ -49,7 +49,7 @@ struct KnownOffset {
 impl LatestOffsets {
     /// Returns the latest offsets of these partitions. A partition is missing if its leader has not
     /// returned one for some time.
-    pub(super) async fn list(
+    pub(crate) async fn list(
         &self,
         broker: &Broker,
         partitions: BTreeSet<TopicPartition>,

@@ -1,0 +1,219 @@
+//! The lag of the groups that this node coordinates. It is measured once in each step of the history,
+//! and more often while someone looks at it.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_console::facts::{GroupLag, PartitionLag, Series, Span, TopicLag};
+use chronik_kafka::Broker;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+use super::history::{Histories, MAX_GROUPS, UNKNOWN, step_at};
+use crate::latest_offsets::LatestOffsets;
+
+/// A query gets a new measurement if the last one is older than this.
+const MAX_AGE: Duration = Duration::from_secs(1);
+/// How long it waits for that. A silent leader delays a measurement, and must not make this node look
+/// silent, too.
+const MAX_WAIT: Duration = Duration::from_millis(400);
+/// The rates of a group span this many steps.
+const RATE_STEPS: usize = 6;
+
+/// By group id.
+pub(super) type Lags = BTreeMap<Arc<str>, GroupLag>;
+
+pub(super) struct GroupLags {
+    latest: watch::Sender<(Option<Instant>, Arc<Lags>)>,
+    wanted: Notify,
+    histories: Mutex<Histories>,
+}
+
+impl Default for GroupLags {
+    fn default() -> Self {
+        Self {
+            latest: watch::Sender::default(),
+            wanted: Notify::new(),
+            histories: Mutex::new(Histories::new(MAX_GROUPS)),
+        }
+    }
+}
+
+/// Where a group was at one time.
+#[derive(Clone, Copy)]
+struct Progress {
+    time_ms: i64,
+    lag: Option<u64>,
+    /// The number of its offsets, and their sum.
+    partitions: usize,
+    committed: i128,
+}
+
+impl GroupLags {
+    /// The last measurement, however old it is.
+    pub(super) fn last(&self) -> Arc<Lags> {
+        Arc::clone(&self.latest.borrow().1)
+    }
+
+    pub(super) async fn current(&self) -> Arc<Lags> {
+        let mut latest = self.latest.subscribe();
+        if latest.borrow().0.is_none_or(|at| at.elapsed() > MAX_AGE) {
+            self.wanted.notify_one();
+            // After the timeout the last measurement is used. It says how old it is.
+            let _ = timeout(MAX_WAIT, latest.changed()).await;
+        }
+        self.last()
+    }
+
+    pub(super) fn series(&self, group: &str, span: Span) -> Option<Series> {
+        self.histories.lock().series(group, span)
+    }
+
+    /// Measures for as long as it runs.
+    pub(super) async fn follow(&self, broker: &Broker) -> Infallible {
+        let latest_offsets = LatestOffsets::default();
+        let mut earlier: HashMap<Arc<str>, VecDeque<Progress>> = HashMap::new();
+        let mut recorded_step = 0;
+        loop {
+            let mut lags = measure(broker, &latest_offsets).await;
+            let step = step_at(broker.clock.wall_ms());
+            let is_new_step = std::mem::replace(&mut recorded_step, step) != step;
+            earlier.retain(|group, _| lags.contains_key(group));
+            for (group, lag) in &mut lags {
+                add_rates(
+                    lag,
+                    earlier.entry(Arc::clone(group)).or_default(),
+                    is_new_step,
+                );
+            }
+            if is_new_step {
+                let samples = lags.iter().filter_map(|(group, it)| {
+                    let consumed = it.consumed_rate.map_or(UNKNOWN, |rate| rate as f32);
+                    Some((
+                        Arc::clone(group),
+                        [it.lag? as f32, consumed, UNKNOWN, UNKNOWN],
+                    ))
+                });
+                self.histories.lock().record(step, samples);
+            }
+            self.latest
+                .send_replace((Some(Instant::now()), Arc::new(lags)));
+            let step_ms = Span::Hour.step_ms();
+            let until_next_step = step_ms - broker.clock.wall_ms() % step_ms;
+            tokio::select! {
+                () = tokio::time::sleep(Duration::from_millis(until_next_step as u64 + 20)) => {}
+                () = self.wanted.notified() => {}
+            }
+        }
+    }
+}
+
+async fn measure(broker: &Broker, latest_offsets: &LatestOffsets) -> Lags {
+    let groups = broker.groups.metrics().await;
+    let ends = latest_offsets.list(broker, groups.consumed()).await;
+    let query = groups.offsets_query(usize::MAX, ends);
+    let offsets = broker.groups.offset_metrics(query).await;
+    let time_ms = broker.clock.wall_ms();
+    let mut lags = Lags::new();
+    for group in groups.groups {
+        let lag = GroupLag {
+            group: group.group.to_string(),
+            members: group.members as u32,
+            time_ms,
+            ..GroupLag::default()
+        };
+        lags.insert(group.group, lag);
+    }
+    for of_topic in offsets
+        .partitions
+        .chunk_by(|a, b| a.group == b.group && a.topic == b.topic)
+    {
+        let partitions = of_topic.iter().map(|it| PartitionLag {
+            partition: it.partition,
+            committed: it.committed,
+            lag: it.lag.map(|lag| lag as u64),
+        });
+        if let Some(group) = lags.get_mut(&of_topic[0].group) {
+            group.topics.push(TopicLag {
+                topic: of_topic[0].topic.to_string(),
+                lag: total(partitions.clone().map(|it| it.lag)),
+                partitions: partitions.collect(),
+            });
+        }
+    }
+    for group in lags.values_mut() {
+        group.lag = total(group.topics.iter().map(|it| it.lag));
+    }
+    lags
+}
+
+/// The sum of lags. `None` if there are none, or if one is unknown.
+pub(super) fn total(lags: impl Iterator<Item = Option<u64>>) -> Option<u64> {
+    lags.reduce(|a, b| Some(a?.saturating_add(b?))).flatten()
+}
+
+/// Compares a group with its `earlier` progress, which gets one entry for each step.
+fn add_rates(group: &mut GroupLag, earlier: &mut VecDeque<Progress>, is_new_step: bool) {
+    let offsets = group.topics.iter().flat_map(|it| &it.partitions);
+    let now = Progress {
+        time_ms: group.time_ms,
+        lag: group.lag,
+        partitions: offsets.clone().count(),
+        committed: offsets.map(|it| i128::from(it.committed)).sum(),
+    };
+    // The first offset of a partition is no progress, and neither is a reset.
+    earlier.retain(|it| it.partitions == now.partitions && it.committed <= now.committed);
+    if let Some(first) = earlier
+        .front()
+        .filter(|it| now.time_ms - it.time_ms >= 1000)
+    {
+        let seconds = (now.time_ms - first.time_ms) as f64 / 1000.0;
+        group.consumed_rate = Some((now.committed - first.committed) as f64 / seconds);
+        let lags = now.lag.zip(first.lag);
+        group.lag_rate = lags.map(|(now, first)| (now as f64 - first as f64) / seconds);
+    }
+    if is_new_step || earlier.is_empty() {
+        if earlier.len() == RATE_STEPS {
+            earlier.pop_front();
+        }
+        earlier.push_back(now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rates_tell_when_a_group_catches_up_and_ignore_a_reset() {
+        let mut earlier = VecDeque::new();
+        let mut measure = |second: i64, committed, lag| {
+            let lag = Some(lag);
+            let partitions = vec![PartitionLag {
+                partition: 0,
+                committed,
+                lag,
+            }];
+            let topics = vec![TopicLag {
+                topic: "t".to_owned(),
+                lag,
+                partitions,
+            }];
+            let mut group = GroupLag {
+                lag,
+                topics,
+                time_ms: second * 1000,
+                ..GroupLag::default()
+            };
+            add_rates(&mut group, &mut earlier, true);
+            (group.consumed_rate, group.seconds_to_catch_up())
+        };
+        assert_eq!(measure(0, 100, 1000), (None, None));
+        assert_eq!(measure(10, 400, 800), (Some(30.0), Some(40.0)));
+        assert_eq!(measure(20, 0, 1300), (None, None));
+        assert_eq!(measure(30, 0, 1400), (Some(0.0), None));
+    }
+}

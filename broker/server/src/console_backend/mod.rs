@@ -1,0 +1,332 @@
+//! The node behind the web console (`chronik_console`). It exists only while the console is on.
+//!
+//! - [`NodeBackend`] gives the console clients, logins and answers, of this node or of another one.
+//! - `sessions` has the sessions that this node has opened.
+//! - `service` serves the consoles of other nodes over gRPC, and `peers` calls them.
+//! - `answers` answers queries, within the `rights` of the caller.
+//! - `timeline`, `traffic`, `lags` and `history` collect what the answers need.
+
+mod answers;
+mod history;
+mod lags;
+mod peers;
+mod proto;
+mod rights;
+mod service;
+mod sessions;
+mod timeline;
+mod traffic;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+
+use chronik_base::ids::NodeId;
+use chronik_base::io::net::{Network, Stream};
+use chronik_base::security::Principal;
+use chronik_base::security::acl::AclOperation;
+use chronik_base::security::authorizer::Resource;
+use chronik_client::{Connector, NetworkClient};
+use chronik_console::backend::{
+    About, Backend, Caller, Credentials, LoginError, LoginMethods, QueryError, SessionTicket,
+};
+use chronik_console::facts::{Answer, Query};
+use chronik_core::metadata::{Endpoint, Image, ListenerId, Membership as _, Node};
+use chronik_core::raft::RaftNode;
+use chronik_kafka::diagnostics::Diagnostics;
+use chronik_kafka::metrics::ListenerMetrics;
+use chronik_kafka::network::in_process::InProcessListener;
+use chronik_kafka::{Broker, WebAuthenticator, WebLogin, WebLoginError};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use self::lags::GroupLags;
+use self::peers::ConsolePeers;
+pub(crate) use self::proto::console_server::ConsoleServer;
+use self::rights::Rights;
+pub(crate) use self::service::ConsoleService;
+use self::sessions::Sessions;
+use self::timeline::Timeline;
+use self::traffic::TrafficSampler;
+
+/// The `client.id` of the console's requests, for quotas and the audit log.
+const CLIENT_ID: &str = "chronik-console";
+
+/// Arguments of [`NodeBackend::new`].
+pub(crate) struct BackendOptions {
+    /// Must have diagnostics.
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) raft: Arc<RaftNode>,
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) listener: ListenerId,
+    /// `None` if the listener has no SASL.
+    pub(crate) authenticator: Option<WebAuthenticator>,
+    pub(crate) metrics: Arc<ListenerMetrics>,
+    /// The console's thread.
+    pub(crate) runtime: Handle,
+}
+
+pub(crate) struct NodeBackend {
+    this: Weak<Self>,
+    broker: Arc<Broker>,
+    raft: Arc<RaftNode>,
+    diagnostics: Arc<Diagnostics>,
+    listener: ListenerId,
+    authenticator: Option<WebAuthenticator>,
+    runtime: Handle,
+    connections: InProcessListener,
+    peers: ConsolePeers,
+    sessions: Mutex<Sessions<WebLogin>>,
+    started_at_ms: i64,
+    timeline: Arc<Timeline>,
+    traffic: Mutex<TrafficSampler>,
+    lags: GroupLags,
+}
+
+impl NodeBackend {
+    /// The timeline begins here, so it lacks the commands that the node has replayed at its start.
+    pub(crate) fn new(options: BackendOptions) -> Arc<Self> {
+        let BackendOptions {
+            broker,
+            raft,
+            network,
+            listener,
+            authenticator,
+            metrics,
+            runtime,
+        } = options;
+        let diagnostics = broker.diagnostics.clone();
+        let diagnostics = diagnostics.expect("a node with a console has diagnostics");
+        let timeline = Arc::new(Timeline::new(broker.clock.clone(), raft.status().term));
+        if let Some(node) = broker.metadata.image().node(broker.node) {
+            timeline.record_start(node);
+        }
+        raft.set_observer(timeline.clone());
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            connections: InProcessListener::new(
+                broker.clone(),
+                listener.clone(),
+                metrics,
+                runtime.clone(),
+            ),
+            peers: ConsolePeers::new(network, broker.metadata.clone()),
+            sessions: Mutex::new(Sessions::new(broker.node)),
+            started_at_ms: broker.clock.wall_ms(),
+            traffic: Mutex::new(TrafficSampler::new(&diagnostics, broker.clock.monotonic())),
+            lags: GroupLags::default(),
+            timeline,
+            broker,
+            raft,
+            diagnostics,
+            listener,
+            authenticator,
+            runtime,
+        })
+    }
+
+    /// Measures traffic and lag, for the rates and the history.
+    pub(crate) async fn collect(&self) -> Infallible {
+        tokio::select! {
+            never = traffic::follow(&self.traffic, &self.broker, &self.diagnostics) => never,
+            never = self.lags.follow(&self.broker) => never,
+        }
+    }
+
+    fn rights<'a>(&'a self, caller: &'a Caller) -> Rights<'a> {
+        let config = self.broker.settings.config().authorizer.as_ref();
+        Rights::new(config, self.broker.metadata.image(), caller)
+    }
+
+    /// The address of a node for the clients of the console's listener.
+    fn client_address(&self, image: &Image, node: &Node) -> Option<String> {
+        let (host, port) = image.client_address(node, &self.listener)?;
+        let host = host.to_owned();
+        Some(Endpoint { host, port }.to_string())
+    }
+
+    /// `None` for this node. Fails for a fenced one, which would keep every page waiting.
+    fn peer(&self, node: i32) -> Result<Option<NodeId>, String> {
+        let image = self.broker.metadata.image();
+        match NodeId::try_from(node).ok().and_then(|id| image.node(id)) {
+            _ if node == self.broker.node.get() => Ok(None),
+            Some(node) if node.fenced => Err("it is fenced".to_owned()),
+            Some(node) => Ok(Some(node.id)),
+            None => Err("it is not registered".to_owned()),
+        }
+    }
+
+    async fn log_in(
+        &self,
+        credentials: Credentials,
+        address: IpAddr,
+    ) -> Result<WebLogin, LoginError> {
+        let authenticator = self.authenticator.as_ref().ok_or(LoginError::Refused)?;
+        let login = match &credentials {
+            Credentials::Password { user, password } => {
+                authenticator.check_password(user, password, address).await
+            }
+            Credentials::Token(token) => authenticator.check_token(token, address).await,
+        };
+        login.map_err(|error| match error {
+            WebLoginError::Refused => LoginError::Refused,
+            WebLoginError::Undecided => LoginError::Unavailable(
+                "The token can't be checked, because the keys of the identity provider could not be loaded.".to_owned(),
+            ),
+        })
+    }
+
+    /// The principal of a session that this node has opened.
+    fn own_session(&self, id: &str) -> Option<Principal> {
+        let image = self.broker.metadata.image();
+        let sessions = self.sessions.lock();
+        let (principal, login) = sessions.find(id, self.broker.clock.monotonic())?;
+        (!login.is_revoked(image.scram_users())).then(|| principal.clone())
+    }
+
+    /// The node that has opened a session, if it is another one that is registered.
+    fn peer_with_session(&self, id: &str) -> Option<NodeId> {
+        let node = sessions::issuer(id).filter(|node| *node != self.broker.node)?;
+        self.broker.metadata.image().node(node).map(|it| it.id)
+    }
+}
+
+impl Backend for NodeBackend {
+    fn about(&self) -> About {
+        let image = self.broker.metadata.image();
+        let node = image.node(self.broker.node);
+        let bootstrap = node.and_then(|node| self.client_address(&image, node));
+        About {
+            node: self.broker.node.get(),
+            cluster_id: image.cluster_id().to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            bootstrap: bootstrap.unwrap_or_default(),
+            has_authorizer: self.broker.settings.config().authorizer.is_some(),
+            has_operator: image.operator().is_some(),
+        }
+    }
+
+    fn nodes(&self) -> Vec<i32> {
+        let image = self.broker.metadata.image();
+        image.nodes().map(|node| node.id.get()).collect()
+    }
+
+    fn client(&self, caller: &Caller) -> Arc<NetworkClient> {
+        let connector = CallerConnector {
+            backend: self.this.clone(),
+            caller: caller.clone(),
+        };
+        // The others are for the time in which this node's disk has stalled.
+        let mut nodes = self.nodes();
+        nodes.sort_by_key(|node| *node != self.broker.node.get());
+        NetworkClient::through(Arc::new(connector), &nodes)
+    }
+
+    fn ask<'a>(
+        &'a self,
+        node: i32,
+        caller: &'a Caller,
+        query: &'a Query,
+    ) -> BoxFuture<'a, Result<Answer, QueryError>> {
+        Box::pin(async move {
+            match self.peer(node).map_err(QueryError::Unavailable)? {
+                None => self
+                    .answer(caller, query)
+                    .await
+                    .map_err(QueryError::Forbidden),
+                Some(peer) => self
+                    .peers
+                    .ask(peer, caller, query)
+                    .await
+                    .map_err(QueryError::Unavailable),
+            }
+        })
+    }
+
+    fn allows(&self, caller: &Caller, operation: AclOperation, resource: Resource<'_>) -> bool {
+        self.rights(caller).allows(operation, resource)
+    }
+
+    fn login_methods(&self) -> LoginMethods {
+        let authenticator = self.authenticator.as_ref();
+        LoginMethods {
+            password: authenticator.is_some_and(WebAuthenticator::accepts_passwords),
+            token: authenticator.is_some_and(WebAuthenticator::accepts_tokens),
+        }
+    }
+
+    fn authenticate(
+        &self,
+        credentials: Credentials,
+        address: IpAddr,
+    ) -> BoxFuture<'_, Result<Principal, LoginError>> {
+        Box::pin(async move { Ok(self.log_in(credentials, address).await?.principal) })
+    }
+
+    fn open_session(
+        &self,
+        credentials: Credentials,
+        address: IpAddr,
+    ) -> BoxFuture<'_, Result<SessionTicket, LoginError>> {
+        Box::pin(async move {
+            let login = self.log_in(credentials, address).await?;
+            let (principal, valid_for) = (login.principal.clone(), login.valid_for);
+            let now = self.broker.clock.monotonic();
+            Ok(self.sessions.lock().open(principal, login, valid_for, now))
+        })
+    }
+
+    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Principal, LoginError>> {
+        Box::pin(async move {
+            let principal = match self.peer_with_session(id) {
+                Some(peer) => self
+                    .peers
+                    .find_session(peer, id)
+                    .await
+                    .map_err(LoginError::Unavailable)?,
+                None => self.own_session(id),
+            };
+            principal.ok_or(LoginError::Refused)
+        })
+    }
+
+    fn end_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            if let Some(peer) = self.peer_with_session(id) {
+                return self.peers.end_session(peer, id).await;
+            }
+            self.sessions.lock().end(id);
+            Ok(())
+        })
+    }
+}
+
+/// Opens the connections of one caller's client.
+struct CallerConnector {
+    backend: Weak<NodeBackend>,
+    caller: Caller,
+}
+
+impl Connector for CallerConnector {
+    fn client_id(&self) -> &'static str {
+        CLIENT_ID
+    }
+
+    fn connect(&self, node: i32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
+        let open = async move {
+            let backend = self.backend.upgrade().ok_or("this node is stopping")?;
+            let Caller { principal, address } = &self.caller;
+            if let Some(peer) = backend.peer(node)? {
+                return backend.peers.connect(peer, &self.caller).await;
+            }
+            let stream = backend.connections.connect(principal.clone(), *address);
+            stream.map_err(|why| why.to_string())
+        };
+        Box::pin(async move {
+            let stream: Box<dyn Stream> = Box::new(open.await.map_err(io::Error::other::<String>)?);
+            Ok(stream)
+        })
+    }
+}
