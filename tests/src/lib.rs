@@ -13,6 +13,7 @@
 //! Everything that a test starts ends when it is dropped. Beyond commands there are:
 //!
 //! - [`clients`]: producers, consumers and administration with librdkafka;
+//! - [`console`]: requests to the web console;
 //! - [`java`]: programs with Apache Kafka's own clients;
 //! - [`write_load`]: writers that run while a test causes faults, and a check that no acknowledged
 //!   record is lost, duplicated or reordered;
@@ -27,6 +28,7 @@ pub mod certificates;
 pub mod clients;
 pub mod cluster;
 pub mod command;
+pub mod console;
 pub mod exposition;
 pub mod java;
 pub mod link_proxy;

@@ -108,6 +108,8 @@ struct Ports {
     wal: u16,
     grpc: u16,
     http: u16,
+    /// `None` if the console is off. It has another port after each start.
+    console: Option<u16>,
 }
 
 impl Ports {
@@ -126,6 +128,7 @@ impl Ports {
             wal: port("wal"),
             grpc: port("grpc"),
             http: port("http"),
+            console: ready.get("console").map(|_| port("console")),
         }
     }
 }
@@ -325,6 +328,11 @@ impl Node {
     /// The address where partition leaders send records to this node.
     pub fn wal_address(&self) -> String {
         format!("{}:{}", self.host(), self.ports.wal)
+    }
+
+    pub fn console_address(&self) -> String {
+        let port = self.ports.console.expect("the console is on");
+        format!("{}:{port}", self.host())
     }
 
     pub fn data_dir(&self) -> &Path {

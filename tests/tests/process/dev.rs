@@ -97,7 +97,7 @@ fn free_base_port() -> u16 {
         .take(1000)
         .find(|ports| {
             ports[1] == ports[0] + 1
-                && [199, 299, 399]
+                && [199, 299, 399, 499]
                     .iter()
                     .all(|offset| are_free(ports[0] + offset))
         });

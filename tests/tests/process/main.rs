@@ -8,6 +8,7 @@ mod bad_input;
 mod cluster;
 mod command_line;
 mod compaction;
+mod console;
 mod consume;
 mod consumer_groups;
 mod containers;
