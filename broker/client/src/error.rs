@@ -65,6 +65,14 @@ pub enum ClientError {
     },
     #[error("{topic}-{partition} has no leader now")]
     NoLeader { topic: String, partition: i32 },
+    /// A quota delays requests. None has failed.
+    #[error("throttled by a quota for {:.0} s at {address} ({quotas})", time.as_secs_f64())]
+    Throttled {
+        address: String,
+        /// The quotas that may be the cause.
+        quotas: &'static str,
+        time: std::time::Duration,
+    },
 }
 
 impl ClientError {
@@ -187,6 +195,7 @@ impl ClientError {
             | Self::Unanswered { .. }
             | Self::TimedOut { .. }
             | Self::NoLeader { .. }
+            | Self::Throttled { .. }
             | Self::Connect { .. }
             | Self::Unreachable { .. } => true,
             Self::Refused { code, .. } => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use kafka_wire::consumer_protocol_assignment::TopicPartition as AssignedTopic;
@@ -36,11 +37,11 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const CONSUMER_PROTOCOL_VERSION: ApiVersion = ApiVersion::new(0);
 const ASSIGNOR: &str = "range";
 
-/// A member of a group. It subscribes to one topic.
+/// A member of a group. It subscribes to a fixed list of topics.
 pub struct GroupMember {
     client: Arc<NetworkClient>,
     group: String,
-    topic: String,
+    topics: Vec<String>,
     /// Empty until the group has assigned an id.
     member_id: StrBytes,
     generation: i32,
@@ -48,11 +49,11 @@ pub struct GroupMember {
 
 impl GroupMember {
     /// Creates a member that has not joined yet.
-    pub fn new(client: Arc<NetworkClient>, group: &str, topic: &str) -> Self {
+    pub fn new(client: Arc<NetworkClient>, group: &str, topics: Vec<String>) -> Self {
         Self {
             client,
             group: group.to_owned(),
-            topic: topic.to_owned(),
+            topics,
             member_id: StrBytes::default(),
             generation: -1,
         }
@@ -69,7 +70,9 @@ impl GroupMember {
                 Err(why) if is_rebalance(&why) || why.is_retriable() => {
                     self.client.record_retry(&why);
                 }
-                Err(why) => return Err(why),
+                Err(why) => {
+                    return Err(why.needs(AclOperation::Read, ResourceType::Group, &self.group));
+                }
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
@@ -78,10 +81,14 @@ impl GroupMember {
     async fn join_once(&mut self) -> Result<Assignment, ClientError> {
         let mut metadata = BytesMut::new();
         let subscription = message!(ConsumerProtocolSubscription {
-            topics: vec![StrBytes::from(self.topic.as_str())]
+            topics: self
+                .topics
+                .iter()
+                .map(|it| StrBytes::from(it.as_str()))
+                .collect()
         });
         encode_consumer_protocol_subscription(&mut metadata, &subscription, CONSUMER_PROTOCOL_VERSION)
-            .expect("a subscription of one topic is encodable, because the topic's name was accepted by the broker");
+            .expect("a subscription is encodable, because the names of its topics were accepted by the broker");
         let protocol = message!(JoinGroupRequestProtocol {
             name: StrBytes::from(ASSIGNOR),
             metadata: metadata.freeze()
@@ -176,7 +183,10 @@ impl GroupMember {
     async fn partition_count(&self, topic: &str) -> Result<i32, ClientError> {
         retry(&self.client, || async {
             match self.client.topic(topic).await {
-                Err(why) if topic != self.topic && why.is(ErrorCode::UnknownTopicOrPartition) => {
+                Err(why)
+                    if !self.topics.iter().any(|it| it == topic)
+                        && why.is(ErrorCode::UnknownTopicOrPartition) =>
+                {
                     Ok(0)
                 }
                 found => Ok(found?.partitions.len() as i32),
@@ -345,7 +355,7 @@ mod tests {
         let broker = MockBroker::start(respond_without_topic).await;
         let client = NetworkClient::connect(&broker.address()).await;
         let client = client.expect("the mock broker accepts connections");
-        let leader = GroupMember::new(client, "g", "t");
+        let leader = GroupMember::new(client, "g", vec!["t".to_owned()]);
         let member = message!(JoinGroupResponseMember {
             member_id: StrBytes::from("other"),
             // Version 0, and one topic, `gone`.
@@ -366,7 +376,7 @@ mod tests {
     /// Otherwise `consume --group` would end in an outage that `consume` survives.
     #[tokio::test(start_paused = true)]
     async fn a_heartbeat_that_no_broker_answers_is_repeated_later() {
-        let member = GroupMember::new(NetworkClient::unconnected(), "g", "t");
+        let member = GroupMember::new(NetworkClient::unconnected(), "g", vec!["t".to_owned()]);
         let is_member = member.heartbeat().await.expect("an outage is no error");
         assert!(is_member);
     }

@@ -13,14 +13,17 @@ pub mod consumer;
 mod error;
 mod frame;
 pub mod group;
+pub mod json_record;
 #[cfg(test)]
 mod mock_broker;
 mod network_client;
 pub mod offsets;
 pub mod producer;
+pub mod read_range;
 pub mod records;
 mod retry;
 mod security;
+pub mod share_consumer;
 pub mod suggestion;
 pub mod units;
 

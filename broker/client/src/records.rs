@@ -7,10 +7,16 @@ use chronik_base::ids::{ProducerEpoch, ProducerId};
 use chronik_base::record::batch::{self, BatchHeader, HEADER_BYTES};
 use chronik_base::record::compression::{DecompressError, decompress};
 use chronik_base::record::records::{RecordFormatError, Records};
-use chronik_base::record::{BatchBuilder, Compression};
+use chronik_base::record::{BatchBuilder, Compression, EndTransactionMarker, TransactionResult};
 
 /// The largest decompressed size of a batch, in bytes. It protects against decompression bombs.
 const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
+
+/// The size of the largest record: the default of `socket.request.max.bytes`, which limits a request.
+pub const MAX_RECORD_BYTES: usize = 100 << 20;
+
+/// The name and the value of a header. Brokers do not check that the name is UTF-8.
+pub type Header = (Bytes, Option<Bytes>);
 
 /// A record to be produced.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,7 +25,7 @@ pub struct ProducerRecord {
     pub key: Option<Bytes>,
     /// `None` is a tombstone.
     pub value: Option<Bytes>,
-    pub headers: Vec<(String, Option<Bytes>)>,
+    pub headers: Vec<Header>,
     /// Milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
 }
@@ -32,7 +38,7 @@ impl ProducerRecord {
             .iter()
             .map(|(name, value)| name.len() + length(value.as_ref()) + 10)
             .sum();
-        length(self.key.as_ref()) + length(self.value.as_ref()) + headers + 20
+        length(self.key.as_ref()) + length(self.value.as_ref()) + headers + 24
     }
 }
 
@@ -49,7 +55,7 @@ pub struct ConsumerRecord {
     pub key: Option<Bytes>,
     /// `None` is a tombstone.
     pub value: Option<Bytes>,
-    pub headers: Vec<(String, Option<Bytes>)>,
+    pub headers: Vec<Header>,
 }
 
 /// The producer fields of an idempotent batch (KIP-98).
@@ -94,7 +100,7 @@ pub fn encode(
         let headers = record
             .headers
             .iter()
-            .map(|(name, value)| (name.as_bytes(), value.as_deref()));
+            .map(|(name, value)| (&name[..], value.as_deref()));
         batch.push(
             record.timestamp_ms,
             record.key.as_deref(),
@@ -115,6 +121,8 @@ pub struct DecodedBatches {
     /// The offset of the first batch that can't be decoded, and the reason. The batches after it
     /// are not decoded.
     pub error: Option<(i64, DecodeError)>,
+    /// Whether a batch is the end of an aborted transaction.
+    pub has_abort_marker: bool,
 }
 
 /// Decodes batches, and returns their records from `position` on. Brokers may truncate the last
@@ -130,6 +138,7 @@ pub fn decode_batches(
         records: Vec::new(),
         next_offset: position,
         error: None,
+        has_abort_marker: false,
     };
     loop {
         let (header, payload) = match next_batch(&mut data) {
@@ -144,6 +153,8 @@ pub fn decode_batches(
         let begun = (header.producer_id, i64::MIN)..=(header.producer_id, header.last_offset());
         if header.is_control() {
             aborted.extract_if(begun, |_| true).for_each(drop);
+            decoded.has_abort_marker |= EndTransactionMarker::from_batch(&header, &payload)
+                .is_some_and(|marker| marker.result == TransactionResult::Abort);
         } else if !header.is_transactional() || aborted.range(begun).next().is_none() {
             match decode(&header, &payload) {
                 Ok(records) => {
@@ -195,7 +206,6 @@ pub fn decode(header: &BatchHeader, payload: &Bytes) -> Result<Vec<ConsumerRecor
     Records::new(&body, header.count)
         .map(|record| {
             let record = record?;
-            let name = |name| String::from_utf8_lossy(name).into_owned();
             Ok(ConsumerRecord {
                 offset: header
                     .base_offset
@@ -205,7 +215,7 @@ pub fn decode(header: &BatchHeader, payload: &Bytes) -> Result<Vec<ConsumerRecor
                 value: owned(record.value),
                 headers: record
                     .headers()
-                    .map(|(key, value)| (name(key), owned(value)))
+                    .map(|(key, value)| (body.slice_ref(key), owned(value)))
                     .collect(),
             })
         })
@@ -231,7 +241,8 @@ mod tests {
     }
 
     fn records() -> impl Strategy<Value = Vec<ProducerRecord>> {
-        let headers = proptest::collection::vec(("[a-z]{0,5}", bytes()), 0..3);
+        let headers =
+            proptest::collection::vec((bytes().prop_map(Option::unwrap_or_default), bytes()), 0..3);
         let record = (bytes(), bytes(), headers, 0..i64::from(u32::MAX)).prop_map(
             |(key, value, headers, timestamp_ms)| ProducerRecord {
                 key,

@@ -19,7 +19,8 @@ pub(super) const REPORT_THRESHOLD: Duration = Duration::from_secs(3);
 const OUTAGE_END: Duration = Duration::from_secs(20);
 
 /// Is called with the cause when the client has been retrying, or waiting for a response, for more
-/// than `REPORT_THRESHOLD`, or for longer during a rebalance. The command line then prints a notice.
+/// than `REPORT_THRESHOLD`, or for longer during a rebalance, and when a quota throttles it. The
+/// command line then prints a notice.
 pub type DelayCallback = Arc<dyn Fn(&ClientError) + Send + Sync>;
 
 /// Decides when retries have lasted long enough to be reported. Each outage is reported once.

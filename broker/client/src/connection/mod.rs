@@ -1,7 +1,7 @@
 //! One connection to a broker.
 //!
 //! `connect` opens it, with or without TLS. `request` encodes its requests, `pipeline` carries them,
-//! and `authentication` logs in. If the broker closes a new connection, `diagnosis` finds out whether
+//! `throttle` follows its quotas, and `authentication` logs in. If the broker closes a new connection, `diagnosis` finds out whether
 //! its listener has another security protocol.
 
 mod authentication;
@@ -11,6 +11,7 @@ mod pipeline;
 mod request;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -73,6 +74,11 @@ impl BrokerConnection {
     /// Whether the connection has ended.
     pub fn is_closed(&self) -> bool {
         self.pipeline.is_closed()
+    }
+
+    /// The end of the last throttle time (KIP-219). No request is sent before it.
+    pub(super) fn throttled_until(&self) -> Option<Instant> {
+        self.pipeline.throttled_until()
     }
 
     /// Sends a request at the newest version that both sides support, and waits for the response.

@@ -14,10 +14,12 @@ use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::PROMPT_TIMEOUT;
 use super::connect::{self, Reader, Writer};
 use super::request::{AnyRequest, RequestType, encode_frame};
+use super::throttle::{Throttle, quotas_of, throttle_time};
 use crate::ClientError;
 use crate::frame::read_frame;
 use crate::retry::{DelayCallback, REPORT_THRESHOLD};
@@ -47,11 +49,20 @@ pub(super) struct EncodedResponse {
     version: ApiVersion,
 }
 
+/// A request without a response yet.
+struct InFlightRequest {
+    correlation_id: i32,
+    request_type: RequestType,
+    version: ApiVersion,
+    response: oneshot::Sender<Bytes>,
+}
+
 /// Requests without a response yet.
 #[derive(Default)]
 struct InFlightRequests {
-    /// The correlation id of each request, and where its response goes. The oldest is first.
-    requests: VecDeque<(i32, oneshot::Sender<Bytes>)>,
+    /// The oldest is first.
+    requests: VecDeque<InFlightRequest>,
+    throttle: Throttle,
     /// Why the connection ended. After that there are no requests.
     closed: Option<String>,
     /// Set if it ended because the broker refused the client's certificate. With TLS 1.3 the client
@@ -86,7 +97,12 @@ impl RequestPipeline {
         let (write_queue, queued) = mpsc::channel(WRITE_QUEUE);
         let in_flight = SharedInFlightRequests::default();
         let mut tasks = JoinSet::new();
-        tasks.spawn(read_responses(reader, in_flight.clone()));
+        tasks.spawn(read_responses(
+            reader,
+            address.to_owned(),
+            in_flight.clone(),
+            on_delay.clone(),
+        ));
         tasks.spawn(write_requests(writer, queued, in_flight.clone()));
         let mut connection = Self {
             address: address.to_owned(),
@@ -110,6 +126,10 @@ impl RequestPipeline {
     /// Whether the connection has ended.
     pub(super) fn is_closed(&self) -> bool {
         self.in_flight.lock().closed.is_some()
+    }
+
+    pub(super) fn throttled_until(&self) -> Option<Instant> {
+        self.in_flight.lock().throttle.until
     }
 
     /// Sends a request at the newest version that both sides support, and waits for the response.
@@ -225,7 +245,12 @@ impl RequestPipeline {
             drop(in_flight);
             return Err(self.closed_error());
         }
-        in_flight.requests.push_back((correlation_id, sender));
+        in_flight.requests.push_back(InFlightRequest {
+            correlation_id,
+            request_type: request.request_type(),
+            version,
+            response: sender,
+        });
         permit.send(QueuedRequest {
             frame,
             written: None,
@@ -279,7 +304,7 @@ impl RequestPipeline {
         } else {
             REPORT_THRESHOLD
         };
-        if let Ok(received) = tokio::time::timeout(threshold, &mut event).await {
+        if let Some(received) = self.wait_unthrottled(threshold, &mut event).await {
             self.delay_reported.store(false, Ordering::Relaxed);
             return received.map_err(|_| self.closed_error());
         }
@@ -290,7 +315,7 @@ impl RequestPipeline {
             });
         }
         let remaining = timeout.saturating_sub(threshold);
-        if let Ok(received) = tokio::time::timeout(remaining, event).await {
+        if let Some(received) = self.wait_unthrottled(remaining, &mut event).await {
             return received.map_err(|_| self.closed_error());
         }
         let error = ClientError::TimedOut {
@@ -299,6 +324,22 @@ impl RequestPipeline {
         };
         self.close(&error.to_string());
         Err(error)
+    }
+
+    /// Waits for an event, but only for `limit` after the connection's last throttle time.
+    async fn wait_unthrottled<T>(
+        &self,
+        limit: Duration,
+        event: &mut oneshot::Receiver<T>,
+    ) -> Option<Result<T, oneshot::error::RecvError>> {
+        let mut deadline = Instant::now() + limit;
+        loop {
+            if let Ok(received) = tokio::time::timeout_at(deadline, &mut *event).await {
+                return Some(received);
+            }
+            let extended = self.throttled_until().map(|until| until + limit);
+            deadline = extended.filter(|extended| *extended > deadline)?;
+        }
     }
 
     /// Fails all requests in flight, and all further ones.
@@ -340,6 +381,10 @@ async fn write_requests(
     in_flight: SharedInFlightRequests,
 ) {
     while let Some(QueuedRequest { frame, written }) = queued.recv().await {
+        let throttled_until = in_flight.lock().throttle.until;
+        if let Some(until) = throttled_until.filter(|until| *until > Instant::now()) {
+            tokio::time::sleep_until(until).await;
+        }
         let write = async {
             stream.write_all(&frame).await?;
             // TLS may hold the last bytes back.
@@ -357,7 +402,12 @@ async fn write_requests(
 }
 
 /// Passes each response to the oldest request in flight, until the connection ends.
-async fn read_responses(mut stream: Reader, in_flight: SharedInFlightRequests) {
+async fn read_responses(
+    mut stream: Reader,
+    address: String,
+    in_flight: SharedInFlightRequests,
+    on_delay: DelayCallback,
+) {
     let why = loop {
         let mut frame = match read_frame(&mut stream).await {
             Ok(frame) => frame,
@@ -374,15 +424,22 @@ async fn read_responses(mut stream: Reader, in_flight: SharedInFlightRequests) {
         }
         let correlation_id = frame.get_i32();
         let oldest = in_flight.lock().requests.pop_front();
-        match oldest {
-            // If the caller has dropped its request, the response is dropped too.
-            Some((expected, response)) if expected == correlation_id => drop(response.send(frame)),
-            _ => {
-                break format!(
-                    "it answered a request that was not sent (correlation id {correlation_id})"
-                );
-            }
+        let Some(request) = oldest.filter(|it| it.correlation_id == correlation_id) else {
+            break format!(
+                "it answered a request that was not sent (correlation id {correlation_id})"
+            );
+        };
+        let report = throttle_time(request.request_type, request.version, frame.clone())
+            .and_then(|time| in_flight.lock().throttle.record(Instant::now(), time));
+        if let Some(time) = report {
+            on_delay(&ClientError::Throttled {
+                address: address.clone(),
+                quotas: quotas_of(request.request_type),
+                time,
+            });
         }
+        // If the caller has dropped its request, the response is dropped too.
+        drop(request.response.send(frame));
     };
     close(&in_flight, &why);
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use futures::future::BoxFuture;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 use super::error::check;
 use super::offsets::{IsolationLevel, OffsetSpec, TopicPartition, list_visible_offsets};
 use super::records::{ConsumerRecord, decode_batches};
-use super::retry::{RETRY_PAUSE, RETRY_TIMEOUT, retry};
+use super::retry::{REPORT_THRESHOLD, RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use super::{ClientError, NetworkClient};
 
 #[cfg(test)]
@@ -47,6 +48,17 @@ pub struct PartitionRecords {
     pub next_offset: i64,
 }
 
+/// Why a consumer returns other records of a partition than its user may expect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Notice {
+    /// The partition no longer has the consumer's position, so it continues at another offset.
+    Reset { from: i64, to: i64 },
+    /// With `ReadCommitted`: the consumer has waited for some time at an open transaction.
+    OpenTransaction { offset: i64 },
+    /// With `ReadUncommitted`: the consumer has passed the end of an aborted transaction.
+    AbortedTransaction,
+}
+
 /// The leader that was asked, and its response.
 type FetchResult = (i32, Result<FetchResponse, ClientError>);
 
@@ -55,6 +67,13 @@ pub struct Consumer {
     client: Arc<NetworkClient>,
     /// The next offset of each assigned partition.
     positions: BTreeMap<TopicPartition, i64>,
+    /// If set, partitions are read only up to these offsets, and the others not at all.
+    ends: Option<BTreeMap<TopicPartition, i64>>,
+    /// The last notice of each partition that was not taken yet.
+    notices: BTreeMap<TopicPartition, Notice>,
+    /// Partitions that wait at an open transaction: at which offset, and since when, unless that
+    /// was noticed already.
+    blocked: HashMap<TopicPartition, (i64, Option<Instant>)>,
     /// Where a partition is read from after its position was deleted.
     offset_reset: OffsetSpec,
     isolation: IsolationLevel,
@@ -84,6 +103,9 @@ impl Consumer {
         Self {
             client,
             positions: BTreeMap::new(),
+            ends: None,
+            notices: BTreeMap::new(),
+            blocked: HashMap::new(),
             offset_reset,
             isolation: IsolationLevel::ReadUncommitted,
             leaders: HashMap::new(),
@@ -116,6 +138,32 @@ impl Consumer {
         self.out_of_range.clear();
         self.pending_error = None;
         self.forget_leaders();
+    }
+
+    /// Returns only records before these offsets from now on, and none of other partitions.
+    pub fn stop_at(&mut self, ends: BTreeMap<TopicPartition, i64>) {
+        self.ends = Some(ends);
+    }
+
+    /// Whether all partitions have reached the offsets of `stop_at`.
+    pub fn is_at_end(&self) -> bool {
+        self.ends.is_some() && self.unfinished().next().is_none()
+    }
+
+    fn end_of(&self, partition: &TopicPartition) -> i64 {
+        let ends = self.ends.as_ref();
+        ends.map_or(i64::MAX, |ends| ends.get(partition).copied().unwrap_or(0))
+    }
+
+    /// The partitions that are not at their end, with their positions.
+    fn unfinished(&self) -> impl Iterator<Item = (&TopicPartition, &i64)> {
+        let positions = self.positions.iter();
+        positions.filter(|(partition, position)| **position < self.end_of(partition))
+    }
+
+    /// Takes the notices since the last call. A partition has only its last one.
+    pub fn take_notices(&mut self) -> BTreeMap<TopicPartition, Notice> {
+        std::mem::take(&mut self.notices)
     }
 
     /// The assigned partitions, with the next offset of each.
@@ -199,7 +247,13 @@ impl Consumer {
         // The list is emptied only now, so that it stays complete if this future is dropped.
         self.out_of_range.clear();
         let reset = offsets.into_iter().map(|(partition, next_offset)| {
-            self.positions.insert(partition.clone(), next_offset);
+            if let Some(from) = self.positions.insert(partition.clone(), next_offset) {
+                let notice = Notice::Reset {
+                    from,
+                    to: next_offset,
+                };
+                self.notices.insert(partition.clone(), notice);
+            }
             PartitionRecords {
                 partition,
                 records: Vec::new(),
@@ -211,9 +265,8 @@ impl Consumer {
 
     async fn find_leaders(&mut self) -> Result<(), ClientError> {
         if self
-            .positions
-            .keys()
-            .all(|partition| self.leaders.contains_key(partition))
+            .unfinished()
+            .all(|(partition, _)| self.leaders.contains_key(partition))
         {
             return Ok(());
         }
@@ -234,8 +287,8 @@ impl Consumer {
     /// set, this is an error.
     fn handle_leaderless(&mut self) -> Result<(), ClientError> {
         let leaderless = self
-            .positions
-            .keys()
+            .unfinished()
+            .map(|(partition, _)| partition)
             .find(|partition| !self.leaders.contains_key(*partition));
         let Some((topic, partition)) = leaderless else {
             self.leaderless_since = None;
@@ -300,6 +353,9 @@ impl Consumer {
     fn next_requests(&mut self) -> Vec<(i32, FetchRequest)> {
         let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<FetchPartition>>> = BTreeMap::new();
         for (partition, offset) in &self.positions {
+            if *offset >= self.end_of(partition) {
+                continue;
+            }
             let Some(leader) = self
                 .leaders
                 .get(partition)
@@ -323,8 +379,11 @@ impl Consumer {
         let mut requests = Vec::with_capacity(by_leader.len());
         for (leader, topics) in by_leader {
             let count = self.request_counts.entry(leader).or_default();
+            let mut topics: Vec<_> = topics.into_iter().collect();
+            let (round, first_topic) = (*count / topics.len(), *count % topics.len());
+            topics.rotate_left(first_topic);
             let topic = |(name, mut partitions): (&str, Vec<FetchPartition>)| {
-                let first = *count % partitions.len();
+                let first = round % partitions.len();
                 partitions.rotate_left(first);
                 message!(FetchTopic {
                     topic: StrBytes::from(name),
@@ -393,15 +452,26 @@ impl Consumer {
                 return None;
             }
             Err(why) => {
+                let why = why.needs(AclOperation::Read, ResourceType::Topic, &partition.0);
                 self.pending_error.get_or_insert(why);
                 return None;
             }
         }
+        self.watch_open_transaction(&partition, position, &data);
         let aborted = data.aborted_transactions.iter().flatten();
         let aborted = aborted
             .map(|it| (it.producer_id, it.first_offset))
             .collect();
-        let decoded = decode_batches(position, data.records.unwrap_or_default(), aborted);
+        let mut decoded = decode_batches(position, data.records.unwrap_or_default(), aborted);
+        let end = self.end_of(&partition).max(position);
+        if decoded.next_offset >= end {
+            decoded.records.retain(|record| record.offset < end);
+            (decoded.next_offset, decoded.error) = (end, None);
+        }
+        if decoded.has_abort_marker && self.isolation == IsolationLevel::ReadUncommitted {
+            let notice = self.notices.entry(partition.clone());
+            notice.or_insert(Notice::AbortedTransaction);
+        }
         self.positions
             .insert(partition.clone(), decoded.next_offset);
         let has_progress = decoded.error.is_none() || decoded.next_offset > position;
@@ -418,6 +488,37 @@ impl Consumer {
             records: decoded.records,
             next_offset: decoded.next_offset,
         })
+    }
+
+    /// Notices a partition that stays at its last stable offset, although there are more records.
+    fn watch_open_transaction(
+        &mut self,
+        partition: &TopicPartition,
+        position: i64,
+        data: &PartitionData,
+    ) {
+        let is_blocked = self.isolation == IsolationLevel::ReadCommitted
+            && (data.last_stable_offset..data.high_watermark).contains(&position);
+        let offset = data.last_stable_offset;
+        if !is_blocked {
+            self.blocked.remove(partition);
+            return;
+        }
+        match self.blocked.get_mut(partition) {
+            Some((known, since)) if *known == offset => {
+                if since
+                    .take_if(|it| it.elapsed() >= REPORT_THRESHOLD)
+                    .is_some()
+                {
+                    self.notices
+                        .insert(partition.clone(), Notice::OpenTransaction { offset });
+                }
+            }
+            _ => {
+                self.blocked
+                    .insert(partition.clone(), (offset, Some(Instant::now())));
+            }
+        }
     }
 }
 

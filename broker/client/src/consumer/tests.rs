@@ -185,3 +185,51 @@ async fn a_new_position_is_returned_without_waiting_for_records() {
         .collect();
     assert_eq!(positions, [(&partition(0), 10)]);
 }
+
+#[test]
+fn each_topic_and_each_of_its_partitions_gets_to_be_first() {
+    let mut consumer = consumer(0);
+    let all =
+        [("a", 0), ("a", 1), ("b", 0), ("b", 1)].map(|(name, index)| (name.to_owned(), index));
+    consumer.assign(all.iter().map(|it| (it.clone(), 0)).collect());
+    consumer.leaders = all.iter().map(|it| (it.clone(), 1)).collect();
+    let first = |_| {
+        let topic = consumer.next_requests().remove(0).1.topics.remove(0);
+        (topic.topic.into_string(), topic.partitions[0].partition)
+    };
+    assert_eq!((0..4).map(first).collect::<BTreeSet<_>>(), all.into());
+}
+
+#[test]
+fn a_partition_is_read_up_to_its_end_and_not_fetched_again() {
+    let mut consumer = consumer(2);
+    consumer.leaders = [(partition(0), 1), (partition(1), 1)].into();
+    consumer.stop_at([(partition(0), 2), (partition(1), 1)].into());
+    let five = encode(&vec![ProducerRecord::default(); 5], Compression::None, None);
+    let mut fetch = |index| {
+        let fetched = response(vec![data(index, ErrorCode::None, Some(five.clone()))]);
+        let fetched = consumer.handle_response(fetched).expect("it is valid");
+        let requests = consumer.next_requests();
+        let next = requests.first().map(|it| it.1.topics[0].partitions.len());
+        let (records, offset) = (fetched[0].records.len(), fetched[0].next_offset);
+        (records, offset, next, consumer.is_at_end())
+    };
+    assert_eq!(fetch(0), (2, 2, Some(1), false));
+    assert_eq!(fetch(1), (1, 1, None, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_stays_open_is_noticed_once() {
+    let mut consumer = consumer(1);
+    consumer.set_isolation(IsolationLevel::ReadCommitted);
+    let mut noticed = Vec::new();
+    for second in 0..10 {
+        let mut blocked = data(0, ErrorCode::None, None);
+        (blocked.last_stable_offset, blocked.high_watermark) = (0, 3);
+        let handled = consumer.handle_response(response(vec![blocked]));
+        handled.expect("it is valid");
+        noticed.extend(consumer.take_notices().into_values().map(|it| (second, it)));
+        tokio::time::advance(Duration::from_secs(1)).await;
+    }
+    assert_eq!(noticed, [(3, Notice::OpenTransaction { offset: 0 })]);
+}

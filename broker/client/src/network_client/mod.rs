@@ -152,6 +152,15 @@ impl NetworkClient {
         self.connections.lock().clear();
     }
 
+    /// The end of the last throttle time of any connection. It may be past.
+    pub fn throttled_until(&self) -> Option<Instant> {
+        let connections = self.connections.lock();
+        connections
+            .values()
+            .filter_map(|it| it.throttled_until())
+            .max()
+    }
+
     /// Whether there was a connection to this address, which may be closed now.
     fn was_connected(&self, address: &str) -> bool {
         let key = (address.to_owned(), Purpose::Control);

@@ -27,6 +27,8 @@ struct BatchQueue {
 #[derive(Default)]
 pub(super) struct ProducerBatch {
     pub(super) records: Vec<ProducerRecord>,
+    /// The number that the producer has given each record.
+    pub(super) numbers: Vec<u64>,
     /// When each record was appended.
     pub(super) queued_at: Vec<Instant>,
     /// The share of the producer's buffer that the records use.
@@ -39,6 +41,7 @@ impl RecordAccumulator {
     pub(super) fn append(
         &self,
         record: ProducerRecord,
+        number: u64,
         buffer: OwnedSemaphorePermit,
         batch_bytes: usize,
     ) {
@@ -56,6 +59,7 @@ impl RecordAccumulator {
             .back_mut()
             .expect("there is a batch, because one was just added");
         batch.records.push(record);
+        batch.numbers.push(number);
         batch.queued_at.push(Instant::now());
         batch.bytes += size;
         match &mut batch.buffer {

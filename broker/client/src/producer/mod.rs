@@ -5,24 +5,29 @@
 //! once.
 
 mod accumulator;
+mod report;
+mod rules;
 mod sender;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use accumulator::RecordAccumulator;
 use chronik_base::ids::{InvalidId, ProducerEpoch, ProducerId};
 use chronik_base::record::Compression;
-use chronik_base::record::batch::HEADER_BYTES;
+use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use kafka_wire::InitProducerIdRequest;
 use parking_lot::Mutex;
+pub use report::DeliveryReport;
+use report::Failures;
+pub use rules::{TopicRules, is_missing_key};
 use sender::Sender;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
-use super::admin::topic_configs;
 use super::error::check;
 use super::records::ProducerRecord;
 use super::retry::retry;
@@ -96,8 +101,9 @@ struct ProducerContext {
     producer_id: Option<(ProducerId, ProducerEpoch)>,
     /// The free bytes of the buffer.
     buffer: Arc<Semaphore>,
-    /// The first error of any sender.
-    error: Mutex<Option<ClientError>>,
+    failures: Mutex<Failures>,
+    /// Notified when a sender fails.
+    failed: Notify,
     on_delivery: DeliveryCallback,
     metadata: tokio::sync::Mutex<CachedMetadata>,
 }
@@ -137,6 +143,10 @@ pub struct Producer {
     accumulators: Vec<Arc<RecordAccumulator>>,
     senders: JoinSet<()>,
     sticky: Mutex<StickyPartition>,
+    rules: TopicRules,
+    has_created_topic: bool,
+    /// The number of accepted records.
+    records: AtomicU64,
 }
 
 impl Producer {
@@ -148,13 +158,24 @@ impl Producer {
         on_delivery: DeliveryCallback,
     ) -> Result<Self, ClientError> {
         let fetched_at = Instant::now();
-        let metadata = Arc::new(client.topic_or_create(topic).await?);
-        if let Some(limit) = max_message_bytes(&client, topic).await? {
-            let records_limit = limit.saturating_sub(HEADER_BYTES);
-            options.batch_bytes = options.batch_bytes.min(records_limit);
-        }
+        let needs_write =
+            |why: ClientError| why.needs(AclOperation::Write, ResourceType::Topic, topic);
+        let (metadata, has_created_topic) = match client.topic(topic).await {
+            Err(why) if why.is_retriable() => {
+                let found = client.topic_or_create(topic).await;
+                let is_new = why.is(ErrorCode::UnknownTopicOrPartition);
+                (
+                    found.map_err(|error| explain_failed_creation(topic, error))?,
+                    is_new,
+                )
+            }
+            found => (found.map_err(needs_write)?, false),
+        };
+        let metadata = Arc::new(metadata);
+        let rules = TopicRules::fetch(&client, topic).await?;
+        options.batch_bytes = (options.batch_bytes).min(rules.batch_bytes(options.compression));
         let producer_id = match options.acks {
-            RequiredAcks::All => Some(init_producer_id(&client).await?),
+            RequiredAcks::All => Some(init_producer_id(&client).await.map_err(needs_write)?),
             RequiredAcks::None | RequiredAcks::Leader => None,
         };
         let context = Arc::new(ProducerContext {
@@ -163,7 +184,8 @@ impl Producer {
             options,
             producer_id,
             buffer: Arc::new(Semaphore::new(BUFFER_BYTES)),
-            error: Mutex::default(),
+            failures: Mutex::default(),
+            failed: Notify::new(),
             on_delivery,
             metadata: tokio::sync::Mutex::new(CachedMetadata {
                 fetched_at,
@@ -188,6 +210,9 @@ impl Producer {
             accumulators,
             senders,
             sticky: Mutex::new(sticky),
+            rules,
+            has_created_topic,
+            records: AtomicU64::new(0),
         })
     }
 
@@ -196,28 +221,65 @@ impl Producer {
         self.accumulators.len()
     }
 
-    /// Queues a record for the partition of its key. Waits while the buffer is full. If an earlier
-    /// record failed, this returns its error.
+    pub fn rules(&self) -> &TopicRules {
+        &self.rules
+    }
+
+    /// Whether the topic did not exist before `open`.
+    pub fn has_created_topic(&self) -> bool {
+        self.has_created_topic
+    }
+
+    /// Queues a record for the partition of its key. Waits while the buffer is full. Refuses a
+    /// record that breaks the topic's rules. If an earlier record failed, this returns its error.
     pub async fn send(&self, record: ProducerRecord) -> Result<(), ClientError> {
+        let partition = match &record.key {
+            Some(key) => partition_for_key(key, self.partitions()),
+            None => self.sticky.lock().next(record.size(), self.partitions()),
+        };
+        self.send_to(partition as i32, record).await
+    }
+
+    /// Like `send`, to a given partition.
+    pub async fn send_to(&self, partition: i32, record: ProducerRecord) -> Result<(), ClientError> {
+        let ProducerContext {
+            topic,
+            options,
+            buffer,
+            failures,
+            ..
+        } = &*self.context;
+        let refuse = |(code, why): (ErrorCode, String)| {
+            ClientError::refused(format!("produce to {topic}"), code.code(), Some(&why))
+        };
+        let index = usize::try_from(partition).ok();
+        let Some(accumulator) = index.and_then(|index| self.accumulators.get(index)) else {
+            let last = self.partitions().saturating_sub(1);
+            let why = format!("the topic has no partition {partition}: its last is {last}");
+            return Err(refuse((ErrorCode::InvalidPartitions, why)));
+        };
+        self.rules
+            .check(&record, options.compression)
+            .map_err(refuse)?;
         let size = record.size().min(BUFFER_BYTES) as u32;
-        let permit = self.context.buffer.clone().acquire_many_owned(size).await;
-        if let Some(error) = self.context.error.lock().clone() {
-            return Err(error);
+        let permit = buffer.clone().acquire_many_owned(size).await;
+        if let Some((error, _)) = &failures.lock().first {
+            return Err(error.clone());
         }
         let permit = permit
             .expect("the buffer's semaphore is never closed, because only the producer has it");
-        let partitions = self.accumulators.len();
-        let partition = match &record.key {
-            Some(key) => partition_for_key(key, partitions),
-            None => self.sticky.lock().next(record.size(), partitions),
-        };
-        let batch_bytes = self.context.options.batch_bytes;
-        self.accumulators[partition].append(record, permit, batch_bytes);
+        let number = self.records.fetch_add(1, Ordering::Relaxed) + 1;
+        accumulator.append(record, number, permit, options.batch_bytes);
         Ok(())
     }
 
-    /// Waits until all records are acknowledged. Returns the first error.
-    pub async fn close(mut self) -> Result<(), ClientError> {
+    /// Resolves when a record has failed for good. Only one task may wait for that.
+    pub async fn failed(&self) {
+        self.context.failed.notified().await;
+    }
+
+    /// Waits until each record is acknowledged or has failed, and tells which.
+    pub async fn finish(mut self) -> DeliveryReport {
         for accumulator in &self.accumulators {
             accumulator.close();
         }
@@ -228,25 +290,35 @@ impl Producer {
                 std::panic::resume_unwind(why.into_panic());
             }
         }
-        self.context.error.lock().take().map_or(Ok(()), Err)
+        let mut failures = std::mem::take(&mut *self.context.failures.lock());
+        for accumulator in &self.accumulators {
+            while let Some(batch) = accumulator.pop() {
+                failures.unwritten.extend(batch.numbers);
+            }
+        }
+        failures.into_report(self.records.load(Ordering::Relaxed))
+    }
+
+    /// Like `finish`, but returns only the first error.
+    pub async fn close(self) -> Result<(), ClientError> {
+        self.finish().await.error.map_or(Ok(()), Err)
     }
 }
 
-/// The topic's `max.message.bytes`, which limits the size of a batch. `None` if the broker does not
-/// tell it.
-async fn max_message_bytes(
-    client: &Arc<NetworkClient>,
-    topic: &str,
-) -> Result<Option<usize>, ClientError> {
-    let configs = match retry(client, || topic_configs(client, topic)).await {
-        // The right to write does not include the right to see the settings.
-        Err(why) if why.is(ErrorCode::TopicAuthorizationFailed) => return Ok(None),
-        configs => configs?,
-    };
-    let config = configs
-        .iter()
-        .find(|config| config.name.as_str() == "max.message.bytes");
-    Ok(config.and_then(|config| config.value.as_deref()?.parse().ok()))
+/// To a client that may not create topics, a misspelt name would look like a missing permission.
+fn explain_failed_creation(topic: &str, error: ClientError) -> ClientError {
+    match error.needs(AclOperation::Create, ResourceType::Topic, topic) {
+        ClientError::Refused { code, message, .. }
+            if code == ErrorCode::TopicAuthorizationFailed.code() =>
+        {
+            ClientError::Refused {
+                attempt: format!("topic {topic} does not exist, and can't be created"),
+                code,
+                message,
+            }
+        }
+        other => other,
+    }
 }
 
 /// Gets a new producer id for an idempotent producer.

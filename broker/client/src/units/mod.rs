@@ -13,7 +13,7 @@ use jiff::tz::Offset;
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
 /// As seconds, these are the years 1973 to 5138. As milliseconds they end in 1973.
-const LIKELY_SECONDS: Range<i64> = 100_000_000..100_000_000_000;
+pub const LIKELY_SECONDS: Range<i64> = 100_000_000..100_000_000_000;
 /// The years 2001 to 2286, in milliseconds.
 const LIKELY_MS: Range<i64> = 1_000_000_000_000..10_000_000_000_000;
 /// Each is 1000 or 1024 times the one before it.

@@ -60,7 +60,10 @@ pub(super) struct GlobalArgs {
 impl GlobalArgs {
     /// Connects to the cluster at `--bootstrap`.
     pub(super) async fn connect(&self) -> Result<Arc<NetworkClient>, Failure> {
-        let report_retry = |why: &ClientError| exit::note(&format!("still trying: {why}"));
+        let report_retry = |why: &ClientError| match why {
+            ClientError::Throttled { .. } => exit::note(&why.to_string()),
+            _ => exit::note(&format!("still trying: {why}")),
+        };
         let (bootstrap, security) = match &self.command_config {
             None => (self.bootstrap.clone(), ClientSecurity::default()),
             Some(path) => self.read_command_config(path).map_err(|why| {

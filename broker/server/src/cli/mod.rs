@@ -17,7 +17,6 @@ mod dump;
 mod escape;
 mod exit;
 mod group;
-mod json_record;
 mod man;
 mod output;
 mod produce;
@@ -68,9 +67,9 @@ enum Command {
     /// List, create, describe, configure, reassign and delete topics, and delete their records
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Write each line of standard input to a topic as a record
+    /// Write lines, exported records or files to a topic
     Produce(produce::ProduceArgs),
-    /// Print the records of a topic
+    /// Print or export the records of topics
     Consume(consume::ConsumeArgs),
     /// List, describe, configure, reset and delete consumer, share and streams groups
     #[command(subcommand)]

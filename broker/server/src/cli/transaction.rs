@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use chronik_base::io::printable::escape;
 use chronik_client::NetworkClient;
 use chronik_client::admin::{self, OPEN_STATES, OpenTransaction};
+use chronik_client::units::Time;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::Failure;
 use super::args::GlobalArgs;
 use super::output::{ActionResult, join_ids, table};
-use super::produce::now_ms;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TransactionCommand {
@@ -50,6 +50,9 @@ pub(super) struct AbortArgs {
     /// First offset of the hanging transaction
     #[arg(long, value_name = "OFFSET")]
     start_offset: Option<i64>,
+    /// Only show what would be aborted
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(super) async fn run(command: TransactionCommand, global: &GlobalArgs) -> Result<(), Failure> {
@@ -62,7 +65,7 @@ pub(super) async fn run(command: TransactionCommand, global: &GlobalArgs) -> Res
         }
         TransactionCommand::Abort(args) => {
             let result = match &args.id {
-                Some(id) => abort(&client, id).await?,
+                Some(id) => abort(&client, id, args.dry_run).await?,
                 None => abort_hanging(&client, &args, global).await?,
             };
             global.stdout().print_results(&[result])
@@ -155,18 +158,22 @@ async fn describe(client: &NetworkClient, id: String, global: &GlobalArgs) -> Re
         producer_id: described.producer_id,
         producer_epoch: described.producer_epoch,
         timeout_ms: described.transaction_timeout_ms,
-        open_ms: is_open.then(|| (now_ms() - start_ms).max(0)),
+        open_ms: is_open.then(|| (Time::now().ms() - start_ms).max(0)),
         partitions: partitions.collect(),
     };
     global.stdout().print(&description, Description::text)
 }
 
-async fn abort(client: &NetworkClient, id: &str) -> Result<ActionResult, Failure> {
+async fn abort(client: &NetworkClient, id: &str, dry_run: bool) -> Result<ActionResult, Failure> {
     let described = admin::describe_transaction(client, id).await?;
     let state = described.transaction_state;
     if state.as_str() != "Ongoing" {
         let detail = format!("it is {state}, not Ongoing");
         return Ok(ActionResult::new("unchanged", "transaction", id).with_detail(detail));
+    }
+    if dry_run {
+        let detail = "what it has not committed would be aborted";
+        return Ok(ActionResult::new("would fence", "producer", id).with_detail(detail));
     }
     admin::fence_producer(client, id, described.transaction_timeout_ms).await?;
     // The producer may have committed in the meantime.
@@ -237,10 +244,13 @@ async fn abort_hanging(
             global.bootstrap_flag()
         )));
     };
-    admin::abort_hanging_transaction(client, open).await?;
     let name = format!(
         "{}-{}@{}",
         open.topic, open.partition, open.producer.current_txn_start_offset
     );
+    if args.dry_run {
+        return Ok(ActionResult::new("would abort", "transaction", name));
+    }
+    admin::abort_hanging_transaction(client, open).await?;
     Ok(ActionResult::new("aborted", "transaction", name))
 }

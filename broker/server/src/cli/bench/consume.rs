@@ -50,16 +50,13 @@ pub(super) async fn run(args: BenchConsumeArgs, global: &GlobalArgs) -> Result<(
     let mut consumer = Consumer::new(client, OffsetSpec::Earliest);
     consumer.fail_if_unavailable();
     consumer.assign(starts);
+    consumer.stop_at(ends);
     let mut bytes = 0;
     let started = Instant::now();
-    let at_end = |consumer: &Consumer| {
-        consumer
-            .positions()
-            .iter()
-            .all(|(partition, at)| ends.get(partition) <= Some(at))
-    };
-    while progress.count() < max_records && !at_end(&consumer) {
-        for part in consumer.poll().await? {
+    while progress.count() < max_records && !consumer.is_at_end() {
+        for mut part in consumer.poll().await? {
+            let wanted = usize::try_from(max_records - progress.count());
+            part.records.truncate(wanted.unwrap_or(usize::MAX));
             bytes += record_bytes(&part);
             part.records.iter().for_each(|_| progress.increment());
         }

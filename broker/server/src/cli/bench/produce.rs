@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_client::producer::{Delivery, Producer, ProducerOptions};
 use chronik_client::records::ProducerRecord;
+use chronik_client::units::Time;
 use clap::Args;
-use clap::builder::{RangedU64ValueParser, TypedValueParser};
 use parking_lot::Mutex;
 use rand::RngCore;
 use serde::Serialize;
@@ -16,7 +16,7 @@ use super::histogram::Histogram;
 use super::per_second;
 use crate::cli::Failure;
 use crate::cli::args::{Codec, GlobalArgs};
-use crate::cli::produce::{Acks, now_ms};
+use crate::cli::produce::{Acks, open_producer, parse_record_size};
 use crate::cli::progress::RecordProgress;
 
 /// The number of different values. Records use them in turn, so that batches compress about as well
@@ -24,8 +24,6 @@ use crate::cli::progress::RecordProgress;
 const DISTINCT_VALUES: usize = 256;
 /// The maximum size of all these values together. A single larger value is allowed.
 const MAX_VALUES_BYTES: usize = 32 << 20;
-/// The maximum of `--size`: the default of `socket.request.max.bytes`, which limits a request.
-const MAX_VALUE_BYTES: u64 = 100 << 20;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct BenchProduceArgs {
@@ -34,8 +32,8 @@ pub(in crate::cli) struct BenchProduceArgs {
     /// Number of records to write
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     records: u64,
-    /// Size of each value in bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = value_bytes())]
+    /// Size of each value, such as 256 or 1KiB
+    #[arg(long, value_name = "SIZE", default_value_t = 256, value_parser = parse_record_size)]
     size: usize,
     /// Records per second (default: as many as possible)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
@@ -46,13 +44,9 @@ pub(in crate::cli) struct BenchProduceArgs {
     /// Compression of record batches
     #[arg(long, value_enum, default_value_t = Codec::None)]
     compression: Codec,
-    /// Size of a record batch in bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 64 << 10)]
+    /// Size of a record batch
+    #[arg(long, value_name = "SIZE", default_value = "64KiB", value_parser = parse_record_size)]
     batch_bytes: usize,
-}
-
-fn value_bytes() -> impl TypedValueParser<Value = usize> {
-    RangedU64ValueParser::new().range(..=MAX_VALUE_BYTES)
 }
 
 #[derive(Serialize)]
@@ -89,7 +83,7 @@ pub(super) async fn run(args: BenchProduceArgs, global: &GlobalArgs) -> Result<(
         compression: args.compression.into(),
         batch_bytes: args.batch_bytes,
     };
-    let producer = Producer::open(client, &args.topic, options, on_delivery).await?;
+    let producer = open_producer(client, &args.topic, options, on_delivery).await?;
     let started = Instant::now();
     send_all(&producer, &args, started).await?;
     producer.close().await?;
@@ -119,7 +113,7 @@ async fn send_all(
         producer
             .send(ProducerRecord {
                 value: Some(value),
-                timestamp_ms: now_ms(),
+                timestamp_ms: Time::now().ms(),
                 ..ProducerRecord::default()
             })
             .await?;

@@ -6,32 +6,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::signals::StopSignals;
-use chronik_client::consumer::Consumer;
+use chronik_client::consumer::{Consumer, Notice};
 use chronik_client::group::{GroupMember, HEARTBEAT_INTERVAL};
-use chronik_client::offsets::{IsolationLevel, OffsetSpec, TopicPartition, list_visible_offsets};
+use chronik_client::offsets::{IsolationLevel, TopicPartition};
+use chronik_client::read_range::{End, Offsets, Start, start_offsets};
 use chronik_client::{ClientError, NetworkClient};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::MissedTickBehavior;
 
-use super::ConsumeArgs;
+use super::args::ConsumeArgs;
+use super::idle::IdleTimeout;
+use super::notes;
 use super::printer::Printer;
-use crate::cli::Failure;
+use crate::cli::{Failure, exit};
 
 /// The time for the last commit and for leaving the group. It is long enough for another node to
 /// load the group as its new coordinator.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same after a stop signal: shorter than the 10 s after which `docker stop` kills the process.
-const LEAVE_AFTER_SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const LEAVE_AFTER_SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads partitions and prints their records.
 pub(super) struct ConsoleConsumer {
     client: Arc<NetworkClient>,
     consumer: Consumer,
     printer: Printer,
-    start: OffsetSpec,
+    start: Start,
     isolation: IsolationLevel,
-    /// With `--exit-at-end`: where to stop in each partition.
-    ends: Option<BTreeMap<TopicPartition, i64>>,
+    end: Option<End>,
     idle: IdleTimeout,
+    /// Whether to say so if aborted records are printed. An import would make them valid.
+    warns_of_aborts: bool,
 }
 
 impl ConsoleConsumer {
@@ -39,21 +43,23 @@ impl ConsoleConsumer {
         client: Arc<NetworkClient>,
         args: &ConsumeArgs,
         printer: Printer,
-        ends: Option<BTreeMap<TopicPartition, i64>>,
+        ends: Option<Offsets>,
     ) -> Self {
-        let mut consumer = Consumer::new(client.clone(), args.start());
+        let mut consumer = Consumer::new(client.clone(), args.start().offset_reset());
         consumer.set_isolation(args.isolation());
-        if ends.is_some() {
+        if let Some(ends) = ends {
+            consumer.stop_at(ends);
             consumer.fail_if_unavailable();
         }
         Self {
             client,
             consumer,
+            warns_of_aborts: printer.is_export(),
             printer,
             start: args.start(),
             isolation: args.isolation(),
-            ends,
-            idle: IdleTimeout::new(args.timeout_ms),
+            end: args.end(),
+            idle: IdleTimeout::new(args.idle_timeout()),
         }
     }
 
@@ -69,8 +75,9 @@ impl ConsoleConsumer {
             .into_iter()
             .filter(|partition| !positions.contains_key(partition))
             .collect();
-        positions
-            .extend(list_visible_offsets(&self.client, &new, self.start, self.isolation).await?);
+        let starts = start_offsets(&self.client, &new, self.start, self.isolation).await?;
+        notes::explain_later_start(self.start, &starts);
+        positions.extend(starts);
         self.printer.assign(positions.clone());
         self.consumer.assign(positions);
         self.idle.restart();
@@ -80,8 +87,16 @@ impl ConsoleConsumer {
     /// Prints records until an exit condition is met or a signal arrives.
     pub(super) async fn run_alone(&mut self, stop: &mut StopSignals) -> Result<(), Failure> {
         tokio::select! {
-            outcome = self.consume(None) => outcome,
-            _ = stop.next() => Ok(()),
+            outcome = self.consume(None) => return outcome,
+            _ = stop.next() => {}
+        }
+        self.printer.halt().await?;
+        // A script must not take a part of an export for the whole.
+        match self.end {
+            Some(_) => Err(Failure::Failed(
+                "stopped by a signal before the end: the output is incomplete".to_owned(),
+            )),
+            None => Ok(()),
         }
     }
 
@@ -129,8 +144,12 @@ impl ConsoleConsumer {
                     self.join(member).await?;
                     has_joined = true;
                 }
-                if self.is_done() {
+                self.explain_notices().await;
+                if self.printer.has_enough() {
                     return Ok(());
+                }
+                if self.consumer.is_at_end() {
+                    return Ok(self.explain_end().await?);
                 }
             }
             tokio::select! {
@@ -138,10 +157,13 @@ impl ConsoleConsumer {
                     written?;
                     self.idle.restart();
                 }
-                polled = self.consumer.poll(), if !is_writing => {
-                    self.printer.start(polled?, self.ends.as_ref());
+                polled = self.consumer.poll(), if !is_writing => self.printer.start(polled?),
+                () = self.idle.elapsed(&self.client), if !is_writing => {
+                    if self.end.is_some() {
+                        exit::note("no record arrived in time: the output is incomplete");
+                    }
+                    return Ok(());
                 }
-                () = self.idle.elapsed(), if !is_writing => return Ok(()),
                 // Each tick drops the running poll, and its timeouts with it. Without a group there
                 // are no ticks. Otherwise a poll of a broker that hangs would never time out.
                 _ = heartbeat.tick(), if member.is_some() => if let Some(member) = &member {
@@ -167,12 +189,21 @@ impl ConsoleConsumer {
         self.assign(partitions.collect(), committed).await
     }
 
-    fn is_done(&self) -> bool {
-        let at_end = self.ends.as_ref().is_some_and(|ends| {
-            let mut positions = self.consumer.positions().iter();
-            positions.all(|(partition, offset)| ends.get(partition).is_none_or(|end| offset >= end))
-        });
-        self.printer.has_enough() || at_end
+    async fn explain_notices(&mut self) {
+        for (partition, notice) in self.consumer.take_notices() {
+            if notice != Notice::AbortedTransaction || std::mem::take(&mut self.warns_of_aborts) {
+                notes::explain_notice(&self.client, &partition, notice).await;
+            }
+        }
+    }
+
+    async fn explain_end(&mut self) -> Result<(), ClientError> {
+        match (self.end, self.isolation) {
+            (Some(end), IsolationLevel::ReadCommitted) => {
+                notes::explain_early_end(&self.client, end, self.consumer.positions()).await
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -196,42 +227,17 @@ async fn commit_and_leave(
     Ok(left?)
 }
 
-fn leave_timed_out() -> Failure {
+pub(super) fn leave_timed_out() -> Failure {
     Failure::Failed(
         "the group did not answer in time: the records that were printed last may come again"
             .to_owned(),
     )
 }
 
-/// Ends the command if no record arrives for some time (`--timeout-ms`).
-struct IdleTimeout {
-    limit: Option<Duration>,
-    since: Instant,
-}
-
-impl IdleTimeout {
-    fn new(limit_ms: Option<u64>) -> Self {
-        Self {
-            limit: limit_ms.map(Duration::from_millis),
-            since: Instant::now(),
-        }
-    }
-
-    fn restart(&mut self) {
-        self.since = Instant::now();
-    }
-
-    /// Resolves at the limit; never without one.
-    async fn elapsed(&self) {
-        match self.limit {
-            Some(limit) => tokio::time::sleep(limit.saturating_sub(self.since.elapsed())).await,
-            None => std::future::pending().await,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
 
     async fn answer<T>(seconds: u64, answer: T) -> T {

@@ -14,13 +14,12 @@ use std::time::Duration;
 
 use chronik_base::io::printable::{EscapingWriter, escape_json};
 use chronik_client::consumer::PartitionRecords;
+use chronik_client::json_record::write_record;
 use chronik_client::offsets::TopicPartition;
 use chronik_client::records::ConsumerRecord;
-use serde::Serialize;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::format::RecordFormat;
-use crate::cli::json_record::JsonRecord;
 
 /// Bytes per `write` call. If the reader stops reading, it may have got records of the last chunk
 /// that are not counted.
@@ -28,7 +27,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// How long `halt` waits for the current chunk.
 const HALT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How a record is written as one line.
+/// How a record is written.
 #[derive(Debug, Clone)]
 pub(super) enum LineFormat {
     Json,
@@ -133,18 +132,22 @@ impl Printer {
         self.records >= self.max_records
     }
 
-    /// Starts to write these records, up to `end_offsets` and the maximum number of records. The write
-    /// before must have finished.
-    pub(super) fn start(
-        &mut self,
-        polled: Vec<PartitionRecords>,
-        end_offsets: Option<&BTreeMap<TopicPartition, i64>>,
-    ) {
+    /// How many more records may be printed.
+    pub(super) fn remaining(&self) -> u64 {
+        self.max_records - self.records
+    }
+
+    /// Whether the output is meant to be imported again.
+    pub(super) fn is_export(&self) -> bool {
+        matches!(self.format, LineFormat::Json)
+    }
+
+    /// Starts to write these records, up to the maximum number. The write before must have finished.
+    pub(super) fn start(&mut self, polled: Vec<PartitionRecords>) {
         let mut text = Vec::new();
         let mut partitions = Vec::with_capacity(polled.len());
         for part in polled {
-            let end = end_offsets.map(|ends| ends.get(&part.partition).copied().unwrap_or(0));
-            partitions.push(self.append(part, end, &mut text));
+            partitions.push(self.append(part, &mut text));
         }
         if text.is_empty() {
             return advance(&mut self.positions, &partitions, 0);
@@ -158,17 +161,12 @@ impl Printer {
         });
     }
 
-    /// Appends the records of one partition before the offset `end` to the text.
-    fn append(
-        &mut self,
-        polled: PartitionRecords,
-        end: Option<i64>,
-        text: &mut Vec<u8>,
-    ) -> PartitionText {
+    /// Appends the records of one partition to the text.
+    fn append(&mut self, polled: PartitionRecords, text: &mut Vec<u8>) -> PartitionText {
         let partition = polled.partition;
         let mut ends = Vec::with_capacity(polled.records.len() + 1);
         for record in &polled.records {
-            if self.has_enough() || end.is_some_and(|end| record.offset >= end) {
+            if self.has_enough() {
                 return PartitionText { partition, ends };
             }
             self.records += 1;
@@ -185,7 +183,6 @@ impl Printer {
                     format.write(&partition.0, partition.1, record, self.is_terminal, text);
                 }
             }
-            text.push(b'\n');
             ends.push((text.len(), record.offset.saturating_add(1)));
         }
         // The next offset may be higher than that, because transaction markers are not printed.
@@ -238,20 +235,9 @@ fn write(mut out: &File, text: &[u8], progress: &WriteProgress) -> io::Result<()
     Ok(())
 }
 
-fn write_json(partition: &TopicPartition, record: &ConsumerRecord, out: impl Write) {
-    #[derive(Serialize)]
-    struct PrintedRecord<'a> {
-        topic: &'a str,
-        partition: i32,
-        #[serde(flatten)]
-        record: JsonRecord,
-    }
-    let printed = PrintedRecord {
-        topic: &partition.0,
-        partition: partition.1,
-        record: record.into(),
-    };
-    serde_json::to_writer(out, &printed).expect("strings and numbers are always valid JSON");
+fn write_json(partition: &TopicPartition, record: &ConsumerRecord, mut out: impl Write) {
+    let written = write_record(partition, record, &mut out).and_then(|()| out.write_all(b"\n"));
+    written.expect("memory takes any text");
 }
 
 #[cfg(test)]
@@ -288,7 +274,7 @@ mod tests {
         );
         assert_eq!(
             String::from_utf8(text).expect("text"),
-            r#"{"topic":"t","partition":3,"offset":7,"timestamp":0,"key":null,"value":"value 7","headers":[]}"#
+            r#"{"topic":"t","partition":3,"offset":7,"timestamp":0,"key":null,"value":"value 7","headers":[]}"#.to_owned() + "\n"
         );
     }
 
@@ -297,13 +283,13 @@ mod tests {
     fn only_records_that_are_written_whole_count() {
         for format in [
             LineFormat::Json,
-            LineFormat::Text(format::parse("%o %v").expect("valid")),
+            LineFormat::Text(format::parse(r"%o %v\n").expect("valid")),
         ] {
             let mut printer = printer(format, None);
             let mut text = Vec::new();
             // Offset 5 of the first partition is a transaction marker.
             let parts = [polled(0, 2..5, 6), polled(1, 7..9, 9)]
-                .map(|part| printer.append(part, None, &mut text));
+                .map(|part| printer.append(part, &mut text));
             let text = String::from_utf8(text).expect("text");
             for written in 0..=text.len() {
                 let lines = text[..written].matches('\n').count();
@@ -319,14 +305,14 @@ mod tests {
     }
 
     #[test]
-    fn records_after_the_end_or_the_maximum_do_not_count() {
+    fn records_after_the_maximum_do_not_count() {
         let mut printer = printer(LineFormat::Json, Some(3));
         let mut text = Vec::new();
-        let at_end = printer.append(polled(0, 0..5, 5), Some(2), &mut text);
-        let at_maximum = printer.append(polled(1, 0..5, 5), Some(9), &mut text);
-        let none = printer.append(polled(2, 0..5, 5), Some(9), &mut text);
+        let whole = printer.append(polled(0, 0..2, 2), &mut text);
+        let at_maximum = printer.append(polled(1, 0..5, 5), &mut text);
+        let none = printer.append(polled(2, 0..5, 5), &mut text);
         assert_eq!(
-            [at_end, at_maximum, none].map(|part| part.position(text.len())),
+            [whole, at_maximum, none].map(|part| part.position(text.len())),
             [Some(2), Some(1), None]
         );
         assert!(printer.has_enough());

@@ -10,13 +10,13 @@ use std::path::Path;
 use bytes::Bytes;
 use chronik_base::record::EndTransactionMarker;
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
+use chronik_client::json_record::JsonRecord;
 use chronik_client::records::{self, ConsumerRecord};
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
 use crate::cli::Failure;
 use crate::cli::args::GlobalArgs;
-use crate::cli::json_record::JsonRecord;
 
 /// Reads the batches of a segment, up to the first damage.
 struct SegmentReader<R> {
@@ -45,8 +45,25 @@ struct JsonBatch {
     producer_epoch: i16,
     base_sequence: i32,
     max_timestamp: i64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    content: Vec<JsonRecord>,
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "json_records")]
+    content: Vec<ConsumerRecord>,
+}
+
+fn json_records<S: Serializer>(
+    records: &[ConsumerRecord],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(records.iter().map(JsonRecord::from))
+}
+
+/// Null, text in quotes, or other bytes as `b"\x80"`.
+fn quoted(bytes: Option<&Bytes>) -> String {
+    bytes.map_or("null".to_owned(), |bytes| {
+        match std::str::from_utf8(bytes) {
+            Ok(text) => format!("{text:?}"),
+            Err(_) => format!("b\"{}\"", bytes.escape_ascii()),
+        }
+    })
 }
 
 #[derive(Serialize)]
@@ -195,7 +212,7 @@ fn json_batch(
         producer_epoch: header.producer_epoch,
         base_sequence: header.base_sequence,
         max_timestamp: header.max_timestamp,
-        content: records.iter().map(JsonRecord::from).collect(),
+        content: records,
     }
 }
 
@@ -233,18 +250,23 @@ impl Display for JsonBatch {
             )?;
         }
         for record in &self.content {
-            let shown = |text: &Option<String>| {
-                text.as_ref()
-                    .map_or("null".to_owned(), |text| format!("{text:?}"))
-            };
-            writeln!(
+            write!(
                 f,
                 "            {} at {}: {} = {}",
                 record.offset,
-                record.timestamp,
-                shown(&record.key),
-                shown(&record.value)
+                record.timestamp_ms,
+                quoted(record.key.as_ref()),
+                quoted(record.value.as_ref())
             )?;
+            for (name, value) in &record.headers {
+                write!(
+                    f,
+                    "  header {} = {}",
+                    quoted(Some(name)),
+                    quoted(value.as_ref())
+                )?;
+            }
+            writeln!(f)?;
         }
         Ok(())
     }
@@ -289,6 +311,25 @@ mod tests {
         assert_eq!(dump_json(&batch[..])["damage"], Value::Null);
         let empty = json!({ "batches": [], "valid_bytes": 0, "damage": null });
         assert_eq!(dump_json(io::empty()), empty);
+    }
+
+    #[test]
+    fn binary_data_and_headers_are_shown_without_loss() {
+        let record = ProducerRecord {
+            key: Some("k".into()),
+            value: Some(Bytes::from_static(b"\x01\x80")),
+            headers: vec![("h".into(), None)],
+            timestamp_ms: 5,
+        };
+        let batch = records::encode(&[record], Compression::None, None);
+        let json = &dump_json(&batch[..])["batches"][0]["content"][0];
+        assert_eq!(
+            [&json["value"], &json["value_encoding"]],
+            ["AYA=", "base64"]
+        );
+        let text = SegmentDump::new(&batch[..], true).to_string();
+        let line = r#"0 at 5: "k" = b"\x01\x80"  header "h" = null"#;
+        assert!(text.trim_end().ends_with(line), "{text}");
     }
 
     /// Otherwise a large segment would not fit into memory.
