@@ -28,6 +28,7 @@ mod mixed;
 mod offsets_topic;
 mod partitions;
 mod portable_io;
+mod records;
 mod sasl;
 mod secured_commands;
 mod share_groups;

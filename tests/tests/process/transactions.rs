@@ -128,6 +128,8 @@ fn an_open_transaction_holds_consumers_back_until_it_is_aborted() {
         "{unknown:?}"
     );
 
+    let planned = transaction(&node, "abort app --dry-run");
+    assert_eq!(planned[0]["outcome"], "would fence");
     assert_eq!(transaction(&node, "abort app")[0]["outcome"], "fenced");
     expect_committed(&node, "committed\nplain\n");
     assert!(producer.commit_transaction(WAIT_TIMEOUT).is_err());
@@ -250,7 +252,10 @@ fn a_hanging_transaction_is_found_and_aborted() {
     let hanging = json!({ "topic": "t", "partition": 0, "start_offset": 0, "producer_id": HANGING_PRODUCER, "producer_epoch": 0 });
     assert_eq!(transaction(&node, "find-hanging"), json!([hanging]));
     assert_eq!(run(&node, "transaction find-hanging --topic none").code, 1);
-    transaction(&node, "abort --topic t --partition 0 --start-offset 0");
+    let abort = "abort --topic t --partition 0 --start-offset 0";
+    let planned = transaction(&node, &format!("{abort} --dry-run"));
+    assert_eq!(planned[0]["outcome"], "would abort");
+    transaction(&node, abort);
     expect_committed(&node, "plain\n");
     assert_eq!(transaction(&node, "find-hanging --topic t"), json!([]));
 }

@@ -1,0 +1,188 @@
+//! The commands say so if they write or print other records than their user expects.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use chronik_client::units::Time;
+use chronik_tests::clients::create_transactional_producer;
+use chronik_tests::command::chronik_binary;
+use chronik_tests::raw_connection::{RawConnection, encode_string};
+use chronik_tests::{Node, WAIT_TIMEOUT, send_signal, wait_until};
+use rdkafka::producer::{FutureRecord, Producer};
+
+use super::{expect, run};
+
+const ALTER_CLIENT_QUOTAS: i16 = 49;
+
+#[test]
+fn seconds_are_not_taken_for_milliseconds_and_the_time_is_shown() {
+    let node = Node::start_default();
+    node.produce("t", "a\n");
+    let from = |time: &str| {
+        run(
+            &node,
+            &format!("consume t --exit-at-end --from-timestamp {time}"),
+            "",
+        )
+    };
+    let seconds = (Time::now().ms() / 1000 + 60).to_string();
+    assert_eq!(expect(from(&seconds), 2, &["looks like seconds"]), "");
+    let shown = "reading from 2020-01-01T05:00:00Z";
+    assert_eq!(
+        expect(from("2020-01-01T06:00:00+01:00"), 0, &[shown]),
+        "a\n"
+    );
+    assert_eq!(from("1h").expect_success(), "a\n");
+    assert_eq!(from("0").expect_success(), "a\n");
+}
+
+#[test]
+fn open_and_aborted_transactions_are_pointed_out() {
+    let node = Node::start_with(&[("transaction.state.log.num.partitions", "1")]);
+    node.create_topic("t", 1, 1);
+    let producer = create_transactional_producer(&node, "app");
+    producer.begin_transaction().expect("none is open");
+    let record = FutureRecord::<str, str>::to("t").payload("open");
+    drop(producer.send_result(record).expect("the queue has room"));
+    producer.flush(WAIT_TIMEOUT).expect("it is written");
+    node.produce("t", "a\nb\n");
+    let committed = "consume t --read-committed --from-beginning --exit-at-end";
+    let note = "t-0 has stopped at offset 0, before an open transaction with the id app";
+    assert_eq!(expect(run(&node, committed, ""), 0, &[note]), "");
+
+    producer.abort_transaction(WAIT_TIMEOUT).expect("aborted");
+    wait_until("the marker", || {
+        run(&node, committed, "").stdout == "a\nb\n"
+    });
+    assert_eq!(run(&node, committed, "").stderr, "");
+    let export = "consume t --from-beginning --exit-at-end --output json";
+    expect(
+        run(&node, export, ""),
+        0,
+        &["records of aborted transactions"],
+    );
+    // The last offset is the marker's.
+    assert_eq!(
+        run(&node, "consume t --last 1 -e", "").expect_success(),
+        "b\n"
+    );
+}
+
+/// Sets a quota, in bytes per second, for clients without a login.
+fn set_quota(node: &Node, name: &str, value: f64) {
+    let (one, remove, validate_only) = (1_i32.to_be_bytes(), 0, 0);
+    let body = [
+        &one[..],
+        &one,
+        &encode_string("user"),
+        &encode_string("ANONYMOUS"),
+        &one,
+        &encode_string(name),
+        &value.to_be_bytes(),
+        &[remove, validate_only],
+    ];
+    let response = RawConnection::open(node).request(ALTER_CLIENT_QUOTAS, 0, &body.concat());
+    assert_eq!(response[8..10], [0, 0], "{response:?}");
+}
+
+#[test]
+fn a_quota_is_named_and_not_taken_for_a_sick_node_or_the_end_of_the_records() {
+    let node = Node::start_default();
+    node.create_topic("t", 1, 1);
+    set_quota(&node, "producer_byte_rate", 5000.0);
+    set_quota(&node, "consumer_byte_rate", 5000.0);
+    // The first line exceeds the burst of ten seconds by four.
+    let large = "a".repeat(70_000) + "\n";
+    let produced = run(&node, "produce t", &large);
+    expect(
+        produced,
+        0,
+        &["throttled by a quota for", "producer_byte_rate"],
+    );
+    node.produce("t", "b\n");
+    let consume = "consume t --from-beginning --exit-at-end --timeout-ms 3000";
+    let consumed = run(&node, consume, "");
+    assert!(
+        !consumed.stderr.contains("still trying"),
+        "{}",
+        consumed.stderr
+    );
+    let texts = ["throttled by a quota for", "consumer_byte_rate"];
+    assert!(expect(consumed, 0, &texts) == large + "b\n");
+}
+
+#[test]
+fn a_topic_is_not_created_without_a_word() {
+    let node = Node::start_default();
+    node.create_topic("orders", 1, 1);
+    let note = "topic ordrs did not exist, and was created with 1 partition; did you mean orders?";
+    let report = expect(run(&node, "produce ordrs", "x\n"), 0, &[note]);
+    assert_eq!(report, "produced 1 record to topic ordrs\n");
+    assert_eq!(run(&node, "produce ordrs", "x\n").stderr, "");
+    assert_eq!(
+        run(&node, "produce new --output json", "").json()["created"],
+        true
+    );
+    expect(
+        run(&node, "bench produce bnch --records 1", ""),
+        0,
+        &["was created"],
+    );
+}
+
+#[test]
+fn a_refused_line_is_named_with_the_cause_and_the_lines_that_were_written() {
+    let node = Node::start_default();
+    run(
+        &node,
+        "topic create compacted --config cleanup.policy=compact",
+        "",
+    )
+    .expect_success();
+    let cause = "line 1: the topic is compacted, so each line needs a key: --key-separator";
+    expect(
+        run(&node, "produce compacted", "x\n"),
+        1,
+        &[cause, "nothing was written"],
+    );
+
+    let lines = format!("a\n{}\nb\n", "x".repeat(2_000_000));
+    let cause =
+        "line 2: the record takes 2000074 bytes, and the topic's max.message.bytes is 1048588";
+    expect(
+        run(&node, "produce t", &lines),
+        1,
+        &[cause, "written: only line 1"],
+    );
+    assert_eq!(node.consume_all("t"), "a\n");
+}
+
+#[test]
+fn an_interrupted_export_is_a_failure() {
+    let node = Node::start_default();
+    // More than a pipe holds.
+    node.produce("t", &"record\n".repeat(50_000));
+    let mut process = Command::new(chronik_binary())
+        .args(["consume", "t", "--from-beginning", "--exit-at-end"])
+        .args(["--bootstrap", &node.bootstrap()])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("chronik can be started");
+    let mut stdout = BufReader::new(process.stdout.take().expect("stdout was piped"));
+    stdout
+        .read_line(&mut String::new())
+        .expect("a record arrives");
+    send_signal(process.id(), "TERM");
+    let output = process.wait_with_output().expect("it is our child");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("incomplete"));
+}
+
+#[test]
+fn bench_consume_counts_no_more_records_than_it_is_asked_for() {
+    let node = Node::start_default();
+    node.produce("t", &"record\n".repeat(100));
+    let report = run(&node, "bench consume t --records 7 --output json", "").json();
+    assert_eq!([&report["records"], &report["bytes"]], [7, 42]);
+}
