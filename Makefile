@@ -29,7 +29,7 @@ test: ## every test that needs no Kubernetes: unit, property, real processes, re
 test-long: ## the same, with more seeds, cases and rounds
 	JOBS=$(JOBS) CHRONIK_LONG=1 tests/run
 
-console-test: ## only the tests of the web console in a browser; needs chromium, npm and Python
+console-test: ## all tests of the web console in a browser; needs chromium, npm and Python
 	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
 	tests/console/run
 

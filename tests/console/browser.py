@@ -49,7 +49,8 @@ def check_accessibility(page: Page) -> None:
         page.evaluate(Path(os.environ["AXE"]).read_text() + ";0")
     results = page.evaluate("axe.run({preload: false, resultTypes: ['violations']}).then((it) => it.violations)")
     serious = [it for it in results if it["impact"] in ("serious", "critical")]
-    assert [(it["id"], node["html"], node["failureSummary"]) for it in serious for node in it["nodes"][:2]] == []
+    findings = [f"{it['id']}: {node['html']} {node['failureSummary']}" for it in serious for node in it["nodes"][:2]]
+    assert not findings, "\n".join([page.url, *findings])
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{page.url} is too wide"
 
 
@@ -65,8 +66,9 @@ class Person:
 
     def reach(self, control: Locator) -> None:
         expect(control).to_be_visible()
+        element = control.element_handle()
         for _ in range(MAX_TABS):
-            if control.evaluate("(it) => it === document.activeElement"):
+            if element.evaluate("(it) => it === document.activeElement"):
                 return
             self.page.keyboard.press("Tab")
         raise AssertionError(f"Tab does not reach {control}")

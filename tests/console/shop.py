@@ -99,7 +99,8 @@ class Shop:
         return Member(consumer, rate)
 
     def run(self) -> None:
-        while not self.stopping.wait(TICK_SECONDS):
+        started, ticks = time.monotonic(), 0
+        while not self.stopping.wait(started + (ticks := ticks + 1) * TICK_SECONDS - time.monotonic()):
             for index, (topic, producer) in enumerate(self.producers.items()):
                 wave = 1 + 0.3 * math.sin(time.time() / 37 + index) + 0.15 * math.sin(time.time() / 11)
                 for _ in range(round(TOPICS[topic][4] * TICK_SECONDS * wave * random.uniform(0.8, 1.2))):

@@ -42,6 +42,7 @@ def test_the_life_of_a_topic(person: Person, page: Page, cluster: Cluster, name:
     assert name not in cluster.command("topic", "list")
 
 
+@pytest.mark.quick
 def test_a_record_is_produced_found_and_downloaded(person: Person, page: Page, cluster: Cluster, topic: str) -> None:
     value = '{"customer": {"id": 9223372036854775807},\n"note": "Zürich"}'
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
@@ -78,6 +79,7 @@ def test_only_the_records_of_the_preview_are_deleted(person: Person, page: Page,
     assert cluster.command("consume", topic, "--from-beginning", "--exit-at-end", "--format", "%v") == "later\n"
 
 
+@pytest.mark.quick
 def test_a_group_is_reset_and_deleted(person: Person, page: Page, cluster: Cluster, topic: str) -> None:
     consume = ["consume", topic, "--group", topic, "--from-beginning", "--exit-at-end", "--format", "%o"]
     cluster.command(*consume)
@@ -96,11 +98,26 @@ def test_a_group_is_reset_and_deleted(person: Person, page: Page, cluster: Clust
     assert topic not in cluster.command("group", "list")
 
 
+def test_a_share_group_is_reset(person: Person, page: Page, cluster: Cluster, topic: str) -> None:
+    cluster.command("group", "alter", topic, "--set", "share.auto.offset.reset=earliest")
+    consume = ["consume", topic, "--share-group", topic, "-n", "1", "--format", "%o"]
+    assert cluster.command(*consume) == "0\n"
+    page.goto(cluster.url("/groups", q=topic, type="share"))
+    expect(page.locator("tbody tr")).to_contain_text("119")
+    person.press(topic)
+    person.open("Reset offsets")
+    person.choose("Reset to", "An offset")
+    person.type("Time, offset or number", "77")
+    expect(page.locator("#plan td").nth(2)).to_have_text("77")
+    person.submit("Reset offsets", "were reset")
+    assert cluster.command(*consume) == "77\n"
+
+
 def test_transactions_are_aborted(person: Person, page: Page, cluster: Cluster, topic: str) -> None:
     producer = open_transaction(cluster, topic, topic)
     hang_transaction(cluster, topic, 9223372036854775807)
     page.goto(cluster.url("/transactions", q=topic))
-    person.open("Abort", row=f"{topic} 0")
+    person.open("Abort", row=f"{topic}0")
     person.submit("Abort transaction", "was fenced")
     with pytest.raises(KafkaException):
         producer.commit_transaction(10)

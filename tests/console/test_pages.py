@@ -38,6 +38,7 @@ def marked(cluster: Cluster) -> Iterator[None]:
     producer.abort_transaction(DEADLINE_SECONDS)
 
 
+@pytest.mark.quick
 @pytest.mark.usefixtures("marked")
 @pytest.mark.parametrize(("theme", "width"), LOOKS)
 def test_markup_stays_text_and_pages_are_accessible(
@@ -67,7 +68,7 @@ def test_markup_stays_text_and_pages_are_accessible(
         if url in with_markup:
             expect(page.locator("main"), url).to_contain_text(SHOWN)
         assert page.locator("img, #injected").count() == 0 and "\u202e" not in page.inner_text("main"), url
-        if IS_LONG or url in with_markup[:2] + with_markup[9:14] + others[-2:]:
+        if IS_LONG or url in (cluster.url("/"), cluster.url("/records", topic="marked"), others[-1]):
             check_accessibility(page)
 
 

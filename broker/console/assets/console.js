@@ -264,7 +264,8 @@ function showCursor(plot, x) {
   const index = Math.min(Math.max(Math.round(((x - box.left) / box.width) * last), 0), times.length - 1);
   const lines = findAll("[data-values]", plot).map((series) => {
     const swatch = element("span", `swatch ${series.getAttribute("class")}`);
-    return element("p", "", swatch, series.dataset.label, element("strong", "", series.dataset.values.split("|")[index]));
+    const value = element("strong", "", series.dataset.values.split("|")[index]);
+    return element("p", "", swatch, series.dataset.label, value);
   });
   const marks = findAll(`.mark[data-index="${index}"]`, plot).map((mark) => element("p", "", mark.dataset.label));
   cursor.replaceChildren(element("div", "", element("p", "muted", times[index]), ...lines, ...marks));

@@ -92,7 +92,7 @@ pub(crate) fn count(number: impl TryInto<i64>, noun: &str) -> String {
     format!("{} {noun}{ending}", exact(number))
 }
 
-/// A duration in its two largest units.
+/// A duration in at most two units.
 pub(crate) fn duration(ms: impl Into<Option<i64>>) -> String {
     let Some(ms) = ms.into() else {
         return UNKNOWN.to_owned();
@@ -103,10 +103,11 @@ pub(crate) fn duration(ms: impl Into<Option<i64>>) -> String {
     };
     match ms / 1000 {
         _ if ms <= 0 => "0 s".to_owned(),
-        0 => format!("{ms} ms"),
+        0 => "< 1 s".to_owned(),
         s @ ..60 => format!("{s} s"),
-        s @ ..3600 => two_units(s / 60, "min", s % 60, "s"),
-        s @ ..86_400 => two_units(s / 3600, "h", s % 3600 / 60, "min"),
+        s @ 600..3600 => format!("{} min", s / 60),
+        s @ 60..600 => two_units(s / 60, "min", s % 60, "s"),
+        s @ 3600..86_400 => two_units(s / 3600, "h", s % 3600 / 60, "min"),
         s => two_units(s / 86_400, "d", s % 86_400 / 3600, "h"),
     }
 }
@@ -157,7 +158,7 @@ mod tests {
         let shown = [0, 250, 59_999, 61_000, 3_600_000, 90_000_000].map(duration);
         assert_eq!(
             shown,
-            ["0 s", "250 ms", "59 s", "1 min 1 s", "1 h", "1 d 1 h"]
+            ["0 s", "< 1 s", "59 s", "1 min 1 s", "1 h", "1 d 1 h"]
         );
     }
 

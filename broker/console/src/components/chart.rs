@@ -12,7 +12,11 @@ use crate::view::Context;
 /// The drawing is a square of this size, which the stylesheet stretches.
 const SIZE: f64 = 1000.0;
 const COLOURS: usize = 6;
-const TIME_LABELS: i64 = 5;
+/// The distances between the labels of the time axis, in seconds.
+const LABEL_INTERVALS: [i64; 8] = [15, 30, 60, 120, 300, 600, 3600, 14_400];
+const MAX_TIME_LABELS: i64 = 6;
+/// The fewest points of a chart, which span a minute.
+const MIN_POINTS: usize = 7;
 const SPANS: [(&str, &str, Span); 4] = [
     ("auto", "Auto", Span::Hour),
     ("5m", "5 min", Span::FiveMinutes),
@@ -37,15 +41,10 @@ pub(crate) async fn load(cx: &Context<'_>, subject: Subject) -> Result<History, 
     Ok(history)
 }
 
-/// Removes the gap at the start, down to five minutes.
+/// Removes the gap at the start, down to a minute.
 fn trim(history: &mut History) {
     let gap = history.points.iter().take_while(|it| it.is_none()).count();
-    let cut = gap.min(
-        history
-            .points
-            .len()
-            .saturating_sub(Span::FiveMinutes.steps()),
-    );
+    let cut = gap.min(history.points.len().saturating_sub(MIN_POINTS));
     history.start_ms += cut as i64 * history.step_ms;
     for points in history.by_node.values_mut().chain([&mut history.points]) {
         points.drain(..cut.min(points.len()));
@@ -131,15 +130,15 @@ fn drawing(title: &str, unit: Unit, history: &History, lines: &[Line], marks: &[
     let top = round_up(highest.unwrap_or(0.0));
     let last = (history.points.len() as i64 - 1).max(1);
     let length_ms = (last * history.step_ms).max(1);
-    let time = |ms, pattern| format::time(history.start_ms + ms, pattern);
-    let times: Vec<_> = (0..=last)
-        .map(|it| time(it * history.step_ms, "%H:%M:%S UTC"))
-        .collect();
-    let label_pattern = if length_ms < 1_200_000 {
-        "%H:%M:%S"
-    } else {
-        "%H:%M"
+    let time = |(index, point): (usize, &Option<Point>)| {
+        let time = format::time(
+            history.start_ms + index as i64 * history.step_ms,
+            "%H:%M:%S UTC",
+        );
+        let is_partial = point.is_some_and(|it| it.partial);
+        format!("{time}{}", if is_partial { ", without a node" } else { "" })
     };
+    let times: Vec<_> = history.points.iter().enumerate().map(time).collect();
     let marks = marks
         .iter()
         .map(|it| (it.time_ms.saturating_sub(history.start_ms), it));
@@ -162,18 +161,45 @@ fn drawing(title: &str, unit: Unit, history: &History, lines: &[Line], marks: &[
                     }
                     @for (index, line) in lines.iter().enumerate() {
                         @let shown: Vec<_> = line.values.iter().map(|it| unit.show(*it)).collect();
-                        g.(colour(index)) data-label=(line.label) data-values=(shown.join("|")) { (shape(&line.values, top)) }
+                        g.(colour(index)) data-label=(line.label) data-values=(shown.join("|")) {
+                            (shape(&line.values, top))
+                        }
                     }
                 }
-                @if highest.is_none() { p { "No measurements yet" } }
+                @if highest.is_none() { p { span { "No measurements yet" } } }
             }
-            div.axis.x aria-hidden="true" {
-                @for index in 0..TIME_LABELS {
-                    span { (time(length_ms * index / (TIME_LABELS - 1), label_pattern)) @if index == TIME_LABELS - 1 { " UTC" } }
+            div.axis.zone aria-hidden="true" { "UTC" }
+            svg.axis.x aria-hidden="true" {
+                @for (share, label) in time_labels(history.start_ms, length_ms) {
+                    text x=(format!("{:.1}%", share * 100.0)) y="11" { (label) }
                 }
             }
         }
     }
+}
+
+/// The round times within a span, each with its position from 0 to 1. None is so close to an end that
+/// it would stick out.
+fn time_labels(start_ms: i64, length_ms: i64) -> Vec<(f64, String)> {
+    let mut intervals = LABEL_INTERVALS.into_iter().map(|seconds| seconds * 1000);
+    let interval = intervals
+        .find(|it| it * MAX_TIME_LABELS >= length_ms)
+        .unwrap_or(length_ms);
+    let pattern = if interval < 60_000 {
+        "%H:%M:%S"
+    } else {
+        "%H:%M"
+    };
+    let times = (1..=MAX_TIME_LABELS).map(|index| (start_ms / interval + index) * interval);
+    let labels = times.map(|ms| {
+        (
+            (ms - start_ms) as f64 / length_ms as f64,
+            format::time(ms, pattern),
+        )
+    });
+    labels
+        .filter(|(share, _)| (0.04..=0.96).contains(share))
+        .collect()
 }
 
 /// The course of a value in the last five minutes, without axes.
@@ -184,7 +210,7 @@ pub(crate) fn sparkline(history: Option<&History>, measure: Measure) -> Markup {
     values.drain(..values.iter().take_while(|it| it.is_none()).count());
     html! {
         @if let Some(highest) = highest(&values).filter(|it| *it > 0.0 && values.len() > 1) {
-            svg.sparkline.series-0 viewBox="0 0 1000 1000" preserveAspectRatio="none" aria-hidden="true" {
+            svg.sparkline viewBox="0 0 1000 1000" preserveAspectRatio="none" aria-hidden="true" {
                 (shape(&values, highest * 1.1))
             }
         }
@@ -201,7 +227,7 @@ fn highest<'a>(values: impl IntoIterator<Item = &'a Option<f64>>) -> Option<f64>
 
 /// The next round number whose half is round too.
 fn round_up(value: f64) -> f64 {
-    let value = value.max(1.0);
+    let value = value.max(2.0);
     let power = 10_f64.powf(value.log10().floor());
     let mut round = [1.0, 1.2, 1.6, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0]
         .into_iter()
@@ -283,7 +309,7 @@ mod tests {
         };
         assert_eq!(
             [0, 100, 360].map(start_after),
-            [(0, 360), (100, 260), (330, 30)]
+            [(0, 360), (100, 260), (353, 7)]
         );
     }
 
@@ -291,11 +317,20 @@ mod tests {
     fn the_labels_of_an_axis_are_round() {
         assert_eq!(axis_label(Unit::BytesPerSecond, 1_500_000.0), "1.5 MB/s");
         assert_eq!(axis_label(Unit::Count, 100.0), "100");
+        let times = time_labels(70_000, 200_000);
+        assert_eq!(
+            times,
+            [
+                (0.25, "00:02".into()),
+                (0.55, "00:03".into()),
+                (0.85, "00:04".into())
+            ]
+        );
     }
 
     proptest! {
         #[test]
-        fn the_highest_value_fits_and_fills_the_chart(value in 1.0..1e15) {
+        fn the_highest_value_fits_and_fills_the_chart(value in 2.0..1e15) {
             prop_assert!((value..=value * 1.51).contains(&round_up(value)));
         }
     }

@@ -203,19 +203,25 @@ impl<'a> Field<'a> {
         // The parser drops the first line end of a text area.
         self.labelled(html! {
             textarea id=(self.id()) name=(self.name) rows=(rows) placeholder=[self.placeholder]
-                aria-invalid=[self.invalid()] aria-describedby=[self.hint_id()] spellcheck="false" { "\n" (self.value()) }
+                aria-invalid=[self.invalid()] aria-describedby=[self.hint_id()] spellcheck="false" {
+                    "\n" (self.value())
+                }
         })
     }
 
     pub(crate) fn select(self, choices: &[(&str, &str)]) -> Markup {
         self.labelled(html! {
-            select id=(self.id()) name=(self.name) aria-describedby=[self.hint_id()] { (options(self.value(), choices)) }
+            select id=(self.id()) name=(self.name) aria-describedby=[self.hint_id()] {
+                (options(self.value(), choices))
+            }
         })
     }
 }
 
 fn options(current: &str, choices: &[(&str, &str)]) -> Markup {
-    html! { @for (value, label) in choices { option value=(value) selected[*value == current] { (text::escaped(label)) } } }
+    html! {
+        @for (value, label) in choices { option value=(value) selected[*value == current] { (text::escaped(label)) } }
+    }
 }
 
 /// A list to choose from in a toolbar, without a visible label.

@@ -118,7 +118,7 @@ fn sidebar(cx: &Context<'_>, current: Option<Section>) -> Markup {
     html! {
         header.sidebar {
             a.brand href="/" { (logo()) "Chronik" }
-            a.button.jump href="/jump" data-sheet aria-label="Jump to" {
+            a.button.jump href="/jump" data-sheet title="Jump to" {
                 (Icon::Search) span { "Jump to" } kbd.needs-script { "Ctrl K" }
             }
             nav aria-label="Sections" {

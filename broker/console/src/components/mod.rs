@@ -142,6 +142,22 @@ pub(crate) fn figure(unit: Unit, value: Option<f64>) -> Markup {
     }
 }
 
+/// A duration with its units in smaller type.
+pub(crate) fn duration_figure(ms: Option<i64>) -> Markup {
+    html! {
+        @for word in format::duration(ms).split(' ') {
+            @if word.starts_with(char::is_alphabetic) { small { (word) } } @else {
+                span.muted[ms.is_none()] { " " (word) }
+            }
+        }
+    }
+}
+
+/// A topic with some of its partitions.
+pub(crate) fn topic_partitions(topic: &str, partitions: &[i32]) -> Markup {
+    html! { div { (topic_link(topic)) span.tag.wrap title="Partitions" { (partition_ranges(partitions)) } } }
+}
+
 /// A bar for a share from 0 to 1. The figure beside it says the same.
 pub(crate) fn meter(level: Level, share: f64) -> Markup {
     let width = format!("{:.0}%", share.clamp(0.0, 1.0) * 100.0);

@@ -162,7 +162,8 @@ impl View for Acls {
 
     fn render(&self, cx: &Context<'_>) -> Page {
         if !self.has_authorizer {
-            let explanation = "Every client may do everything. To enforce ACLs, set authorizer.class.name on all nodes.";
+            let explanation = "Every client may do everything. To enforce ACLs, set \
+                               authorizer.class.name on all nodes.";
             let body = empty(
                 Icon::Access,
                 "The cluster has no authorizer",
@@ -207,7 +208,8 @@ impl View for Acls {
                 }
             }
         };
-        let explanation = "An ACL allows or denies one operation on a topic, a group or the cluster. Super users need none.";
+        let explanation = "An ACL allows or denies one operation on a topic, a group or the cluster. \
+                           Super users need none.";
         let if_empty = empty(Icon::Access, "No ACLs", explanation, add.clone());
         let body = html! {
             (header(cx, add))

@@ -115,13 +115,18 @@ impl View for Clients {
                     td {
                         @if it.client_id.is_empty() { (unknown()) } @else { (text::name(&it.client_id)) }
                         @if it.throttled > 0.0 {
-                            span.tag { (state(Level::Warning, format!("Throttled {:.0} %", (it.throttled * 100.0).ceil()))) }
+                            span.tag {
+                                (state(Level::Warning, format!("Throttled {:.0} %", (it.throttled * 100.0).ceil())))
+                            }
                         } @else if it.connections == 0 {
                             span.tag { "gone" }
                         }
                     }
                     td { (text::name(&it.principal)) }
-                    td.mono.muted title={ (count(it.connections, "connection")) " to " (count(it.nodes.len(), "node")) } { (it.address) }
+                    td.mono.muted
+                        title={ (count(it.connections, "connection")) " to " (count(it.nodes.len(), "node")) } {
+                        (it.address)
+                    }
                     td.muted.cut.optional { (it.software.as_deref().map_or_else(unknown, text::text)) }
                     td.fill.optional { (topic_links(it.topics.iter().map(String::as_str))) }
                     td.number.optional { (rate(Unit::PerSecond, it.request_rate)) }
@@ -130,7 +135,8 @@ impl View for Clients {
                 }
             }
         };
-        let explanation = "Producers, consumers and tools appear here while they are connected, with the topics that they use.";
+        let explanation = "Producers, consumers and tools appear here while they are connected, with \
+                           the topics that they use.";
         let if_empty = empty(
             Icon::Clients,
             "No clients are connected",
@@ -140,7 +146,11 @@ impl View for Clients {
         let body = html! {
             (header(cx))
             section.panel {
-                (table::filter(cx, "Filter by client, principal or topic", html! { span.muted { (count(self.clients.total, "client")) } }))
+                (table::filter(
+                    cx,
+                    "Filter by client, principal or topic",
+                    html! { span.muted { (count(self.clients.total, "client")) } },
+                ))
                 (table::list(cx, "client", &self.clients, &columns, row, if_empty))
             }
         };
@@ -203,7 +213,8 @@ impl View for Refusals {
                 }
             }
         };
-        let explanation = "Failed handshakes, wrong passwords and operations that no ACL allows appear here, each with its cause.";
+        let explanation = "Failed handshakes, wrong passwords and operations that no ACL allows \
+                           appear here, each with its cause.";
         let if_empty = empty(Icon::Check, "No client was refused", explanation, html! {});
         let body = html! {
             (header(cx))

@@ -63,18 +63,22 @@ impl Entry {
 
     /// The first partitions that an event has changed, with their leaders.
     fn examples(&self) -> Markup {
-        const SHOWN: usize = 3;
+        const SHOWN: usize = 4;
         let Self::Event(event) = self else {
             return html! {};
         };
         let leader = |node: Option<i32>| node.map_or("none".to_owned(), |it| it.to_string());
         html! {
-            span.list {
+            div.list {
                 @for it in event.examples.iter().take(SHOWN) {
                     span {
-                        a href=(topic_url("/topic", &it.topic)) { (text::name(&format!("{}-{}", it.topic, it.partition))) }
+                        a href=(topic_url("/topic", &it.topic)) {
+                            (text::name(&format!("{}-{}", it.topic, it.partition)))
+                        }
                         @if it.old_leader != it.new_leader {
-                            span.muted title="The old and the new leader" { " " (leader(it.old_leader)) "→" (leader(it.new_leader)) }
+                            span.muted title="The old and the new leader" {
+                                " " (leader(it.old_leader)) "→" (leader(it.new_leader))
+                            }
                         }
                     }
                 }
@@ -88,11 +92,16 @@ impl Entry {
 pub(super) struct Timeline(Vec<Entry>);
 
 impl Timeline {
-    pub(super) async fn load(cx: &Context<'_>, limit: usize) -> Result<Self, Failure> {
+    /// The refusals have a limit of their own, so that a client that keeps trying hides no failover.
+    pub(super) async fn load(
+        cx: &Context<'_>,
+        limit: usize,
+        refusal_limit: usize,
+    ) -> Result<Self, Failure> {
         let (events, refusals) = join!(cx.viewer.events(limit), cx.viewer.refusals());
         // Refusals need a further permission. Without it the timeline has only the events.
         let mut refusals = refusals.map(|it| cx.accept(it)).unwrap_or_default();
-        refusals.truncate(limit);
+        refusals.truncate(refusal_limit);
         Ok(Self::merge(cx.accept(events?), refusals))
     }
 
@@ -132,7 +141,8 @@ impl Timeline {
                     @let (level, word) = entry.level();
                     li {
                         (state(level, html! { span.unseen { (word) } }))
-                        p { (text::text(&entry.summary())) }
+                        @let summary = entry.summary();
+                        p title=(text::escaped(&summary)) { (text::text(&summary)) }
                         (ago(cx, entry.time_ms()))
                     }
                 }
@@ -148,7 +158,7 @@ pub(crate) struct Events {
 
 impl View for Events {
     async fn load(cx: &Context<'_>) -> Result<Self, Failure> {
-        let Timeline(mut entries) = Timeline::load(cx, LOADED_EVENTS).await?;
+        let Timeline(mut entries) = Timeline::load(cx, LOADED_EVENTS, LOADED_EVENTS).await?;
         let (words, only_problems) = (Words::new(cx.params()), cx.params().flag("problems"));
         entries.retain(|it| {
             words.are_in(&[&it.summary()]) && (!only_problems || it.level().0 >= Level::Warning)
@@ -162,20 +172,23 @@ impl View for Events {
             Column::text("Time (UTC)"),
             Column::text("Level"),
             Column::text("Event"),
-            Column::text("Partitions").optional(),
         ];
         let row = |entry: &Entry| {
             let (level, word) = entry.level();
             html! {
                 tr {
-                    td.muted { time title=(format::age(entry.time_ms(), cx.now_ms)) { (format::time(entry.time_ms(), format::DATE_AND_TIME)) } }
+                    td.muted {
+                        time title=(format::age(entry.time_ms(), cx.now_ms)) {
+                            (format::time(entry.time_ms(), format::DATE_AND_TIME))
+                        }
+                    }
                     td { (state(level, word)) }
-                    td.wrap.half { (text::text(&entry.summary())) }
-                    td.fill.optional { (entry.examples()) }
+                    td.wrap.wide { (text::text(&entry.summary())) (entry.examples()) }
                 }
             }
         };
-        let explanation = "Failovers, elections, reassignments and changes to topics appear here. Each node remembers them since its start.";
+        let explanation = "Failovers, elections, reassignments and changes to topics appear here. \
+                           Each node remembers them since its start.";
         let if_empty = empty(Icon::Overview, "No events", explanation, html! {});
         let body = html! {
             (replication::header(cx, html! {}))

@@ -17,8 +17,8 @@ use crate::components::chart::{self, Line, sparkline};
 use crate::components::form::{self, Emphasis};
 use crate::components::table::{self, Column, amount, table, unknown};
 use crate::components::{
-    Level, figure, group_url, head, meter, nothing, panel, partition_ranges, subtitle, text, tile,
-    topic_link, topic_url,
+    Level, duration_figure, figure, group_url, head, meter, nothing, panel, subtitle, text, tile,
+    topic_link, topic_partitions, topic_url,
 };
 use crate::facts::{History, MAX_QUERY_ITEMS, Position, Subject};
 use crate::failure::Failure;
@@ -230,10 +230,25 @@ impl Group {
             .map(|it| (it.ceil() * 1000.0) as i64);
         html! {
             div.tiles {
-                (tile("Lag", figure(Unit::Count, group.lag.map(|it| it as f64)), trend, sparkline(history, |it| it.lag)))
-                (tile("Behind by", html! { (group.lag_age()) }, html! { "Age of the oldest unread record" }, html! {}))
-                (tile("Consumed", figure(Unit::PerSecond, group.consumed_rate), html! { "Records, in the last minute" }, sparkline(history, |it| it.consumed_rate)))
-                (tile("Time to catch up", html! { (format::duration(catch_up)) }, group.outlook(), html! {}))
+                (tile(
+                    "Lag",
+                    figure(Unit::Count, group.lag.map(|it| it as f64)),
+                    trend,
+                    sparkline(history, |it| it.lag),
+                ))
+                (tile(
+                    "Behind by",
+                    duration_figure(group.lag_ms.map(|it| it as i64)),
+                    html! { "Age of the oldest unread record" },
+                    html! {},
+                ))
+                (tile(
+                    "Consumed",
+                    figure(Unit::PerSecond, group.consumed_rate),
+                    html! { "Records, in the last minute" },
+                    sparkline(history, |it| it.consumed_rate),
+                ))
+                (tile("Time to catch up", duration_figure(catch_up), group.outlook(), html! {}))
             }
         }
     }
@@ -257,7 +272,7 @@ impl Group {
                     td.muted.optional { (text::name(&it.id)) }
                     td.wrap {
                         @for (topic, partitions) in &it.assignment {
-                            div { (topic_link(topic)) " " span.muted { (partition_ranges(partitions)) } }
+                            (topic_partitions(topic, partitions))
                         }
                         @if it.assignment.is_empty() { span.muted { "None" } }
                     }
@@ -294,7 +309,9 @@ impl Group {
                 tr data-key={ (it.topic) " " (it.partition) } {
                     td { (topic_link(&it.topic)) span.mono.muted { "-" (it.partition) } }
                     td.optional { (it.client_id.as_deref().map_or_else(unknown, text::name)) }
-                    td.number { a href=(next) title="Show the records that it reads next" { (format::exact(it.offset)) } }
+                    td.number {
+                        a href=(next) title="Show the records that it reads next" { (format::exact(it.offset)) }
+                    }
                     td.number { (format::exact(it.end_offset)) }
                     td.number { (format::duration(it.lag_ms.map(|it| it as i64))) }
                     td.number { (amount(it.lag)) (meter(Level::Info, it.lag.unwrap_or(0) as f64 / largest as f64)) }

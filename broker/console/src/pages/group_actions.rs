@@ -35,7 +35,12 @@ async fn existing_group(cx: &Context<'_>) -> Result<GroupOffsets, Failure> {
 fn members_notice(members: u32) -> Markup {
     html! {
         @if members > 0 {
-            div #members { (notice(Level::Warning, html! { "The group has " (count(members, "member")) ". Stop its consumers first." })) }
+            div #members {
+                (notice(
+                    Level::Warning,
+                    html! { "The group has " (count(members, "member")) ". Stop its consumers first." },
+                ))
+            }
         }
     }
 }

@@ -331,7 +331,8 @@ impl View for Groups {
             ("share", "Share"),
             ("streams", "Streams"),
         ];
-        let explanation = "Consumers in a group share the partitions of their topics, and the group remembers how far they have read.";
+        let explanation = "Consumers in a group share the partitions of their topics, and the group \
+                           remembers how far they have read.";
         let if_empty = empty(
             Icon::Groups,
             "No groups",

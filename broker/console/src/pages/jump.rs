@@ -83,7 +83,9 @@ impl View for Jump {
         let body = html! {
             section.panel.sheet {
                 h1.unseen { "Jump to" }
-                form.toolbar action="/jump" data-filter role="search" { (search_field(cx, "Topic, group, node or page", true)) }
+                form.toolbar action="/jump" data-filter role="search" {
+                    (search_field(cx, "Topic, group, node or page", true))
+                }
                 ul.results {
                     @for it in &self.results {
                         li {

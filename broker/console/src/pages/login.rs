@@ -43,7 +43,10 @@ pub(crate) fn render(form: &LoginForm<'_>) -> Markup {
     let token = html! {
         div.field {
             label for="token" { "OAuth token" }
-            textarea #token name="token" rows="3" required autocomplete="off" spellcheck="false" autofocus[!form.password] {}
+            textarea #token name="token" rows="3" required autocomplete="off" spellcheck="false"
+                autofocus[!form.password] {
+
+            }
         }
     };
     let body = html! {

@@ -9,10 +9,12 @@ use serde::Serialize;
 use super::events::Timeline;
 use super::groups::{self, GroupRow};
 use super::health::Health;
+use super::topics::create_button;
 use crate::components::chart::{self, Line, sparkline};
 use crate::components::table::{Column, rate, table, unknown};
 use crate::components::{
-    Level, figure, head, meter, node_link, nothing, panel, part, state, text, tile,
+    Icon, Level, command, empty, figure, head, meter, node_link, nothing, panel, part, state, text,
+    tile,
 };
 use crate::facts::{
     Cluster, Disk, DiskState, History, Node, NodeStatus, RaftRole, Subject, Traffic,
@@ -23,6 +25,7 @@ use crate::view::{Context, Page, View};
 
 const LISTED_GROUPS: usize = 6;
 const LISTED_EVENTS: usize = 6;
+const LISTED_REFUSALS: usize = 2;
 /// The events that the charts can mark.
 const LOADED_EVENTS: usize = 100;
 
@@ -82,7 +85,7 @@ impl ClusterState {
         let (statuses, history, timeline) = join!(
             cx.viewer.nodes(),
             chart::load(cx, Subject::Nodes),
-            Timeline::load(cx, LOADED_EVENTS)
+            Timeline::load(cx, LOADED_EVENTS, LISTED_REFUSALS)
         );
         let statuses = cx.accept(statuses?);
         Ok(Self {
@@ -127,6 +130,7 @@ impl ClusterState {
         };
         html! {
             (head(state(self.health.level, &self.health.summary), summary, chart::span_switch(cx)))
+            @if self.metadata.partitions.total == 0 { (first_steps(cx)) }
             (self.tiles())
             div.columns {
                 (chart::chart("Traffic", Unit::BytesPerSecond, history, &traffic, &marks))
@@ -135,7 +139,11 @@ impl ClusterState {
             (panel("Nodes", html! { a href="/replication" { "Replication" } }, self.nodes(cx)))
             div.columns {
                 (groups)
-                (panel("Latest events", html! { a href="/events" { "All events" } }, self.timeline.latest(cx, LISTED_EVENTS)))
+                (panel(
+                    "Latest events",
+                    html! { a href="/events" { "All events" } },
+                    self.timeline.latest(cx, LISTED_EVENTS),
+                ))
             }
         }
     }
@@ -152,7 +160,7 @@ impl ClusterState {
         let slowest = latencies.max_by(|a, b| a.0.total_cmp(&b.0));
         let note = html! {
             @match slowest {
-                Some((_, node)) => { "p99 on the slowest node, " (node) }
+                Some((_, node)) => { "p99 of node " (node) }
                 None => "Nothing is being produced",
             }
         };
@@ -204,12 +212,21 @@ impl ClusterState {
                         @for disk in status.map(|it| &it.disks[..]).unwrap_or_default() { (disk_usage(disk)) }
                         @if status.is_none() { (unknown()) }
                     }
-                    td.number.optional { (format::duration(status.map(|it| cx.now_ms.saturating_sub(it.started_at_ms)))) }
+                    td.number.optional {
+                        (format::duration(status.map(|it| cx.now_ms.saturating_sub(it.started_at_ms))))
+                    }
                 }
             }
         };
         table(cx, "Nodes", &columns, rows)
     }
+}
+
+fn first_steps(cx: &Context<'_>) -> Markup {
+    let explanation =
+        "Create one, and produce a record. Its traffic and its consumers then appear on this page.";
+    let remedy = html! { (create_button(cx)) (command(cx, "produce orders")) };
+    html! { section.panel #first-steps { (empty(Icon::Topics, "The cluster has no topics yet", explanation, remedy)) } }
 }
 
 /// Three tiles, for the cluster or for a topic.
@@ -233,7 +250,7 @@ pub(super) fn traffic_tiles(traffic: Option<Traffic>, history: Option<&History>)
     };
     html! {
         (rate_tile("Produced", traffic.map(|it| it.bytes_in), |it| it.bytes_in))
-        (rate_tile("Consumed", traffic.map(|it| it.bytes_out), |it| it.bytes_out))
+        div.series-1 { (rate_tile("Consumed", traffic.map(|it| it.bytes_out), |it| it.bytes_out)) }
         (tile(
             "Records produced",
             figure(Unit::PerSecond, traffic.map(|it| it.records_in)),
@@ -279,7 +296,7 @@ fn disk_usage(disk: &Disk) -> Markup {
                 (DiskState::Online, None) => (unknown()),
                 (DiskState::Online, Some(used)) => {
                     (format!("{:.0} %", used * 100.0))
-                    (meter(if used > 0.85 { Level::Warning } else { Level::Info }, used))
+                    (meter(if used > 0.9 { Level::Warning } else { Level::Info }, used))
                 }
             }
         }

@@ -89,7 +89,7 @@ impl Action for Produce {
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
         // The producer would create a topic that does not exist.
         let Self { topic, .. } = Self::load(cx).await?;
-        let record = record(cx)?;
+        let (record, partition) = (record(cx)?, cx.params().number("partition")?);
         let delivered = Arc::new(Mutex::new(None));
         let on_delivery = {
             let delivered = delivered.clone();
@@ -102,7 +102,10 @@ impl Action for Produce {
             on_delivery,
         )
         .await?;
-        producer.send(record).await?;
+        match partition {
+            Some(partition) => producer.send_to(partition, record).await?,
+            None => producer.send(record).await?,
+        }
         producer.close().await?;
         let delivery = *delivered.lock();
         let (partition, offset) =

@@ -165,7 +165,8 @@ impl View for Quotas {
                 }
             }
         };
-        let explanation = "A quota limits what a user, a client id or an address may use of each node. Clients above it are slowed down.";
+        let explanation = "A quota limits what a user, a client id or an address may use of each \
+                           node. Clients above it are slowed down.";
         let if_empty = empty(Icon::Access, "No quotas", explanation, add.clone());
         let body = html! {
             (header(cx, add))
@@ -210,12 +211,19 @@ impl View for Set {
                 p { (quota.subject()) }
                 p.muted { "Each limit applies on each node. Empty a field to remove its limit." }
             } @else {
-                p.muted { "Name a user, a client id, both, or an address. " code { (DEFAULT) } " stands for each one without a quota of its own." }
+                p.muted {
+                    "Name a user, a client id, both, or an address. " code { (DEFAULT) }
+                        " stands for each one without a quota of its own."
+                }
                 div.fields { @for (kind, label) in ENTITY_TYPES { (Field::new(cx, kind.name(), label).input()) } }
             }
             div.fields {
                 @for (key, label, hint) in LIMITS {
-                    (Field::new(cx, key.name(), label).initial(&current(key).unwrap_or_default()).placeholder("no limit").hint(hint).input())
+                    (Field::new(cx, key.name(), label)
+                        .initial(&current(key).unwrap_or_default())
+                        .placeholder("no limit")
+                        .hint(hint)
+                        .input())
                 }
             }
         };

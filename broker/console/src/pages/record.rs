@@ -271,11 +271,13 @@ impl View for Detail {
                         dt { @if self.is_log_append_time { "Appended" } @else { "Created" } }
                         dd {
                             time { (format::time(record.timestamp_ms, format::DATE_AND_TIME)) " UTC" }
-                            span.muted { " · " (format::age(record.timestamp_ms, cx.now_ms)) }
+                            " " time.muted { "· " (format::age(record.timestamp_ms, cx.now_ms)) }
                         }
                         dt { "Compression" } dd { (self.compression) }
                         @if let Some(id) = self.producer_id {
-                            dt { "Producer id" } dd { (id) @if self.is_transactional { span.tag { "in a transaction" } } }
+                            dt { "Producer id" } dd {
+                                (id) @if self.is_transactional { span.tag { "in a transaction" } }
+                            }
                         }
                     }
                     (self.section(cx, "Key", "key", record.key.as_ref()))
@@ -302,7 +304,11 @@ impl Detail {
         payload: Option<&Payload>,
     ) -> Markup {
         let Some(payload) = payload else {
-            return html! { section { header { h2 { (label) } span.muted { @if part == "key" { "null" } @else { "null, a tombstone" } } } } };
+            return html! {
+                section {
+                    header { h2 { (label) } span.muted { @if part == "key" { "null" } @else { "null, a tombstone" } } }
+                }
+            };
         };
         let document = payload.document();
         let shown = match cx.params().text(part) {
@@ -323,10 +329,16 @@ impl Detail {
                     }
                     nav.segments aria-label={ "Format of the " (part) } {
                         @for (name, label) in formats.into_iter().skip(document.is_none().into()) {
-                            a #{ (part) "-" (name) } href=(cx.url.clone().with(part, name)) data-sheet aria-current=[(name == shown).then_some("true")] { (label) }
+                            a #{ (part) "-" (name) } href=(cx.url.clone().with(part, name)) data-sheet
+                                aria-current=[(name == shown).then_some("true")] {
+                                (label)
+                            }
                         }
                     }
-                    a.button.quiet href=(self.record.url("/record/download", &self.topic).with("part", part)) download title={ "Download the " (part) } { (Icon::Download) }
+                    a.button.quiet href=(self.record.url("/record/download", &self.topic).with("part", part))
+                        download title={ "Download the " (part) } {
+                        (Icon::Download)
+                    }
                 }
                 pre.(shown) {
                     @match (shown, document) {
@@ -348,7 +360,9 @@ impl Detail {
                 header {
                     h2 { "Headers" }
                     span.muted {
-                        @if record.headers.len() < record.header_count as usize { "the first " (record.headers.len()) " of " }
+                        @if record.headers.len() < record.header_count as usize {
+                            "the first " (record.headers.len()) " of "
+                        }
                         (record.header_count)
                     }
                 }

@@ -222,7 +222,8 @@ impl Records {
                 (form::select(cx, "match", "Kind of search", &kinds))
                 (form::select(cx, "partition", "Partition", &partitions))
                 (form::select(cx, "from", "Start", &STARTS.map(|(name, label, _)| (name, label))))
-                input name="at" value=(cx.params().text("at")) aria-label="Time or offset" placeholder="15m, 2026-01-31 12:00, 42";
+                input name="at" value=(cx.params().text("at")) aria-label="Time or offset"
+                    placeholder="15m, 2026-01-31 12:00, 42";
                 button.button { "Search" }
             }
         }
@@ -232,8 +233,8 @@ impl Records {
 impl Step {
     fn render(&self, cx: &Context<'_>, topic: &str) -> Markup {
         let columns = [
-            Column::text("Time (UTC)"),
-            Column::number("Partition"),
+            Column::text("Time (UTC)").optional(),
+            Column::number("Partition").optional(),
             Column::number("Offset"),
             Column::text("Key"),
             Column::text("Value"),
@@ -242,8 +243,8 @@ impl Step {
         let rows = html! {
             @for it in &self.records {
                 tr {
-                    td.muted { time { (format::time(it.timestamp_ms, format::DATE_AND_TIME)) } }
-                    td.number { (it.partition) }
+                    td.muted.optional { time { (format::time(it.timestamp_ms, format::DATE_AND_TIME)) } }
+                    td.number.optional { (it.partition) }
                     td.number { a href=(it.url("/record", topic)) data-sheet { (exact(it.offset)) } }
                     td.mono.cut { (record::preview(it.key.as_ref(), "null")) }
                     td.mono.fill { (record::preview(it.value.as_ref(), "tombstone")) }
@@ -253,7 +254,13 @@ impl Step {
         };
         html! {
             @if !self.offline_partitions.is_empty() {
-                (notice(Level::Warning, html! { "These partitions have no leader, so their records are missing: " (partition_ranges(&self.offline_partitions)) }))
+                (notice(
+                    Level::Warning,
+                    html! {
+                        "These partitions have no leader, so their records are missing: "
+                            (partition_ranges(&self.offline_partitions))
+                    },
+                ))
             }
             div #skipped { (self.notices()) }
             div #records { (table(cx, "Records", &columns, rows)) }
@@ -271,7 +278,12 @@ impl Step {
                 }))
             }
             @if self.skipped.len() > LISTED_NOTICES {
-                (notice(Level::Warning, html! { (count(self.skipped.len() - LISTED_NOTICES, "further range")) " could not be read either." }))
+                (notice(
+                    Level::Warning,
+                    html! {
+                        (count(self.skipped.len() - LISTED_NOTICES, "further range")) " could not be read either."
+                    },
+                ))
             }
         }
     }
@@ -331,7 +343,9 @@ impl Step {
                     @if self.remaining_offsets > 0 { span.tag { "only the newest records of each update are shown" } }
                 }
                 div.actions {
-                    @if let Some(next) = next { a.button.without-script href=(next) data-step="live" { "Newer records" } }
+                    @if let Some(next) = next {
+                        a.button.without-script href=(next) data-step="live" { "Newer records" }
+                    }
                     a.button href=(list_url(cx).without("from").without("cursor")) { "Stop" }
                 }
             } @else {

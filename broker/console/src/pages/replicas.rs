@@ -53,6 +53,12 @@ impl PartitionRow {
         }
     }
 
+    /// That of the slowest follower. Unknown if that of any follower is.
+    fn follower_lag(&self) -> Option<u64> {
+        let lags: Option<Vec<u64>> = self.followers.iter().map(|it| it.lag).collect();
+        lags?.into_iter().max()
+    }
+
     /// Whether an election would move the leader.
     pub(super) fn can_elect_preferred(&self) -> bool {
         let preferred = self.replicas.first();
@@ -159,7 +165,7 @@ pub(super) fn table(
                 }
                 td { (state(level, word)) }
                 @for node in &nodes { td.centre { (row.replica(*node)) } }
-                td.number { (amount(row.followers.iter().filter_map(|it| it.lag).max())) }
+                td.number { (amount(row.follower_lag())) }
                 td.number { (format::exact(row.start_offset)) }
                 td.number { (format::exact(row.end_offset)) }
                 td.number { (format::size(row.size_bytes)) }

@@ -71,7 +71,7 @@ impl View for Replication {
         let mut partitions = Listing::new(cx.params(), rows)?;
         let (_, timeline) = join!(
             replicas::add_statuses(cx, &mut partitions.rows),
-            Timeline::load(cx, LISTED_EVENTS)
+            Timeline::load(cx, LISTED_EVENTS, 0)
         );
         Ok(Self {
             cluster,
@@ -109,7 +109,11 @@ impl View for Replication {
             (self.tiles())
             div.columns {
                 (panel("Nodes", html! {}, self.nodes(cx)))
-                (panel("Latest events", html! { a href="/events" { "All events" } }, self.timeline.latest(cx, LISTED_EVENTS)))
+                (panel(
+                    "Latest events",
+                    html! { a href="/events" { "All events" } },
+                    self.timeline.latest(cx, LISTED_EVENTS),
+                ))
             }
             @if !self.cluster.reassignments.is_empty() { div #reassignments { (self.reassignments(cx)) } }
             section.panel {
@@ -162,7 +166,10 @@ impl Replication {
                     td {
                         (node_state(node, missing.iter().all(|it| it.node != node.id)))
                         @if let Some(drain) = node.drain {
-                            span.tag { (drain.initial_replicas.saturating_sub(node.replicas)) " of " (drain.initial_replicas) " moved" }
+                            span.tag {
+                                (drain.initial_replicas.saturating_sub(node.replicas)) " of "
+                                    (drain.initial_replicas) " moved"
+                            }
                         }
                     }
                     td.number { (node.in_sync_replicas) span.muted { " of " (node.replicas) } }
@@ -244,7 +251,10 @@ impl View for Elect {
             @if total == 0 {
                 (notice(Level::Good, html! { "Every preferred replica that is in sync leads its partition already." }))
             } @else {
-                p { "This moves the leaders of " (count(total, "partition")) ". Clients retry briefly, and no record is lost." }
+                p {
+                    "This moves the leaders of " (count(total, "partition"))
+                        ". Clients retry briefly, and no record is lost."
+                }
                 (table(cx, "New leaders", &columns, rows))
             }
         };

@@ -38,10 +38,16 @@ impl View for Create {
         let fields = html! {
             (Field::new(cx, "topic", "Name").required().hint("Letters, digits, dots, underscores and hyphens.").input())
             div.fields {
-                (Field::new(cx, "partitions", "Partitions").placeholder("default").hint("More can be added later.").input())
+                (Field::new(cx, "partitions", "Partitions")
+                    .placeholder("default")
+                    .hint("More can be added later.")
+                    .input())
                 (Field::new(cx, "replication_factor", "Replication factor").placeholder("default").hint(&most).input())
             }
-            (Field::new(cx, "settings", "Settings").placeholder("retention.ms=7d\ncleanup.policy=compact").hint("One name=value in each line.").text_area(3))
+            (Field::new(cx, "settings", "Settings")
+                .placeholder("retention.ms=7d\ncleanup.policy=compact")
+                .hint("One name=value in each line.")
+                .text_area(3))
         };
         Form::new(cx, "Create topic", &[], Url::new("/topics")).page(cx, fields)
     }
@@ -85,7 +91,8 @@ impl View for AddPartitions {
             p { (text::name(&topic.name)) " has " (count(topic.partitions, "partition")) "." }
             (Field::new(cx, "partitions", "New total").required().input())
             (notice(Level::Warning, html! {
-                "Partitions can't be removed. Most keys will go to another partition than before, so their old and new records are not in one order."
+                "Partitions can't be removed. Most keys will go to another partition than before, so \
+                 their old and new records are not in one order."
             }))
         };
         Form::new(

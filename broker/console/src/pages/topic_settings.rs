@@ -96,7 +96,17 @@ impl View for Settings {
                             _ => span.muted { "Default" },
                         }
                     }
-                    td { div.actions { (form::button(cx, "Edit", Emphasis::Plain, &topic_url("/topic/configure", topic).with("name", &it.name), &needs)) } }
+                    td {
+                        div.actions {
+                            (form::button(
+                                cx,
+                                "Edit",
+                                Emphasis::Plain,
+                                &topic_url("/topic/configure", topic).with("name", &it.name),
+                                &needs,
+                            ))
+                        }
+                    }
                 }
             }
         };
@@ -104,7 +114,9 @@ impl View for Settings {
             (topic::header(cx, &self.topic))
             section.panel {
                 (table::filter(cx, "Filter settings", html! {}))
-                @if self.settings.is_empty() { (nothing("No setting matches.")) } @else { (table(cx, "Settings", &columns, rows)) }
+                @if self.settings.is_empty() { (nothing("No setting matches.")) } @else {
+                    (table(cx, "Settings", &columns, rows))
+                }
             }
         };
         Page::live(format!("Settings of {topic}"), body)
@@ -138,7 +150,10 @@ impl View for Configure {
         let fields = html! {
             (form::operator_warning(cx, "ChronikTopic"))
             p { "The change applies to " (text::name(&self.topic)) " at once." }
-            (Field::new(cx, "value", &setting.name).initial(value).hint("Durations and sizes may have a unit, such as 7d or 10GiB.").input())
+            (Field::new(cx, "value", &setting.name)
+                .initial(value)
+                .hint("Durations and sizes may have a unit, such as 7d or 10GiB.")
+                .input())
             @if setting.is_changed() { (form::checkbox(cx, "reset", "Use the default instead")) }
         };
         Form::new(

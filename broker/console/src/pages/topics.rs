@@ -82,7 +82,8 @@ const SORT_KEYS: [SortKey<TopicRow>; 7] = [
 
 #[derive(Serialize)]
 pub(crate) struct Topics {
-    topics: Listing<TopicRow>,
+    #[serde(rename = "topics")]
+    listing: Listing<TopicRow>,
     /// Of the topics that match, on all pages.
     partitions: u32,
     /// One for each row.
@@ -103,15 +104,15 @@ impl View for Topics {
         }
         listing::sort(cx.params(), &mut rows, &SORT_KEYS)?;
         let partitions = rows.iter().map(|it| it.partitions).sum();
-        let topics = Listing::new(cx.params(), rows)?;
-        let subjects: Vec<_> = topics
+        let listing = Listing::new(cx.params(), rows)?;
+        let subjects: Vec<_> = listing
             .rows
             .iter()
             .map(|it| Subject::Topic(it.name.clone()))
             .collect();
         let histories = cx.accept(cx.viewer.history(&subjects, Span::FiveMinutes).await?);
         Ok(Self {
-            topics,
+            listing,
             partitions,
             histories,
         })
@@ -119,7 +120,7 @@ impl View for Topics {
 
     fn render(&self, cx: &Context<'_>) -> Page {
         let summary = html! {
-            span { (count(self.topics.total, "topic")) }
+            span { (count(self.listing.total, "topic")) }
             span { (count(self.partitions, "partition")) }
         };
         let body = html! { (head("Topics", summary, create_button(cx))) (self.list(cx, "/topic")) };
@@ -128,7 +129,7 @@ impl View for Topics {
 }
 
 /// An ACL for a prefix may allow some names, so the button needs no particular one.
-fn create_button(cx: &Context<'_>) -> Markup {
+pub(super) fn create_button(cx: &Context<'_>) -> Markup {
     form::button(
         cx,
         "Create topic",
@@ -154,7 +155,7 @@ impl Topics {
         ];
         let row = |row: &TopicRow| {
             let history = self
-                .topics
+                .listing
                 .rows
                 .iter()
                 .zip(&self.histories)
@@ -177,11 +178,19 @@ impl Topics {
             }
         };
         let remedy = html! { (create_button(cx)) (command(cx, "topic create orders")) };
-        let explanation = "A topic is a log of records, split into partitions. Those that you may describe appear here.";
+        let explanation = "A topic is a log of records, split into partitions. Those that you may \
+                           describe appear here.";
         html! {
             section.panel {
                 (table::filter(cx, "Filter topics", form::checkbox(cx, "internal", "Internal topics")))
-                (table::list(cx, "topic", &self.topics, &columns, row, empty(Icon::Topics, "No topics yet", explanation, remedy)))
+                (table::list(
+                    cx,
+                    "topic",
+                    &self.listing,
+                    &columns,
+                    row,
+                    empty(Icon::Topics, "No topics yet", explanation, remedy),
+                ))
             }
         }
     }

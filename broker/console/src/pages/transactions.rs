@@ -15,7 +15,7 @@ use crate::ask_each;
 use crate::components::form::{self, Emphasis, Form};
 use crate::components::table::{self, Column};
 use crate::components::{
-    Icon, Level, ago, empty, head, part, partition_ranges, state, tabs, text, topic_link, topic_url,
+    Icon, Level, ago, empty, head, part, state, tabs, text, topic_link, topic_partitions, topic_url,
 };
 use crate::failure::{Failure, Part, check};
 use crate::format::{self, exact};
@@ -30,7 +30,11 @@ const NOTABLE_AGE_MS: i64 = 60_000;
 
 fn header(cx: &Context<'_>) -> Markup {
     html! {
-        (head("Transactions", html! { "Consumers with read_committed wait at the first open transaction of a partition." }, html! {}))
+        (head(
+            "Transactions",
+            html! { "Consumers with read_committed wait at the first open transaction of a partition." },
+            html! {},
+        ))
         (tabs(cx, &[("Open", Url::new("/transactions")), ("Hanging", Url::new("/transactions/hanging"))]))
     }
 }
@@ -71,7 +75,7 @@ impl Transaction {
     fn blocked(&self) -> Markup {
         html! {
             @for (topic, partitions) in &self.partitions {
-                div { (topic_link(topic)) " " span.muted { (partition_ranges(partitions)) } }
+                (topic_partitions(topic, partitions))
             }
         }
     }
@@ -156,14 +160,21 @@ impl View for Open {
                     td {
                         div.actions {
                             @if it.is_ongoing() {
-                                (form::button(cx, "Abort", Emphasis::Danger, &Url::new("/transaction/abort").with("id", &it.id), &needs))
+                                (form::button(
+                                    cx,
+                                    "Abort",
+                                    Emphasis::Danger,
+                                    &Url::new("/transaction/abort").with("id", &it.id),
+                                    &needs,
+                                ))
                             }
                         }
                     }
                 }
             }
         };
-        let explanation = "A transaction appears here from its first record until it is committed or aborted, the oldest first.";
+        let explanation = "A transaction appears here from its first record until it is committed or \
+                           aborted, the oldest first.";
         let if_empty = empty(
             Icon::Transactions,
             "No transaction is open",
@@ -295,11 +306,22 @@ impl View for Hanging {
                     td.number { (exact(it.start_offset)) }
                     td.number { (it.producer_id) }
                     td.number { (ago(cx, it.last_write_ms)) }
-                    td { div.actions { (form::button(cx, "Abort", Emphasis::Danger, &url, &[(AclOperation::Alter, Resource::Cluster)])) } }
+                    td {
+                        div.actions {
+                            (form::button(
+                                cx,
+                                "Abort",
+                                Emphasis::Danger,
+                                &url,
+                                &[(AclOperation::Alter, Resource::Cluster)],
+                            ))
+                        }
+                    }
                 }
             }
         };
-        let explanation = "A hanging transaction is open in a partition, but no coordinator knows it, so no timeout ends it.";
+        let explanation = "A hanging transaction is open in a partition, but no coordinator knows it, \
+                           so no timeout ends it.";
         let if_empty = empty(Icon::Check, "No transaction hangs", explanation, html! {});
         let body = html! {
             (header(cx))
@@ -344,7 +366,8 @@ impl View for AbortHanging {
         let it = &self.transaction;
         let fields = html! {
             p {
-                "This discards what producer " (it.producer_id) " has written to " (text::name(&format!("{}-{}", it.topic, it.partition)))
+                "This discards what producer " (it.producer_id) " has written to "
+                    (text::name(&format!("{}-{}", it.topic, it.partition)))
                 " from offset " (exact(it.start_offset)) " on. Consumers then continue after it."
             }
         };

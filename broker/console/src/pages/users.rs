@@ -74,18 +74,29 @@ impl View for Users {
             let url = |path| Url::new(path).with("user", &it.name);
             html! {
                 tr data-key=(it.name) {
-                    td { a href=(Url::new("/acls").with("q", format!("User:{}", it.name))) title="Show its ACLs" { (text::name(&it.name)) } }
+                    td {
+                        a href=(Url::new("/acls").with("q", format!("User:{}", it.name))) title="Show its ACLs" {
+                            (text::name(&it.name))
+                        }
+                    }
                     td { @for mechanism in &it.mechanisms { span.tag { (mechanism) } } }
                     td {
                         div.actions {
-                            (form::button(cx, "Change password", Emphasis::Plain, &url("/user/set").with("existing", true), &ALTER_CLUSTER))
+                            (form::button(
+                                cx,
+                                "Change password",
+                                Emphasis::Plain,
+                                &url("/user/set").with("existing", true),
+                                &ALTER_CLUSTER,
+                            ))
                             (form::button(cx, "Delete", Emphasis::Danger, &url("/user/delete"), &ALTER_CLUSTER))
                         }
                     }
                 }
             }
         };
-        let explanation = "Users with a password for SCRAM or PLAIN appear here. Those with a token or a certificate need no entry.";
+        let explanation = "Users with a password for SCRAM or PLAIN appear here. Those with a token \
+                           or a certificate need no entry.";
         let if_empty = empty(
             Icon::Access,
             "No users",
@@ -133,7 +144,10 @@ impl View for SetPassword {
         let fields = html! {
             (form::operator_warning(cx, "ChronikUser"))
             @if self.existing {
-                p { "The old password of " (text::name(cx.params().text("user"))) " stops working, and its console sessions end." }
+                p {
+                    "The old password of " (text::name(cx.params().text("user")))
+                        " stops working, and its console sessions end."
+                }
             } @else {
                 (Field::new(cx, "user", "Name").required().input())
             }

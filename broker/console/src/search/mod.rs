@@ -200,24 +200,47 @@ impl Search {
             if budget.is_spent() {
                 break;
             }
-            let mut fetches = Vec::new();
-            for scan in &*group {
-                let fetch = source.fetch(scan.partition, scan.fetch_offset(), max_bytes);
-                fetches.push(timeout_at(budget.deadline, fetch));
-            }
-            for (scan, response) in group.iter_mut().zip(join_all(fetches).await) {
-                match response {
-                    Ok(Ok(data)) => scan.examine(data, &self.filter, budget),
-                    Ok(Err(why)) if why.is_forbidden() => return Err(why),
-                    Ok(Err(why)) => scan.abandon(why.message),
-                    // The next step asks again.
-                    Err(_elapsed) => {}
-                }
-                // Other pages share this thread.
-                tokio::task::yield_now().await;
+            let mut pending: Vec<&mut Scan> = group.iter_mut().map(|it| &mut **it).collect();
+            // A window that was too large is tried again at once. Otherwise a step could spend its
+            // bytes on such attempts, and the next one would begin the same way.
+            while !pending.is_empty() && Instant::now() < budget.deadline {
+                pending = self.fetch_each(source, pending, max_bytes, budget).await?;
             }
         }
         Ok(())
+    }
+
+    /// Returns the scans that have not moved.
+    async fn fetch_each<'a>(
+        &self,
+        source: &impl Source,
+        scans: Vec<&'a mut Scan>,
+        max_bytes: usize,
+        budget: &mut Budget,
+    ) -> Result<Vec<&'a mut Scan>, Failure> {
+        let mut fetches = Vec::new();
+        for scan in &scans {
+            let fetch = source.fetch(scan.partition, scan.fetch_offset(), max_bytes);
+            fetches.push(timeout_at(budget.deadline, fetch));
+        }
+        let responses = join_all(fetches).await;
+        let mut unmoved = Vec::new();
+        for (scan, response) in scans.into_iter().zip(responses) {
+            let before = scan.remaining();
+            match response {
+                Ok(Ok(data)) => scan.examine(data, &self.filter, budget),
+                Ok(Err(why)) if why.is_forbidden() => return Err(why),
+                Ok(Err(why)) => scan.abandon(why.message),
+                // The next step asks again.
+                Err(_elapsed) => {}
+            }
+            if scan.needs_fetch() && scan.remaining() == before {
+                unmoved.push(scan);
+            }
+            // Other pages share this thread.
+            tokio::task::yield_now().await;
+        }
+        Ok(unmoved)
     }
 
     fn take_next(&self, scans: &mut [Scan]) -> Option<Record> {

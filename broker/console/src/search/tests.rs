@@ -97,7 +97,7 @@ proptest! {
         is_forward: bool,
         limit in 1..30_usize,
         response_bytes in 0..600_usize,
-        budget in prop_oneof![Just(STEP_BYTES), 6000..9000_usize],
+        budget in prop_oneof![Just(STEP_BYTES), 1..2000_usize],
     ) {
         let mut logs = Logs { response_bytes, ..Logs::default() };
         let mut expected = Vec::new();
