@@ -99,7 +99,7 @@ def test_a_group_is_reset_and_deleted(person: Person, page: Page, cluster: Clust
 
 
 def test_a_share_group_is_reset(person: Person, page: Page, cluster: Cluster, topic: str) -> None:
-    cluster.command("group", "alter", topic, "--set", "share.auto.offset.reset=earliest")
+    cluster.command("group", "config", topic, "--set", "share.auto.offset.reset=earliest")
     consume = ["consume", topic, "--share-group", topic, "-n", "1", "--format", "%o"]
     assert cluster.command(*consume) == "0\n"
     page.goto(cluster.url("/groups", q=topic, type="share"))

@@ -113,6 +113,8 @@ def test_records_are_read_from_any_start(page: Page, cluster: Cluster, topic: st
     expect(offsets).to_have_text(["117", "118", "119"])
     page.goto(cluster.url("/records", topic=topic, at="1h", q=r": \d7\}", match="regex", **{"from": "time"}))
     expect(offsets).to_have_text([f"{n}7" for n in range(1, 10)])
+    page.goto(cluster.url("/records", topic=topic, q="117"))
+    assert page.evaluate("[...CSS.highlights.get('match')].map(String)") == ["117"]
     page.goto(cluster.url("/records", topic=topic, q="(", match="regex"))
     expect(page.get_by_role("alert")).to_contain_text("not valid")
 

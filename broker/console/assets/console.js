@@ -130,12 +130,34 @@ async function poll(update) {
       isStale = false;
     } catch {
       isStale = true;
-      toast(`The node does not answer. This page is ${Math.round((Date.now() - updated) / 1000)} s old.`, true);
+      toast(`Can't refresh. This page is ${Math.round((Date.now() - updated) / 1000)} s old.`, true);
     }
   }
 }
 
 // Records
+
+// Marks the text of a search in the records. A highlight needs no change to the markup.
+function highlightMatches() {
+  const params = new URL(location.href).searchParams;
+  const kind = params.get("match") ?? "text";
+  const query = params.get("q") ?? "";
+  const text = kind === "field" ? query.slice(query.indexOf("=") + 1).trim() : query;
+  if (!find("#records") || kind === "regex" || !text || !CSS.highlights) return;
+  const matches = new Highlight();
+  for (const part of findAll("#records td.mono, #drawer pre, #drawer .facts.mono")) {
+    const nodes = document.createNodeIterator(part, NodeFilter.SHOW_TEXT);
+    for (let node = nodes.nextNode(); node; node = nodes.nextNode()) {
+      const start = node.data.indexOf(text);
+      if (start < 0) continue;
+      const range = new Range();
+      range.setStart(node, start);
+      range.setEnd(node, start + text.length);
+      matches.add(range);
+    }
+  }
+  CSS.highlights.set("match", matches);
+}
 
 let isStepping = false;
 
@@ -159,6 +181,7 @@ async function step() {
     find("#skipped").append(...find("#skipped", page).children);
     morphKeepingFocus(find("#no-records"), find("#no-records", page));
     morphKeepingFocus(find("#progress"), progress);
+    highlightMatches();
   } finally {
     isStepping = false;
   }
@@ -178,6 +201,7 @@ function showSheet(sheet, opener) {
   const isRecord = sheet.matches(".record");
   const dialog = find(isRecord ? "#drawer" : "#dialog");
   dialog.replaceChildren(sheet);
+  highlightMatches();
   dialog.setAttribute("aria-label", find("h1", sheet).textContent);
   const row = isRecord && opener?.closest("tr");
   if (row) {
@@ -385,6 +409,7 @@ function start() {
     url.searchParams.delete("done");
     history.replaceState(null, "", url);
   }
+  highlightMatches();
   if (find("main[data-refresh]")) poll(refresh);
   if (find("[data-step=live]")) poll(step);
   if (find("[data-step=search]") && find("#records tbody").rows.length < AUTOMATIC_ROWS) {

@@ -20,7 +20,16 @@ fn explanation(status: StatusCode, message: &str) -> Markup {
     let (title, icon) = title_and_icon(status);
     html! {
         section.panel {
-            div.empty { (icon) h1 { (title) } p { (text::text(message)) } a.button href="/" { "Go to the overview" } }
+            div.empty {
+                (icon)
+                h1 { (title) }
+                p { (text::text(message)) }
+                @if status == StatusCode::SERVICE_UNAVAILABLE {
+                    a.button href="" { "Try again" }
+                } @else {
+                    a.button href="/" { "Go to the overview" }
+                }
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::plan::{self, Change};
 use crate::components::form::{self, Field, Form};
-use crate::components::{Level, group_url, notice, part, text};
+use crate::components::{Level, group_url, notice, text};
 use crate::failure::{Failure, Part};
 use crate::format::count;
 use crate::params::{Params, Url};
@@ -110,7 +110,7 @@ impl View for Reset {
                 (Field::new(cx, "partition", "Partition").placeholder("all").input())
             }
         };
-        let effect = part(&self.plan, |plan| {
+        let effect = plan::effect(cx, &self.plan, |plan| {
             let changes = plan.iter().map(|it| Change {
                 topic: &it.topic,
                 partition: it.partition,

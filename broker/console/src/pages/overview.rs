@@ -288,7 +288,8 @@ fn disk_usage(disk: &Disk) -> Markup {
         .filter(|(total, _)| *total > 0);
     let used = sizes.map(|(total, free)| 1.0 - free as f64 / total as f64);
     html! {
-        div title={ (text::escaped(&disk.path)) ": " (format::size(disk.free_bytes)) " free of " (format::size(disk.total_bytes)) } {
+        @let (free, total) = (format::size(disk.free_bytes), format::size(disk.total_bytes));
+        div title={ (text::escaped(&disk.path)) ": " (free) " free of " (total) } {
             @match (disk.state, used) {
                 (DiskState::Full, _) => (state(Level::Bad, "Full")),
                 (DiskState::Stalled, _) => (state(Level::Bad, "Stalled")),

@@ -8,8 +8,8 @@ use chronik_client::offsets::TopicPartition;
 use maud::{Markup, html};
 
 use crate::components::table::{Column, table};
-use crate::components::text;
-use crate::failure::Failure;
+use crate::components::{part, text};
+use crate::failure::{Failure, Part};
 use crate::format::exact;
 use crate::params::Params;
 use crate::view::Context;
@@ -24,6 +24,25 @@ pub(super) struct Change<'a> {
     pub to: i64,
     /// Why the new offset is not the requested one.
     pub note: String,
+}
+
+/// A plan, or why there is none. A field that is still empty is no error.
+pub(super) fn effect<T>(
+    cx: &Context<'_>,
+    plan: &Part<T>,
+    render: impl FnOnce(&T) -> Markup,
+) -> Markup {
+    match plan {
+        Part::Failed(why)
+            if why
+                .field
+                .as_deref()
+                .is_some_and(|it| cx.params().get(it).is_none()) =>
+        {
+            html! { p.muted { "The new offsets appear here when the fields above are filled in." } }
+        }
+        _ => part(plan, render),
+    }
 }
 
 /// `labels` are those of the old offset, the new one, and their difference.

@@ -32,9 +32,13 @@ const LIMITS: [(QuotaKey, &str, &str); 5] = [
     (
         QuotaKey::ProducerByteRate,
         "Produce",
-        "Bytes per second, such as 10MB",
+        "Per second, such as 10MB",
     ),
-    (QuotaKey::ConsumerByteRate, "Consume", "Bytes per second"),
+    (
+        QuotaKey::ConsumerByteRate,
+        "Consume",
+        "Per second, such as 10MB",
+    ),
     (
         QuotaKey::RequestPercentage,
         "Request time",

@@ -340,7 +340,7 @@ impl Detail {
                         (Icon::Download)
                     }
                 }
-                pre.(shown) {
+                pre.(shown) tabindex=[(shown == "hex").then_some(0)] {
                     @match (shown, document) {
                         ("json", Some(document)) => (text::indented_json(document)),
                         ("hex", _) => (text::hex_dump(&payload.bytes)),

@@ -8,7 +8,7 @@ use super::plan::{self, Change};
 use super::topic_settings::plain_value;
 use super::topics::TopicRow;
 use crate::components::form::{self, Field, Form};
-use crate::components::{Level, notice, part, text, topic_url};
+use crate::components::{Level, notice, text, topic_url};
 use crate::failure::{Failure, Part};
 use crate::format::{self, count};
 use crate::params::Url;
@@ -175,7 +175,7 @@ impl View for DeleteRecords {
                 (Field::new(cx, "partition", "Partition").placeholder("all").input())
             }
         };
-        let effect = part(&self.plan, |plan| {
+        let effect = plan::effect(cx, &self.plan, |plan| {
             let changes = plan.iter().map(|it| Change {
                 topic: &it.topic,
                 partition: it.partition,
