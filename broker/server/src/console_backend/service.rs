@@ -34,6 +34,15 @@ impl ConsoleService {
         }
     }
 
+    /// The service of a node whose console has ended.
+    #[cfg(test)]
+    pub(crate) fn stopped() -> Self {
+        Self {
+            backend: Weak::new(),
+            queries: Semaphore::new(MAX_QUERIES),
+        }
+    }
+
     fn backend(&self) -> Result<Arc<NodeBackend>, Status> {
         self.backend.upgrade().ok_or_else(stopping)
     }

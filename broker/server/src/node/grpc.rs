@@ -321,7 +321,7 @@ mod tests {
             directory: node(0).directory,
             address: address.clone(),
         };
-        let server = GrpcServer::serve(listener, local_node.clone(), false, tasks);
+        let server = GrpcServer::serve(listener, local_node.clone(), false, false, tasks);
         let member = TestMember::for_nodes(&plane, std::iter::once(local_node.node)).remove(0);
         let service = AdminService::new(AdminOptions {
             node: local_node.node,
@@ -354,6 +354,36 @@ mod tests {
         )
         .expect("an address");
         (address, client)
+    }
+
+    #[tokio::test]
+    async fn only_the_certificate_of_a_node_may_call_the_console() {
+        use chronik_base::io::net::PeerIdentity;
+        let mut route = ConsoleRoute(DeferredService::new(CancellationToken::new()));
+        route.serve("c", ConsoleService::stopped());
+        for (cluster, node, is_refused) in [
+            ("c", Some(1), false),
+            ("c", None, true),
+            ("d", Some(1), true),
+        ] {
+            let cluster = cluster.to_owned();
+            let link = grpc::Link {
+                peer: ([127, 0, 0, 1], 1).into(),
+                identity: Some(PeerIdentity { cluster, node }),
+            };
+            let request = Request::post("/chronik.console.v1.Console/ServeKafka").extension(link);
+            let response = route
+                .0
+                .call(request.body(Body::empty()).unwrap())
+                .await
+                .unwrap();
+            let status = tonic::Status::from_header_map(response.headers()).unwrap();
+            assert_eq!(
+                status.code() == Code::Unauthenticated,
+                is_refused,
+                "{status}"
+            );
+        }
     }
 
     #[tokio::test]

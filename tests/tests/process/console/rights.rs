@@ -1,6 +1,6 @@
 //! Each route allows and refuses what the Kafka port does, and shows no name that it would hide.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_protocol::message;
 use chronik_tests::console::{CONSOLE, ConsoleClient};
@@ -189,7 +189,9 @@ struct Fixture {
     secured: SecuredCluster,
     port: KafkaPort,
     admin: ConsoleClient,
+    /// How many names `prepare` has used.
     names: usize,
+    prefixes: [&'static str; 2],
 }
 
 impl Fixture {
@@ -215,17 +217,23 @@ impl Fixture {
             port,
             admin,
             names: 0,
+            prefixes: ["", "/api/v1"],
         }
     }
 
     /// Creates what the parameters of a case name, and waits until all nodes know it.
-    fn prepare(&mut self, parameters: &str) -> String {
+    fn prepare(&mut self, parameters: &str, is_forbidden: bool) -> String {
         self.names += 1;
         let name = format!("shop-{}", self.names);
         let kind = parameters
             .split_once('$')
             .and_then(|(_, rest)| rest.split('&').next());
+        let placeholder = format!("${}", kind.unwrap_or_default());
+        let with_name = |name| parameters.replace("$_", name).replace(&placeholder, name);
         let page = match kind {
+            // A request that is refused uses nothing up.
+            Some("topic" | "group" | "txn") if is_forbidden => return with_name("shop"),
+            Some("user") if is_forbidden => return with_name("reader"),
             Some("topic") => {
                 self.port.create_topics(std::slice::from_ref(&name));
                 "/topic/delete?topic"
@@ -255,8 +263,7 @@ impl Fixture {
                     == 200
             });
         }
-        let placeholder = format!("${}", kind.unwrap_or_default());
-        parameters.replace("$_", &name).replace(&placeholder, &name)
+        with_name(&name)
     }
 
     /// Returns what is wrong with the answers to one user, at the leader of `shop` and at another node.
@@ -277,7 +284,9 @@ impl Fixture {
             "auditor" => &["secret-topic"],
             _ => &["secret-topic", "secret-group"],
         };
-        let mut faults = Vec::new();
+        // Users take turns in which node serves the pages, and which the API.
+        self.prefixes.reverse();
+        let (prefixes, mut denials, mut faults) = (self.prefixes, BTreeMap::new(), Vec::new());
         for Case {
             method,
             path,
@@ -285,13 +294,10 @@ impl Fixture {
             requests,
         } in cases()
         {
-            let is_forbidden = requests.iter().any(|request| is_denied(&port, request));
-            for (node, prefix) in [
-                (leader, "/api/v1"),
-                ((leader + 1) % 3, "/api/v1"),
-                ((leader + 2) % 3, ""),
-            ] {
-                let parameters = self.prepare(parameters);
+            let mut is_denied = |it| *denials.entry(it).or_insert_with(|| is_denied(&port, it));
+            let is_forbidden = requests.into_iter().any(&mut is_denied);
+            for (node, prefix) in [leader, (leader + 1) % 3].into_iter().zip(prefixes) {
+                let parameters = self.prepare(parameters, is_forbidden);
                 let client = session.at(&self.secured.cluster[node]);
                 let response = match method {
                     "GET" => client.get(&format!("{prefix}{path}?{parameters}")),
