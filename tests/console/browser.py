@@ -21,7 +21,7 @@ def log_in(page: Page, cluster: Cluster, user: str) -> None:
     page.get_by_label("User").fill(user)
     page.get_by_label("Password").fill(PASSWORD)
     page.keyboard.press("Enter")
-    expect(page.get_by_role("button", name="Log out")).to_be_visible()
+    page.get_by_role("button", name="Log out").wait_for()
 
 
 def watch(page: Page, cluster: Cluster) -> list[str]:
