@@ -47,7 +47,7 @@ VARIANTS: list[tuple[Literal["light", "dark"], int]] = [("light", 1440), ("dark"
 
 def take(browser: Browser, cluster: Cluster, prefix: Path, pages: dict[str, str]) -> None:
     for theme, width in VARIANTS:
-        with browser.new_context(color_scheme=theme, viewport={"width": width, "height": 1000}) as context:
+        with browser.new_context(color_scheme=theme, viewport={"width": width, "height": 938}) as context:
             page = context.new_page()
             page.goto(cluster.url())
             page.screenshot(path=prefix.parent / f"login-{theme}-{width}.png")
