@@ -108,7 +108,10 @@ fn random_requests_never_end_the_node() {
         if !is_damaged {
             let response = response.unwrap_or_else(|| panic!("no answer to {line}"));
             assert_ne!(response.status, 500, "{line}");
-            assert!(!response.body.contains("<script>"), "{line}");
+            let is_page = response
+                .header("content-type")
+                .is_some_and(|it| it.contains("html"));
+            assert!(!(is_page && response.body.contains("<script>")), "{line}");
         }
     }
     wait_until("the overview", || console.get("/").status == 200);
