@@ -6,11 +6,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::io::propagate_panic;
 use chronik_console::facts::{GroupLag, PartitionLag, Series, Span, TopicLag};
 use chronik_kafka::Broker;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::history::{Histories, MAX_GROUPS, UNKNOWN, step_at};
 use crate::latest_offsets::LatestOffsets;
@@ -73,12 +76,12 @@ impl GroupLags {
     }
 
     /// Measures for as long as it runs.
-    pub(super) async fn follow(&self, broker: &Broker) -> Infallible {
-        let latest_offsets = LatestOffsets::default();
+    pub(super) async fn follow(&self, broker: &Arc<Broker>, node_runtime: &Handle) -> Infallible {
+        let latest_offsets = Arc::new(LatestOffsets::default());
         let mut earlier: HashMap<Arc<str>, VecDeque<Progress>> = HashMap::new();
         let mut recorded_step = 0;
         loop {
-            let mut lags = measure(broker, &latest_offsets).await;
+            let mut lags = measure(broker, &latest_offsets, node_runtime).await;
             let step = step_at(broker.clock.wall_ms());
             let is_new_step = std::mem::replace(&mut recorded_step, step) != step;
             earlier.retain(|group, _| lags.contains_key(group));
@@ -111,9 +114,20 @@ impl GroupLags {
     }
 }
 
-async fn measure(broker: &Broker, latest_offsets: &LatestOffsets) -> Lags {
+async fn measure(
+    broker: &Arc<Broker>,
+    latest_offsets: &Arc<LatestOffsets>,
+    node_runtime: &Handle,
+) -> Lags {
     let groups = broker.groups.metrics().await;
-    let ends = latest_offsets.list(broker, groups.consumed()).await;
+    // This may open the connections that the coordinators share. A connection stays on the runtime that
+    // has opened it, and on the console's thread a search would delay transactions.
+    let listing = node_runtime.spawn({
+        let (broker, latest_offsets) = (Arc::clone(broker), Arc::clone(latest_offsets));
+        let consumed = groups.consumed();
+        async move { latest_offsets.list(&broker, consumed).await }
+    });
+    let ends = propagate_panic(AbortOnDropHandle::new(listing).await).unwrap_or_default();
     let query = groups.offsets_query(usize::MAX, ends);
     let offsets = broker.groups.offset_metrics(query).await;
     let time_ms = broker.clock.wall_ms();

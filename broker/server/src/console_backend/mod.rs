@@ -76,6 +76,8 @@ pub(crate) struct NodeBackend {
     listener: ListenerId,
     authenticator: Option<WebAuthenticator>,
     runtime: Handle,
+    /// For work whose effects outlast it, and that others depend on.
+    node_runtime: Handle,
     connections: InProcessListener,
     peers: ConsolePeers,
     sessions: Mutex<Sessions<WebLogin>>,
@@ -87,6 +89,7 @@ pub(crate) struct NodeBackend {
 
 impl NodeBackend {
     /// The timeline begins here, so it lacks the commands that the node has replayed at its start.
+    /// Must be called on the node's runtime.
     pub(crate) fn new(options: BackendOptions) -> Arc<Self> {
         let BackendOptions {
             broker,
@@ -117,6 +120,7 @@ impl NodeBackend {
             started_at_ms: broker.clock.wall_ms(),
             traffic: Mutex::new(TrafficSampler::new(&diagnostics, broker.clock.monotonic())),
             lags: GroupLags::default(),
+            node_runtime: Handle::current(),
             timeline,
             broker,
             raft,
@@ -131,7 +135,7 @@ impl NodeBackend {
     pub(crate) async fn collect(&self) -> Infallible {
         tokio::select! {
             never = traffic::follow(&self.traffic, &self.broker, &self.diagnostics) => never,
-            never = self.lags.follow(&self.broker) => never,
+            never = self.lags.follow(&self.broker, &self.node_runtime) => never,
         }
     }
 

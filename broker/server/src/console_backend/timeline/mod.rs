@@ -31,7 +31,7 @@ struct TimelineState {
     /// The newest Raft term whose leader was reported, or was elected before the start.
     term: u64,
     /// Each event with the time of its last command, the oldest first.
-    events: VecDeque<(Event, i64)>,
+    events: VecDeque<(Arc<Event>, i64)>,
 }
 
 impl Timeline {
@@ -57,12 +57,14 @@ impl Timeline {
 
     /// The newest events, without the topics that the caller may not see.
     pub(super) fn newest(&self, limit: usize, sees_topic: impl Fn(&str) -> bool) -> Vec<Event> {
-        let state = self.state.lock();
-        let events = state.events.iter().rev().map(|(event, _)| event);
+        // Raft's thread needs the lock, so the ACLs are checked without it.
+        let all: Vec<Arc<Event>> = {
+            let state = self.state.lock();
+            state.events.iter().map(|it| Arc::clone(&it.0)).collect()
+        };
+        let events = all.iter().rev().map(|event| &**event);
         let visible = events.filter(|it| it.topic.as_deref().is_none_or(&sees_topic));
         let mut events: Vec<Event> = visible.take(limit).cloned().collect();
-        // Raft's thread may be waiting.
-        drop(state);
         for event in &mut events {
             event.examples.retain(|it| sees_topic(&it.topic));
         }
@@ -95,6 +97,7 @@ impl TimelineState {
     fn push(&mut self, mut event: Event, index: u64, now_ms: i64) {
         (event.index, event.last_index, event.time_ms) = (index, index, now_ms);
         if let Some((series, last_ms)) = self.open_series(&event) {
+            let series = Arc::make_mut(series);
             (series.last_index, *last_ms) = (index, now_ms);
             series.partitions = series.partitions.saturating_add(event.partitions);
             series.severity = series.severity.max(event.severity);
@@ -106,12 +109,12 @@ impl TimelineState {
         if self.events.len() == MAX_EVENTS {
             self.events.pop_front();
         }
-        self.events.push_back((event, now_ms));
+        self.events.push_back((Arc::new(event), now_ms));
     }
 
     /// The event that this one continues. Otherwise a node that rejoins 10,000 ISRs would push the
     /// cause out of the timeline.
-    fn open_series(&mut self, event: &Event) -> Option<&mut (Event, i64)> {
+    fn open_series(&mut self, event: &Event) -> Option<&mut (Arc<Event>, i64)> {
         let last = self.events.iter_mut().rev().take(MAX_OPEN_SERIES);
         last.take_while(|(it, _)| summary_of_series(it).is_some())
             .find(|(it, _)| it.node == event.node && (it.node.is_some() || it.kind == event.kind))

@@ -93,6 +93,15 @@ fn events_name_only_topics_that_the_caller_may_see() {
 }
 
 #[test]
+fn raft_does_not_wait_while_acls_are_checked() {
+    let mut observed = ObservedCluster::new();
+    observed.apply(Command::DeleteTopic(Cluster::topic_id(3)));
+    let timeline = &observed.timeline;
+    let events = timeline.newest(9, |_| !timeline.state.is_locked());
+    assert_eq!(events.len(), 1);
+}
+
+#[test]
 fn only_the_last_events_are_kept() {
     let mut observed = ObservedCluster::new();
     for _ in 0..=MAX_EVENTS {
