@@ -91,7 +91,24 @@ impl Params {
     }
 
     pub(crate) fn flag(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|value| value != "false")
+        let is_off = |value: &str| {
+            ["false", "0", "no", "off"]
+                .iter()
+                .any(|it| value.eq_ignore_ascii_case(it))
+        };
+        self.get(name).is_some_and(|value| !is_off(value))
+    }
+
+    /// Refuses all other parameters. This is for actions in which a misspelt parameter would select
+    /// everything.
+    pub(crate) fn allow_only(&self, names: &[&str]) -> Result<(), Failure> {
+        match self.iter().find(|(name, _)| !names.contains(name)) {
+            Some((name, _)) => Err(Failure::invalid(
+                name,
+                &format!("is not one of the parameters {}", names.join(", ")),
+            )),
+            None => Ok(()),
+        }
     }
 
     /// A parameter that names something in a Kafka request.
@@ -107,9 +124,9 @@ impl Params {
 
     /// A whole number that is not negative. It may have commas, as the pages show it.
     pub(crate) fn number<T: TryFrom<u64>>(&self, name: &str) -> Result<Option<T>, Failure> {
-        let parse = |text: &str| match u64::from_str(&text.trim().replace(',', "")) {
-            Ok(number) => T::try_from(number).map_err(|_| Failure::invalid(name, "is too large")),
-            Err(_) => Err(Failure::invalid(name, "must be a whole number, 0 or more")),
+        let parse = |text: &str| match whole_number(text.trim()) {
+            Some(number) => T::try_from(number).map_err(|_| Failure::invalid(name, "is too large")),
+            None => Err(Failure::invalid(name, "must be a whole number, 0 or more")),
         };
         self.get(name).map(parse).transpose()
     }
@@ -148,6 +165,14 @@ impl Params {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
+}
+
+/// Commas may only separate thousands, so that the list `1,2` is not taken for 12.
+fn whole_number(text: &str) -> Option<u64> {
+    let is_grouped = text.split(',').skip(1).all(|group| group.len() == 3);
+    u64::from_str(&text.replace(',', ""))
+        .ok()
+        .filter(|_| is_grouped)
 }
 
 /// A URL of the console. Its path is a constant, so that no name can lead elsewhere.
@@ -224,6 +249,29 @@ mod tests {
         .unwrap();
         assert_eq!(form, json);
         assert_eq!(json.required_number::<i64>("offset").unwrap(), i64::MAX);
+    }
+
+    #[test]
+    fn a_list_is_not_taken_for_a_number() {
+        let number = |text: &str| {
+            Url::new("/")
+                .with("n", text)
+                .params()
+                .number::<i64>("n")
+                .ok()
+        };
+        assert_eq!(number("1,234,567"), Some(Some(1_234_567)));
+        assert_eq!([number("1,2"), number("0,1"), number("1,")], [None; 3]);
+    }
+
+    #[test]
+    fn the_usual_words_for_no_turn_a_flag_off() {
+        let flag = |text: &str| Url::new("/").with("reset", text).params().flag("reset");
+        assert_eq!(
+            ["", "false", "False", "0", "no", "off"].map(flag),
+            [false; 6]
+        );
+        assert!(flag("true") && flag("1"));
     }
 
     #[test]

@@ -349,6 +349,19 @@ async fn a_request_needs_a_session_a_password_or_a_token() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_misspelt_parameter_does_not_select_all_partitions() {
+    let gate = gate(false, writable());
+    for line in [
+        "POST /api/v1/topic/delete-records?topic=t&confirm=t&before=end&partitions=1",
+        "POST /api/v1/group/reset?group=g&topic=t&to=latest&partitions=1",
+    ] {
+        let response = send(&gate, line, &[HOST, JSON], "").await;
+        assert_eq!(response.status(), StatusCode::BAD_REQUEST, "{line}");
+        assert!(String::from_utf8_lossy(response.body()).contains("partitions"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn bodies_are_limited_in_size_and_time() {
     let gate = gate(true, writable());
     let headers = [HOST, COOKIE, SAME_ORIGIN];

@@ -141,6 +141,8 @@ impl Action for Reset {
     const DONE: &'static str = "The offsets were reset.";
 
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
+        cx.params()
+            .allow_only(&["group", "topic", "partition", "to", "at", "offsets"])?;
         // The preview begins with the first record. A request must say so.
         if cx.params().get("offsets").is_none() {
             cx.params().name("to")?;

@@ -209,6 +209,8 @@ impl Action for DeleteRecords {
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
         let topic = cx.params().name("topic")?;
         form::check_confirmation(cx, topic)?;
+        cx.params()
+            .allow_only(&["topic", "partition", "before", "at", "offsets", "confirm"])?;
         // The preview begins with all records. A request must say so.
         if cx.params().get("offsets").is_none() {
             cx.params().name("before")?;

@@ -65,6 +65,23 @@ impl Filter {
         })
     }
 
+    /// Whether one of the names and values of a record's headers matches. A regular expression has one
+    /// limit for all of them, or a single record could block the console for minutes.
+    pub(crate) fn matches_headers<'a>(&self, mut parts: impl Iterator<Item = &'a [u8]>) -> bool {
+        let is_regex = matches!(self, Self::Regex(_));
+        let mut left = if is_regex {
+            REGEX_SEARCHED_BYTES
+        } else {
+            usize::MAX
+        };
+        parts.any(|part| {
+            let searched = part.get(..left).unwrap_or(part);
+            let is_match = left > 0 && self.matches(searched);
+            left -= searched.len();
+            is_match
+        })
+    }
+
     /// Whether a key, a value, or the name or value of a header matches. Text is also found inside
     /// binary formats.
     pub(crate) fn matches(&self, bytes: &[u8]) -> bool {
@@ -126,6 +143,16 @@ mod tests {
             let filter = filter(kind, pattern).unwrap();
             assert!(filter.matches(hit) && !filter.matches(miss), "{pattern}");
         }
+    }
+
+    #[test]
+    fn a_regular_expression_has_one_limit_for_all_headers() {
+        let half = vec![b'x'; REGEX_SEARCHED_BYTES / 2];
+        let finds = |kind: &str, halves: usize| {
+            let parts = std::iter::repeat_n(half.as_slice(), halves).chain([b"a".as_slice()]);
+            filter(kind, "a").unwrap().matches_headers(parts)
+        };
+        assert!(finds("regex", 1) && !finds("regex", 2) && finds("text", 2));
     }
 
     #[test]

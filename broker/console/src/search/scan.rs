@@ -263,9 +263,8 @@ fn offsets_of(header: &BatchHeader) -> Range<i64> {
 fn is_match(filter: &Filter, record: &records::Record<'_>) -> bool {
     let headers = record.headers().take(MAX_HEADERS);
     let headers = headers.flat_map(|(name, value)| [Some(name), value]);
-    let mut parts = [record.key, record.value]
-        .into_iter()
-        .chain(headers)
-        .flatten();
-    matches!(filter, Filter::All) || parts.any(|part| filter.matches(part))
+    let mut parts = [record.key, record.value].into_iter().flatten();
+    matches!(filter, Filter::All)
+        || parts.any(|part| filter.matches(part))
+        || filter.matches_headers(headers.flatten())
 }
