@@ -38,6 +38,7 @@ def marked(cluster: Cluster) -> Iterator[None]:
     producer.abort_transaction(DEADLINE_SECONDS)
 
 
+@pytest.mark.quick
 @pytest.mark.usefixtures("marked")
 @pytest.mark.parametrize(("theme", "width"), LOOKS)
 def test_markup_stays_text_and_pages_are_accessible(
@@ -67,7 +68,7 @@ def test_markup_stays_text_and_pages_are_accessible(
         if url in with_markup:
             expect(page.locator("main"), url).to_contain_text(SHOWN)
         assert page.locator("img, #injected").count() == 0 and "\u202e" not in page.inner_text("main"), url
-        if IS_LONG or url in with_markup[:2] + with_markup[9:14] + others[-2:]:
+        if IS_LONG or url in (cluster.url("/"), cluster.url("/records", topic="marked"), others[-1]):
             check_accessibility(page)
 
 
@@ -112,6 +113,8 @@ def test_records_are_read_from_any_start(page: Page, cluster: Cluster, topic: st
     expect(offsets).to_have_text(["117", "118", "119"])
     page.goto(cluster.url("/records", topic=topic, at="1h", q=r": \d7\}", match="regex", **{"from": "time"}))
     expect(offsets).to_have_text([f"{n}7" for n in range(1, 10)])
+    page.goto(cluster.url("/records", topic=topic, q="117"))
+    assert page.evaluate("[...CSS.highlights.get('match')].map(String)") == ["117"]
     page.goto(cluster.url("/records", topic=topic, q="(", match="regex"))
     expect(page.get_by_role("alert")).to_contain_text("not valid")
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::plan::{self, Change};
 use crate::components::form::{self, Field, Form};
-use crate::components::{Level, group_url, notice, part, text};
+use crate::components::{Level, group_url, notice, text};
 use crate::failure::{Failure, Part};
 use crate::format::count;
 use crate::params::{Params, Url};
@@ -35,7 +35,12 @@ async fn existing_group(cx: &Context<'_>) -> Result<GroupOffsets, Failure> {
 fn members_notice(members: u32) -> Markup {
     html! {
         @if members > 0 {
-            div #members { (notice(Level::Warning, html! { "The group has " (count(members, "member")) ". Stop its consumers first." })) }
+            div #members {
+                (notice(
+                    Level::Warning,
+                    html! { "The group has " (count(members, "member")) ". Stop its consumers first." },
+                ))
+            }
         }
     }
 }
@@ -105,7 +110,7 @@ impl View for Reset {
                 (Field::new(cx, "partition", "Partition").placeholder("all").input())
             }
         };
-        let effect = part(&self.plan, |plan| {
+        let effect = plan::effect(cx, &self.plan, |plan| {
             let changes = plan.iter().map(|it| Change {
                 topic: &it.topic,
                 partition: it.partition,
@@ -136,6 +141,8 @@ impl Action for Reset {
     const DONE: &'static str = "The offsets were reset.";
 
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
+        cx.params()
+            .allow_only(&["group", "topic", "partition", "to", "at", "offsets"])?;
         // The preview begins with the first record. A request must say so.
         if cx.params().get("offsets").is_none() {
             cx.params().name("to")?;

@@ -8,7 +8,7 @@ use super::plan::{self, Change};
 use super::topic_settings::plain_value;
 use super::topics::TopicRow;
 use crate::components::form::{self, Field, Form};
-use crate::components::{Level, notice, part, text, topic_url};
+use crate::components::{Level, notice, text, topic_url};
 use crate::failure::{Failure, Part};
 use crate::format::{self, count};
 use crate::params::Url;
@@ -38,10 +38,16 @@ impl View for Create {
         let fields = html! {
             (Field::new(cx, "topic", "Name").required().hint("Letters, digits, dots, underscores and hyphens.").input())
             div.fields {
-                (Field::new(cx, "partitions", "Partitions").placeholder("default").hint("More can be added later.").input())
+                (Field::new(cx, "partitions", "Partitions")
+                    .placeholder("default")
+                    .hint("More can be added later.")
+                    .input())
                 (Field::new(cx, "replication_factor", "Replication factor").placeholder("default").hint(&most).input())
             }
-            (Field::new(cx, "settings", "Settings").placeholder("retention.ms=7d\ncleanup.policy=compact").hint("One name=value in each line.").text_area(3))
+            (Field::new(cx, "settings", "Settings")
+                .placeholder("retention.ms=7d\ncleanup.policy=compact")
+                .hint("One name=value in each line.")
+                .text_area(3))
         };
         Form::new(cx, "Create topic", &[], Url::new("/topics")).page(cx, fields)
     }
@@ -85,7 +91,8 @@ impl View for AddPartitions {
             p { (text::name(&topic.name)) " has " (count(topic.partitions, "partition")) "." }
             (Field::new(cx, "partitions", "New total").required().input())
             (notice(Level::Warning, html! {
-                "Partitions can't be removed. Most keys will go to another partition than before, so their old and new records are not in one order."
+                "Partitions can't be removed. Most keys will go to another partition than before, so \
+                 their old and new records are not in one order."
             }))
         };
         Form::new(
@@ -168,7 +175,7 @@ impl View for DeleteRecords {
                 (Field::new(cx, "partition", "Partition").placeholder("all").input())
             }
         };
-        let effect = part(&self.plan, |plan| {
+        let effect = plan::effect(cx, &self.plan, |plan| {
             let changes = plan.iter().map(|it| Change {
                 topic: &it.topic,
                 partition: it.partition,
@@ -202,6 +209,8 @@ impl Action for DeleteRecords {
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
         let topic = cx.params().name("topic")?;
         form::check_confirmation(cx, topic)?;
+        cx.params()
+            .allow_only(&["topic", "partition", "before", "at", "offsets", "confirm"])?;
         // The preview begins with all records. A request must say so.
         if cx.params().get("offsets").is_none() {
             cx.params().name("before")?;
