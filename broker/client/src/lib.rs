@@ -9,6 +9,7 @@
 pub mod admin;
 pub mod assignor;
 mod connection;
+mod connector;
 pub mod consumer;
 mod error;
 mod frame;
@@ -28,6 +29,7 @@ pub mod suggestion;
 pub mod units;
 
 pub use connection::BrokerConnection;
+pub use connector::Connector;
 pub use error::ClientError;
 pub use network_client::{NetworkClient, PartitionMetadata, TopicMetadata};
 pub use retry::DelayCallback;

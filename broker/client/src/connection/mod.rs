@@ -26,7 +26,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
 use super::retry::DelayCallback;
-use super::{ClientError, ClientSecurity};
+use super::{ClientError, ClientSecurity, Connector};
 
 /// The timeout of a TCP connect to one IP address, of a TLS handshake, and of requests that a broker
 /// answers from memory. It is short, so that the client soon leaves a broker that hangs and tries
@@ -63,6 +63,31 @@ impl BrokerConnection {
             renewal: renewal.map(|at| Arc::new(Mutex::new(Some(at)))),
             is_accepted: AtomicBool::new(security.sasl.is_some()),
             security,
+        })
+    }
+
+    /// Connects through a connector, and fetches the API versions.
+    pub(super) async fn open_through(
+        connector: &dyn Connector,
+        address: &str,
+        on_delay: DelayCallback,
+    ) -> Result<Self, ClientError> {
+        let failed = |why: String| ClientError::Connect {
+            address: address.to_owned(),
+            why,
+        };
+        let node = crate::connector::node_of(address);
+        let node = node.ok_or_else(|| failed("it is not a node".to_owned()))?;
+        let stream = connector.connect(node).await;
+        let (reader, writer) = tokio::io::split(stream.map_err(|why| failed(why.to_string()))?);
+        let stream: (connect::Reader, connect::Writer) = (Box::new(reader), Box::new(writer));
+        let pipeline = RequestPipeline::over(stream, address, connector.client_id(), on_delay);
+        Ok(Self {
+            pipeline: Arc::new(pipeline.await?),
+            security: Arc::default(),
+            renewal: None,
+            // There is no other security protocol to look for.
+            is_accepted: AtomicBool::new(true),
         })
     }
 

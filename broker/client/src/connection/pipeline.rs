@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::PROMPT_TIMEOUT;
 use super::connect::{self, Reader, Writer};
-use super::request::{AnyRequest, RequestType, encode_frame};
+use super::request::{AnyRequest, CLIENT_ID, RequestType, encode_frame};
 use super::throttle::{Throttle, quotas_of, throttle_time};
 use crate::ClientError;
 use crate::frame::read_frame;
@@ -73,6 +73,7 @@ struct InFlightRequests {
 /// An open connection, with the API versions that the broker supports.
 pub(super) struct RequestPipeline {
     address: String,
+    client_id: &'static str,
     write_queue: mpsc::Sender<QueuedRequest>,
     in_flight: SharedInFlightRequests,
     next_correlation_id: AtomicI32,
@@ -93,7 +94,17 @@ impl RequestPipeline {
         tls: Option<&TlsConfig>,
         on_delay: DelayCallback,
     ) -> Result<Self, ClientError> {
-        let (reader, writer) = connect::open(address, tls).await?;
+        let stream = connect::open(address, tls).await?;
+        Self::over(stream, address, CLIENT_ID, on_delay).await
+    }
+
+    /// Fetches the API versions over a stream that is open.
+    pub(super) async fn over(
+        (reader, writer): (Reader, Writer),
+        address: &str,
+        client_id: &'static str,
+        on_delay: DelayCallback,
+    ) -> Result<Self, ClientError> {
         let (write_queue, queued) = mpsc::channel(WRITE_QUEUE);
         let in_flight = SharedInFlightRequests::default();
         let mut tasks = JoinSet::new();
@@ -106,6 +117,7 @@ impl RequestPipeline {
         tasks.spawn(write_requests(writer, queued, in_flight.clone()));
         let mut connection = Self {
             address: address.to_owned(),
+            client_id,
             write_queue,
             in_flight,
             next_correlation_id: AtomicI32::new(0),
@@ -220,7 +232,7 @@ impl RequestPipeline {
         correlation_id: i32,
     ) -> Result<BytesMut, ClientError> {
         let name = request.request_type().name;
-        encode_frame(request, version, correlation_id)
+        encode_frame(request, version, correlation_id, self.client_id)
             .map_err(|why| self.connection_error(&format!("can't encode {name}: {why}")))
     }
 

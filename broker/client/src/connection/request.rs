@@ -12,7 +12,7 @@ use kafka_wire_core::{ApiKey, ApiVersion, EncodeError, KafkaEncode, StrBytes, Ve
 use crate::frame::MAX_FRAME_BYTES;
 
 /// The name of this client in the broker's logs.
-const CLIENT_ID: &str = "chronik-cli";
+pub(super) const CLIENT_ID: &str = "chronik-cli";
 
 /// What a connection needs to know about a type of request.
 #[derive(Clone, Copy)]
@@ -87,13 +87,14 @@ pub(super) fn encode_frame(
     request: &dyn AnyRequest,
     version: ApiVersion,
     correlation_id: i32,
+    client_id: &'static str,
 ) -> Result<BytesMut, EncodeError> {
     let request_type = request.request_type();
     let header = message!(RequestHeader {
         request_api_key: request_type.key.value(),
         request_api_version: version.value(),
         correlation_id,
-        client_id: Some(StrBytes::from(CLIENT_ID)),
+        client_id: Some(StrBytes::from(client_id)),
     });
     let header_version = ApiVersion::new(request_header_version(request_type.is_flexible(version)));
     let length = header.encoded_len(header_version)? + request.body_len(version)?;
@@ -127,7 +128,10 @@ mod tests {
             let limits = OutboundFrameLimits::new(MAX_FRAME_BYTES);
             let client_id = Some(CLIENT_ID.into());
             encode_request(&mut expected, 7, client_id, &request, version, limits).unwrap();
-            assert_eq!(encode_frame(&request, version, 7).unwrap(), expected);
+            assert_eq!(
+                encode_frame(&request, version, 7, CLIENT_ID).unwrap(),
+                expected
+            );
         }
     }
 }

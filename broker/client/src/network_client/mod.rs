@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::error::{Needs, check, check_topic};
 use super::retry::{DelayCallback, RetryMonitor, retry, retry_while};
-use super::{BrokerConnection, ClientError, ClientSecurity};
+use super::{BrokerConnection, ClientError, ClientSecurity, Connector, connector};
 
 /// How long the automatic creation of a topic may take.
 const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -62,6 +62,8 @@ pub struct NetworkClient {
     /// `HOST:PORT[,HOST:PORT…]`
     bootstrap_servers: String,
     security: Arc<ClientSecurity>,
+    /// Replaces TCP and `security`.
+    connector: Option<Arc<dyn Connector>>,
     /// The address of each broker, from the last Metadata response.
     brokers: Mutex<HashMap<i32, String>>,
     /// The last connection to each address for each purpose. It may be closed.
@@ -92,10 +94,30 @@ impl NetworkClient {
         Ok(client)
     }
 
+    /// A client that reaches the brokers through a connector, beginning with these nodes. It
+    /// connects when it is first used.
+    pub fn through(connector: Arc<dyn Connector>, bootstrap_nodes: &[i32]) -> Arc<Self> {
+        let addresses = bootstrap_nodes.iter().copied().map(connector::address_of);
+        let addresses = addresses.collect::<Vec<_>>().join(",");
+        Arc::new(Self {
+            connector: Some(connector),
+            ..Self::new(&addresses, ClientSecurity::default(), Arc::new(|_| ()))
+        })
+    }
+
+    /// The address to connect to for a broker that advertises this host and port.
+    fn address_of(&self, node: i32, host: &str, port: i32) -> String {
+        match self.connector {
+            Some(_) => connector::address_of(node),
+            None => format!("{host}:{port}"),
+        }
+    }
+
     fn new(bootstrap_servers: &str, security: ClientSecurity, on_delay: DelayCallback) -> Self {
         Self {
             bootstrap_servers: bootstrap_servers.to_owned(),
             security: Arc::new(security),
+            connector: None,
             brokers: Mutex::default(),
             connections: Mutex::default(),
             retry_monitor: Mutex::default(),
@@ -184,9 +206,19 @@ impl NetworkClient {
         if let Some(connection) = self.open_connection(address, purpose) {
             return Ok(connection);
         }
-        let open = BrokerConnection::open(address, self.security.clone(), self.on_delay.clone());
-        // Boxed, because the future is large, and rarely needed.
-        let opened = Arc::new(Box::pin(open).await?);
+        let on_delay = self.on_delay.clone();
+        // Boxed, because the futures are large, and rarely needed.
+        let opened = Arc::new(match self.connector.as_deref() {
+            Some(it) => Box::pin(BrokerConnection::open_through(it, address, on_delay)).await?,
+            None => {
+                Box::pin(BrokerConnection::open(
+                    address,
+                    self.security.clone(),
+                    on_delay,
+                ))
+                .await?
+            }
+        });
         let mut connections = self.connections.lock();
         // Another task may have opened a connection in the meantime. Then all tasks use that one,
         // because a producer takes another connection for a new leader.
@@ -278,7 +310,7 @@ impl NetworkClient {
                 coordinator.error_code,
                 coordinator.error_message.as_deref(),
             )?;
-            let address = format!("{}:{}", coordinator.host, coordinator.port);
+            let address = self.address_of(coordinator.node_id, &coordinator.host, coordinator.port);
             self.connection(&address, Purpose::Control)
                 .await
                 .map_err(|why| why.at_node(coordinator.node_id))
@@ -312,7 +344,7 @@ impl NetworkClient {
         let addresses = response
             .brokers
             .iter()
-            .map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port)));
+            .map(|it| (it.node_id, self.address_of(it.node_id, &it.host, it.port)));
         *self.brokers.lock() = addresses.collect();
         Ok(response)
     }
