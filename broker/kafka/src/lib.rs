@@ -8,9 +8,11 @@
 //!    [`RequestContext`], with the [`Broker`]. [`common`] has what several handlers share.
 //! 5. [`authorization`] checks the permissions of a request, and [`throttling`] applies quotas.
 //! 6. [`share_partition`] keeps track of the records that are delivered to share groups.
+//! 7. [`admin_port`] answers the requests that administrators send without a listener.
 //!
 //! [`metrics`] counts requests and connections. No other module imports a handler from [`api`].
 
+pub mod admin_port;
 pub mod api;
 pub mod api_spec;
 mod authentication;

@@ -20,6 +20,8 @@ pub struct Session {
     /// The address of the client.
     pub peer: SocketAddr,
     pub principal: Principal,
+    /// Whether the client is a caller of the admin port. See [`crate::admin_port`].
+    pub(super) is_admin_port: bool,
     /// Set by ApiVersions. See [`crate::common::fenced_brokers`].
     pub(super) is_librdkafka: AtomicBool,
     /// `None` unless the session expires.
@@ -34,6 +36,7 @@ impl Session {
             listener,
             peer,
             principal,
+            is_admin_port: false,
             is_librdkafka: AtomicBool::new(false),
             reauthentication: None,
             decisions: DecisionCache::default(),

@@ -3,6 +3,7 @@
 //!
 //! `cargo test --test process NAME` runs some of them, after `cargo build --bin chronik`.
 
+mod admin_port;
 mod authorization;
 mod bad_input;
 mod cluster;

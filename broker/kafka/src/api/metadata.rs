@@ -51,6 +51,9 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
             .brokers
             .extend(brokers(view, context.version, is_listed));
     }
+    if context.session.is_admin_port {
+        return response;
+    }
     let deadline = RequestDeadline::after(CREATE_TIMEOUT);
     let missing = topics_to_create(controller, access, &image, &request, context.version);
     for name in &missing {

@@ -32,6 +32,7 @@ fn shortened(name: &str) -> &str {
 impl RequestContext {
     pub(super) fn access(&self) -> Access<'_> {
         let config = self.broker.settings.config().authorizer.as_ref();
+        let config = config.filter(|_| !self.session.is_admin_port);
         Access(config.map(|config| Client {
             config,
             context: self,

@@ -14,6 +14,7 @@
 //!   those about settings. `members` changes the Raft group, [`stops`] lets nodes stop.
 //! - `topics`, `users` and [`acls`] change topics, passwords, quotas and ACLs. [`replica_plan`] plans
 //!   another replication factor.
+//! - `kafka_requests` passes requests that describe topics and groups on to Kafka's APIs.
 //! - `proposals` proposes the commands, `refusal` explains errors to people.
 //! - [`nodes`], [`replica_sizes`] and [`quorum`] ask other nodes, `drain_watch` follows a drain.
 
@@ -23,6 +24,7 @@ pub mod configs;
 pub mod describe;
 mod drain_watch;
 pub mod health;
+mod kafka_requests;
 mod members;
 pub mod nodes;
 pub mod partition_requests;
@@ -41,6 +43,7 @@ mod topics;
 mod users;
 
 pub use caller::{CallerAuthenticator, ClaimedIdentity};
+pub use kafka_requests::KafkaResponder;
 pub use nodes::{AdminServiceClient, GrpcNodes, OtherNodes, client};
 pub use quorum::LeaderView;
 pub use replica_sizes::{LocalReplicas, ReplicaTotals};

@@ -2,7 +2,7 @@
 //! made in the other modules.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::Clock;
@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::caller::requester;
 use super::drain_watch::DrainWatch;
+use super::kafka_requests::KafkaResponder;
 use super::nodes::OtherNodes;
 use super::proposals::node_id;
 use super::proto;
@@ -53,6 +54,7 @@ pub struct AdminOptions {
 #[derive(Clone)]
 pub struct AdminService {
     pub(super) options: Arc<AdminOptions>,
+    pub(super) kafka: Arc<OnceLock<Arc<dyn KafkaResponder>>>,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -66,6 +68,7 @@ impl AdminService {
     pub fn new(options: AdminOptions) -> Self {
         Self {
             options: Arc::new(options),
+            kafka: Arc::default(),
         }
     }
 
@@ -417,6 +420,13 @@ impl Admin for AdminService {
             self.set_quotas(&requester(&request), request.into_inner())
                 .await?,
         )
+    }
+
+    async fn describe_with_kafka(
+        &self,
+        request: Request<proto::DescribeWithKafkaRequest>,
+    ) -> Answer<proto::DescribeWithKafkaResponse> {
+        answer(self.answer_kafka_request(request).await?)
     }
 
     async fn apply_topic(

@@ -1,5 +1,6 @@
 //! How `chronik user` and `chronik acl` reach the cluster: as a Kafka client, or through the admin
-//! port. The admin port needs no login, so the first user is made there.
+//! port. The admin port needs no login, so the first user is made there. The commands that
+//! describe topics and groups can use it, too.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use clap::Args;
 
 use super::Failure;
 use super::address_flags::DEFAULT_ADMIN_ADDRESS;
+use super::admin_port;
 use super::args::{GlobalArgs, parse_addresses};
 use super::cluster::AdminArgs;
 use crate::admin::AdminServiceClient;
@@ -44,6 +46,17 @@ impl AccessArgs {
             Some(admin) => Access::Admin(admin.connect().await?.client),
             None => Access::Kafka(global.connect().await?),
         })
+    }
+
+    /// Connects for a command that only describes topics or groups.
+    pub(super) async fn connect_to_describe(
+        &self,
+        global: &GlobalArgs,
+    ) -> Result<Arc<NetworkClient>, Failure> {
+        match self.admin() {
+            Some(admin) => admin_port::kafka_client(admin).await,
+            None => global.connect().await,
+        }
     }
 
     /// The `--admin` flag that a suggested command needs to reach the same cluster.

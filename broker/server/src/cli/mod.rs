@@ -4,6 +4,7 @@
 mod access;
 mod acl;
 mod address_flags;
+mod admin_port;
 mod args;
 mod bench;
 mod broker;

@@ -123,8 +123,8 @@ impl GrpcServer {
         ));
     }
 
-    /// Starts to serve administrators. Returns the Raft leader's view of the group, which the Kafka
-    /// API DescribeQuorum needs, too.
+    /// Starts to serve administrators. Returns the service, and the Raft leader's view of the group,
+    /// which the Kafka API DescribeQuorum needs, too.
     pub(super) fn serve_admin(
         &self,
         local_node: &LocalNode,
@@ -132,7 +132,7 @@ impl GrpcServer {
         raft: &Arc<RaftNode>,
         partitions: &Arc<ReplicaManager>,
         settings: &Arc<Settings>,
-    ) -> Arc<dyn QuorumView> {
+    ) -> (AdminService, Arc<dyn QuorumView>) {
         let nodes = Arc::new(GrpcNodes::new(
             io.network.clone(),
             &local_node.cluster_id,
@@ -152,10 +152,10 @@ impl GrpcServer {
             stop: self.stop_requests.clone(),
         });
         self.admin.set(AdminServer::with_interceptor(
-            service,
+            service.clone(),
             CallerAuthenticator::new(&local_node.cluster_id, raft.clone()),
         ));
-        quorum
+        (service, quorum)
     }
 }
 

@@ -18,6 +18,7 @@
 //! - `replication` starts the links between leaders and followers.
 
 pub mod addresses;
+mod admin_port;
 mod disk_watchdog;
 mod endpoints;
 mod grpc;
@@ -72,6 +73,7 @@ use tasks::{TaskGroup, TaskResult};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::admin::AdminService;
 use crate::datadir::{DataDir, DataDirs};
 
 /// Everything outside of the process that a node uses. The simulation replaces it.
@@ -131,6 +133,7 @@ pub struct Planes {
     pub raft: Arc<RaftNode>,
     /// The state of the Raft group as its leader sees it.
     pub quorum: Arc<dyn QuorumView>,
+    admin: AdminService,
     /// Checks whether the process of another node is alive.
     prober: Arc<ProbeDialler>,
     /// Of the disk with the metadata.
@@ -316,12 +319,14 @@ impl Planes {
         let coordinators = Coordinators::start(&context);
         let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
         grpc_server.serve_coordinators(&local_node, &coordinators);
-        let quorum = grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings);
+        let (admin, quorum) =
+            grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings);
         Ok(Self {
             node: local_node.node,
             epoch,
             raft,
             quorum,
+            admin,
             prober,
             disk,
             logs,

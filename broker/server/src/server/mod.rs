@@ -226,6 +226,7 @@ impl Server {
         logs.get_or_init(|| planes.logs.clone());
         let kafka_metrics = Arc::new(ListenerMetrics::default());
         let broker = planes.broker();
+        planes.attach_to_admin_port(&broker);
         metrics
             .set(NodeMetrics::new(&broker, &planes, &kafka_metrics))
             .unwrap_or_else(|_| {

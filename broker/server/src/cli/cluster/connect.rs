@@ -60,6 +60,11 @@ impl AdminArgs {
         Self { admin, tls_dir }
     }
 
+    /// The same credentials for another node.
+    pub(in crate::cli) fn at(&self, address: &str) -> Self {
+        Self::new(address.to_owned(), self.tls_dir.clone())
+    }
+
     /// The `--admin` flag that a suggested command needs to reach the same cluster.
     pub(in crate::cli) fn admin_flag(&self) -> String {
         admin_flag(&self.admin)

@@ -12,6 +12,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cli::Failure;
+use crate::cli::access::AccessArgs;
 use crate::cli::args::GlobalArgs;
 use crate::cli::output::{cell_or_dash, count_of, join_ids, table};
 
@@ -19,6 +20,8 @@ use crate::cli::output::{cell_or_dash, count_of, join_ids, table};
 pub(in crate::cli) struct DescribeArgs {
     /// Name of the group
     group: String,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 #[derive(Serialize)]
@@ -82,7 +85,7 @@ fn group_partitions(
 }
 
 pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let client = global.connect().await?;
+    let client = args.access.connect_to_describe(global).await?;
     let group = admin::describe_group(&client, &args.group).await?;
     let share = admin::share_offsets(&client, &args.group).await?;
     let committed = match &share {

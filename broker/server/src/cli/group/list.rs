@@ -4,6 +4,7 @@ use chronik_client::admin::{self, GroupLags};
 use clap::Args;
 use serde::Serialize;
 
+use crate::cli::access::AccessArgs;
 use crate::cli::args::GlobalArgs;
 use crate::cli::output::{cell_or_dash, count_of};
 use crate::cli::{Failure, exit};
@@ -13,6 +14,8 @@ pub(in crate::cli) struct ListArgs {
     /// Show each group's total lag
     #[arg(short, long)]
     lag: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 #[derive(Serialize)]
@@ -42,7 +45,7 @@ impl GroupRow {
 }
 
 pub(super) async fn run(args: ListArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let client = global.connect().await?;
+    let client = args.access.connect_to_describe(global).await?;
     let groups = admin::list_groups(&client).await?;
     let mut headings = vec!["GROUP", "STATE", "CLIENTS", "TYPE"];
     let mut lags = GroupLags::new();

@@ -14,6 +14,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::topic_id;
+use crate::cli::access::AccessArgs;
 use crate::cli::args::GlobalArgs;
 use crate::cli::output::{cell_or_dash, join_ids, table};
 use crate::cli::settings::{self, SettingRow};
@@ -26,6 +27,8 @@ pub(in crate::cli) struct DescribeArgs {
     /// Show the size of each partition's largest replica
     #[arg(short, long)]
     size: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 #[derive(Serialize)]
@@ -70,7 +73,7 @@ impl PartitionRow {
 }
 
 pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let client = global.connect().await?;
+    let client = args.access.connect_to_describe(global).await?;
     let topic = client.topic(&args.name).await?;
     let mut partitions = partition_rows(&client, &topic).await?;
     add_open_transactions(&client, &topic, &mut partitions).await;

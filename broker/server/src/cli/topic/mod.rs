@@ -14,6 +14,7 @@ use describe::DescribeArgs;
 use reassign::ReassignArgs;
 use serde::Serialize;
 
+use super::access::AccessArgs;
 use super::args::{GlobalArgs, parse_setting};
 use super::delete::delete_each;
 use super::output::{ActionResult, cell_or_dash, count_of};
@@ -54,6 +55,8 @@ pub(super) struct ListArgs {
     /// Show each topic's size, and the disk space of all its replicas on the nodes that are alive
     #[arg(short, long)]
     size: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 #[derive(Debug, Args)]
@@ -168,7 +171,7 @@ impl TopicRow {
 }
 
 async fn list_topics(args: ListArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let client = global.connect().await?;
+    let client = args.access.connect_to_describe(global).await?;
     let topics = client.topics().await?.into_iter();
     let listed = topics.filter(|topic| args.internal || !topic.internal);
     let mut rows: Vec<TopicRow> = listed.map(TopicRow::new).collect();
