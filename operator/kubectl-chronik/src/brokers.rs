@@ -1,16 +1,19 @@
-//! The pods of a cluster: prints their logs, and runs `chronik` in one of them. The commands `nodes`
-//! and `drain` do the latter, because the admin service requires a certificate and the pod has one.
-//! `status` and `bundle` list the pods.
+//! The pods of a cluster: prints their logs, and runs `chronik` in one of them. Most commands do the
+//! latter, because the admin service requires a certificate and the pod has one. `status`
+//! and `bundle` list the pods.
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::kubectl::{Kubectl, selector};
 
 pub(crate) struct BrokerPod {
     pub(crate) name: String,
-    /// `None` if the resource's status does not list the pod.
+    /// `None` if the resource's status does not list the pod, and its spec lacks the pod's pool.
     pub(crate) node_id: Option<i64>,
     pub(crate) is_ready: bool,
+    /// When it was created or deleted, or its readiness changed.
+    pub(crate) changed_at: Option<Timestamp>,
 }
 
 /// The pods of a cluster, which may have none. Ready pods come first.
@@ -31,6 +34,7 @@ pub(crate) fn reported_pods(resource: &Value) -> Vec<BrokerPod> {
             name: node["pod"].as_str()?.to_owned(),
             node_id: node["nodeId"].as_i64(),
             is_ready: node["ready"] == true,
+            changed_at: None,
         })
     };
     nodes.filter_map(pod).collect()
@@ -58,6 +62,30 @@ fn is_ready(pod: &Value) -> bool {
     !is_terminating && conditions.is_some_and(|all| all.iter().any(is_true))
 }
 
+fn changed_at(pod: &Value) -> Option<Timestamp> {
+    let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+    let readiness = conditions
+        .filter(|it| it["type"] == "Ready")
+        .map(|it| &it["lastTransitionTime"]);
+    let metadata = &pod["metadata"];
+    let times = readiness.chain([
+        &metadata["creationTimestamp"],
+        &metadata["deletionTimestamp"],
+    ]);
+    times.filter_map(|it| it.as_str()?.parse().ok()).max()
+}
+
+/// The id that follows from the spec, for a pod that is too new for the status.
+fn node_id_in_spec(resource: &Value, pod: &Value) -> Option<i64> {
+    let metadata = &pod["metadata"];
+    let mut pools = resource["spec"]["pools"].as_array()?.iter();
+    let pool = pools.find(|it| it["name"] == metadata["labels"]["chronik.io/pool"])?;
+    let (_, ordinal) = metadata["name"].as_str()?.rsplit_once('-')?;
+    pool["firstNodeId"]
+        .as_i64()?
+        .checked_add(ordinal.parse().ok()?)
+}
+
 fn sorted_pods(resource: &Value, list: &Value) -> Vec<BrokerPod> {
     let nodes = resource["status"]["nodes"].as_array();
     let node_id = |name: &str| nodes?.iter().find(|node| node["pod"] == name)?["nodeId"].as_i64();
@@ -67,8 +95,9 @@ fn sorted_pods(resource: &Value, list: &Value) -> Vec<BrokerPod> {
             let name = pod["metadata"]["name"].as_str()?;
             Some(BrokerPod {
                 name: name.to_owned(),
-                node_id: node_id(name),
+                node_id: node_id(name).or_else(|| node_id_in_spec(resource, pod)),
                 is_ready: is_ready(pod),
+                changed_at: changed_at(pod),
             })
         })
         .collect();

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use serde_json::Value;
 
 use crate::brokers;
 use crate::kubectl::{Kubectl, selector};
@@ -15,6 +16,9 @@ use crate::kubectl::{Kubectl, selector};
 const MAX_LOG_LINES: &str = "20000";
 /// The kinds of objects that are collected. Secrets must not be among them.
 const OBJECT_KINDS: &str = "statefulsets,pods,persistentvolumeclaims,services,ingresses,endpointslices,configmaps,poddisruptionbudgets,networkpolicies";
+
+/// The labels of the operator's pods.
+const OPERATOR_SELECTOR: &str = "app.kubernetes.io/name=chronik-operator";
 
 /// Files in the archive, and the arguments of `chronik` whose output they contain.
 const BROKER_COMMANDS: [(&str, &[&str]); 4] = [
@@ -39,6 +43,7 @@ pub(crate) fn collect(
     kubectl: &Kubectl,
     cluster: &str,
     output: Option<PathBuf>,
+    operator_namespace: Option<&str>,
 ) -> Result<(), String> {
     let resource = kubectl.cluster(cluster)?;
     let (path, file) = create_file(cluster, output)?;
@@ -60,6 +65,14 @@ pub(crate) fn collect(
         "cluster.json",
         serde_json::to_string_pretty(&resource).map_err(|why| why.to_string()),
     )?;
+    add("users.json", resources_of(kubectl, "chronikusers", cluster))?;
+    add(
+        "topics.json",
+        resources_of(kubectl, "chroniktopics", cluster),
+    )?;
+    for (name, log) in operator_logs(kubectl, operator_namespace) {
+        add(&name, log)?;
+    }
     add(
         "objects.yaml",
         kubectl.stdout(&["get", OBJECT_KINDS, "-l", &selector(cluster), "-o", "yaml"]),
@@ -116,6 +129,56 @@ pub(crate) fn collect(
         println!("something could not be collected: see missing.txt in the archive");
     }
     Ok(())
+}
+
+/// The resources of a kind that name the cluster. Those of users only name the Secrets of passwords.
+fn resources_of(kubectl: &Kubectl, plural: &str, cluster: &str) -> Result<String, String> {
+    let list = kubectl.json(&["get", &format!("{plural}.chronik.io")])?;
+    let items = list["items"].as_array().into_iter().flatten();
+    let own: Vec<&Value> = items
+        .filter(|it| it["spec"]["cluster"] == cluster)
+        .collect();
+    serde_json::to_string_pretty(&own).map_err(|why| why.to_string())
+}
+
+/// The files with the logs of the operator's pods, or why there are none.
+fn operator_logs(
+    kubectl: &Kubectl,
+    namespace: Option<&str>,
+) -> Vec<(String, Result<String, String>)> {
+    let scope = namespace.map_or("--all-namespaces".to_owned(), |it| {
+        format!("--namespace={it}")
+    });
+    let not_found = |why: &str| {
+        let advice = format!("{why}; name the operator's namespace with --operator-namespace");
+        vec![("operator".to_owned(), Err(advice))]
+    };
+    let list = match kubectl.json(&["get", "pods", &scope, "-l", OPERATOR_SELECTOR]) {
+        Ok(list) => list,
+        Err(why) => return not_found(&why),
+    };
+    let mut logs = Vec::new();
+    for pod in list["items"].as_array().into_iter().flatten() {
+        let [namespace, name] =
+            ["namespace", "name"].map(|it| pod["metadata"][it].as_str().unwrap_or_default());
+        let arguments = [
+            "logs",
+            name,
+            "--namespace",
+            namespace,
+            "--tail",
+            MAX_LOG_LINES,
+        ];
+        logs.push((format!("operator/{name}.log"), kubectl.stdout(&arguments)));
+        // Fails if the container has never been restarted.
+        if let Ok(log) = kubectl.stdout(&[&arguments[..], &["--previous"]].concat()) {
+            logs.push((format!("operator/{name}-former.log"), Ok(log)));
+        }
+    }
+    if logs.is_empty() {
+        return not_found("the operator has no pods");
+    }
+    logs
 }
 
 /// Creates the file for the archive. Without `output` it has the first free name, so that earlier

@@ -48,6 +48,45 @@ enum Command {
     },
     /// List the nodes and their state, as reported by the brokers
     Nodes(ClusterArgument),
+    /// List the topics, or show the partitions and settings of one; this needs no Kafka user
+    Topics {
+        #[command(flatten)]
+        cluster: ClusterArgument,
+        /// Name of the topic; all are listed by default
+        topic: Option<String>,
+        #[command(flatten)]
+        output: OutputArgument,
+    },
+    /// List the consumer groups with their lag, or show the members and offsets of one; this needs no
+    /// Kafka user
+    Groups {
+        #[command(flatten)]
+        cluster: ClusterArgument,
+        /// Name of the group; all are listed by default
+        group: Option<String>,
+        #[command(flatten)]
+        output: OutputArgument,
+    },
+    /// Move leaders and replicas so that disk use, traffic and leaders of all nodes are even
+    Rebalance {
+        #[command(flatten)]
+        cluster: ClusterArgument,
+        /// Only show the plan, and the load of each node before and after it
+        #[arg(long, group = "mode")]
+        dry_run: bool,
+        /// Begin the moves, and don't wait for their end
+        #[arg(long, group = "mode")]
+        detach: bool,
+        /// Show the progress of the rebalance
+        #[arg(long, group = "mode")]
+        status: bool,
+        /// Cancel the rebalance; finished moves stay
+        #[arg(long, group = "mode")]
+        cancel: bool,
+        /// Further options of `chronik cluster rebalance`
+        #[arg(last = true, value_name = "OPTION")]
+        options: Vec<String>,
+    },
     /// Move all replicas to other nodes, and assign no new ones to the node
     Drain {
         #[command(flatten)]
@@ -88,7 +127,32 @@ enum Command {
         /// Path of the archive; by default CLUSTER-bundle.tar.gz, with a number if that exists
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
+        /// Namespace of the operator, whose log is collected; by default all namespaces are searched
+        #[arg(long, value_name = "NAMESPACE")]
+        operator_namespace: Option<String>,
     },
+}
+
+#[derive(Debug, Args)]
+struct OutputArgument {
+    /// Output format
+    #[arg(id = "output", short, long, value_name = "FORMAT", default_value = "table", value_parser = ["table", "json"])]
+    format: String,
+}
+
+/// The arguments of `chronik` that list the objects of a kind, or describe one, through the admin port.
+fn inspection<'a>(
+    kind: &'a str,
+    list: &[&'a str],
+    name: Option<&'a str>,
+    output: &'a OutputArgument,
+) -> Vec<&'a str> {
+    let options = ["--output", &output.format, "--admin"];
+    match name {
+        // A name may begin with a dash.
+        Some(name) => [&[kind, "describe"][..], &options, &["--", name]].concat(),
+        None => [&[kind], list, &options].concat(),
+    }
 }
 
 #[derive(Debug, Args)]
@@ -111,6 +175,46 @@ fn main() -> ExitCode {
         Command::Nodes(cluster) => {
             brokers::run_chronik(&kubectl, &cluster.name, &["cluster", "nodes"])
         }
+        Command::Topics {
+            cluster,
+            topic,
+            output,
+        } => {
+            let arguments = inspection("topic", &["list"], topic.as_deref(), &output);
+            brokers::run_chronik(&kubectl, &cluster.name, &arguments)
+        }
+        Command::Groups {
+            cluster,
+            group,
+            output,
+        } => {
+            let arguments = inspection("group", &["list", "--lag"], group.as_deref(), &output);
+            brokers::run_chronik(&kubectl, &cluster.name, &arguments)
+        }
+        Command::Rebalance {
+            cluster,
+            dry_run,
+            detach,
+            status,
+            cancel,
+            options,
+        } => {
+            let modes = [
+                (dry_run, "--dry-run"),
+                (detach, "--detach"),
+                (status, "--status"),
+                (cancel, "--cancel"),
+            ];
+            let mut arguments = vec!["cluster", "rebalance"];
+            arguments.extend(
+                modes
+                    .iter()
+                    .filter(|(is_set, _)| *is_set)
+                    .map(|(_, flag)| *flag),
+            );
+            arguments.extend(options.iter().map(String::as_str));
+            brokers::run_chronik(&kubectl, &cluster.name, &arguments)
+        }
         Command::Drain {
             cluster,
             node,
@@ -130,7 +234,16 @@ fn main() -> ExitCode {
             follow,
             since,
         } => brokers::logs(&kubectl, &cluster.name, node, follow, since.as_deref()),
-        Command::Bundle { cluster, output } => bundle::collect(&kubectl, &cluster.name, output),
+        Command::Bundle {
+            cluster,
+            output,
+            operator_namespace,
+        } => bundle::collect(
+            &kubectl,
+            &cluster.name,
+            output,
+            operator_namespace.as_deref(),
+        ),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,9 +1,13 @@
 //! The command `status`: prints the status of a `ChronikCluster`.
 
+use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::brokers::{self, BrokerPod};
 use crate::kubectl::Kubectl;
+
+/// An operator that runs reports the change of a pod within this time, even if brokers are slow to answer.
+const REPORT_DELAY: SignedDuration = SignedDuration::from_secs(30);
 
 pub(crate) fn show(kubectl: &Kubectl, cluster: Option<&str>) -> Result<(), String> {
     let Some(name) = cluster else {
@@ -14,7 +18,7 @@ pub(crate) fn show(kubectl: &Kubectl, cluster: Option<&str>) -> Result<(), Strin
     // can see.
     let pods = brokers::pods_of(kubectl, name, &resource)
         .unwrap_or_else(|_| brokers::reported_pods(&resource));
-    print!("{}", format_status(&resource, &pods));
+    print!("{}", format_status(&resource, &pods, Timestamp::now()));
     Ok(())
 }
 
@@ -38,117 +42,157 @@ fn readiness(resource: &Value, pods: &[BrokerPod]) -> String {
     format!("{ready}/{desired}")
 }
 
-/// Whether the operator has reported the present state of the spec and of the pods.
-fn is_current(resource: &Value, pods: &[BrokerPod]) -> bool {
+/// The items of a list, without quotes.
+fn fields(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().map(field).collect()
+}
+
+/// Whether the operator has reported the present spec, and all changes of pods but the latest.
+fn is_current(resource: &Value, pods: &[BrokerPod], now: Timestamp) -> bool {
     let status = &resource["status"];
     let nodes = status["nodes"].as_array();
     let is_known = |pod: &BrokerPod| {
         let is_same = |node: &Value| node["pod"] == *pod.name && node["ready"] == pod.is_ready;
-        nodes.is_some_and(|nodes| nodes.iter().any(is_same))
+        let is_recent = pod
+            .changed_at
+            .is_some_and(|at| now.duration_since(at) < REPORT_DELAY);
+        is_recent || nodes.is_some_and(|nodes| nodes.iter().any(is_same))
     };
     status["observedGeneration"] == resource["metadata"]["generation"] && pods.iter().all(is_known)
 }
 
-fn format_status(resource: &Value, pods: &[BrokerPod]) -> String {
-    let status = &resource["status"];
-    let (namespace, name) = (
-        field(&resource["metadata"]["namespace"]),
-        field(&resource["metadata"]["name"]),
-    );
+fn format_status(resource: &Value, pods: &[BrokerPod], now: Timestamp) -> String {
+    let (metadata, status) = (&resource["metadata"], &resource["status"]);
     let mut lines = vec![format!(
-        "{namespace}/{name}  {} ready  version {}",
+        "{}/{}  {} ready  version {}",
+        field(&metadata["namespace"]),
+        field(&metadata["name"]),
         readiness(resource, pods),
         field(&status["version"])
     )];
-    if !is_current(resource, pods) {
+    if metadata["annotations"]["chronik.io/pause-reconciliation"] == "true" {
+        lines.push("The cluster is paused, so the operator reports no changes.".to_owned());
+    } else if !is_current(resource, pods, now) {
         lines.push(
             "The operator has not reported the latest changes yet. Is it running?".to_owned(),
         );
     }
-    let mut add = |name: &str, value: String| lines.push(format!("  {name:<12} {value}"));
+    lines.extend(aligned(&summary(status)).iter().map(|it| format!("  {it}")));
+    lines.push(String::new());
+    lines.extend(aligned(&node_table(status, pods)));
+    lines.join("\n") + "\n"
+}
+
+/// Lines whose columns are as wide as their widest cell.
+fn aligned<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Vec<String> {
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: [usize; COLUMNS] = std::array::from_fn(|column| width(column).unwrap_or(0));
+    let line = |row: &[String; COLUMNS]| {
+        let cells = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:width$}"));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}
+
+/// The names and values of everything but the nodes.
+fn summary(status: &Value) -> Vec<[String; 2]> {
+    let mut rows = Vec::new();
+    let mut add = |name: &str, value: String| {
+        if !value.is_empty() {
+            rows.push([name.to_owned(), value]);
+        }
+    };
+    let listeners = status["listeners"].as_array().filter(|it| it.len() > 1);
     add("bootstrap", field(&status["bootstrapServers"]));
+    for listener in listeners.into_iter().flatten() {
+        let address = listener["bootstrapServers"]
+            .as_str()
+            .unwrap_or("no address yet");
+        add(
+            &format!("listener {}", field(&listener["name"])),
+            address.to_owned(),
+        );
+    }
     add("cluster id", field(&status["clusterId"]));
     let metadata = &status["metadata"];
-    let voters: Vec<String> = metadata["voters"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(field)
-        .collect();
+    let (leader, term) = (field(&metadata["leader"]), field(&metadata["term"]));
+    let voters = fields(&metadata["voters"]).join(",");
     add(
         "metadata",
-        format!(
-            "leader {}, term {}, voters {}",
-            field(&metadata["leader"]),
-            field(&metadata["term"]),
-            voters.join(",")
-        ),
+        format!("leader {leader}, term {term}, voters {voters}"),
     );
     let operation = &status["operation"];
     if !operation.is_null() {
-        let progress = operation["progress"]
-            .as_str()
-            .map(|progress| format!(" ({progress})"))
-            .unwrap_or_default();
+        let progress = operation["progress"].as_str().map(|it| format!(" ({it})"));
+        let (kind, step) = (field(&operation["kind"]), field(&operation["step"]));
         add(
             "operation",
-            format!(
-                "{}: {}{progress}",
-                field(&operation["kind"]),
-                field(&operation["step"])
-            ),
+            format!("{kind}: {step}{}", progress.unwrap_or_default()),
         );
-        let unavoidable: Vec<String> = operation["unavoidable"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(field)
-            .collect();
-        if !unavoidable.is_empty() {
-            add("unavailable", unavoidable.join(", "));
-        }
+        add(
+            "cause",
+            operation["cause"].as_str().unwrap_or_default().to_owned(),
+        );
+        add("unavailable", fields(&operation["unavoidable"]).join(", "));
     }
-    if !status["upgradeAvailable"].is_null() {
+    add("offline", fields(&status["offlinePartitions"]).join(", "));
+    let rebalance = &status["rebalance"];
+    if rebalance["state"] == "Running" {
+        let mebibytes = rebalance["bytesLeft"]
+            .as_u64()
+            .unwrap_or(0)
+            .div_ceil(1 << 20);
+        let moves = field(&rebalance["progress"]);
+        add(
+            "rebalance",
+            format!("{moves} moves, {mebibytes} MiB left to copy"),
+        );
+    }
+    if let Some(image) = status["upgradeAvailable"].as_str() {
         add(
             "upgrade",
-            format!(
-                "{} is available: set spec.image to it",
-                field(&status["upgradeAvailable"])
-            ),
+            format!("{image} is available: set spec.image to it"),
         );
     }
     for condition in status["conditions"].as_array().into_iter().flatten() {
-        add(
-            &field(&condition["type"]),
-            format!(
-                "{:<8} {}",
-                field(&condition["status"]),
-                field(&condition["message"])
-            ),
-        );
+        let (value, message) = (field(&condition["status"]), field(&condition["message"]));
+        add(&field(&condition["type"]), format!("{value:<8} {message}"));
     }
-    lines.push(format!(
-        "\n{:<6} {:<24} {:<6} {:<6} {:<10} {:<8} OUT OF SYNC",
-        "NODE", "POD", "READY", "VOTER", "VERSION", "LEADERS"
-    ));
+    rows
+}
+
+fn node_table(status: &Value, pods: &[BrokerPod]) -> Vec<[String; 7]> {
+    let headings = [
+        "NODE",
+        "POD",
+        "READY",
+        "VOTER",
+        "VERSION",
+        "LEADERS",
+        "OUT OF SYNC",
+    ];
     let mut pods: Vec<&BrokerPod> = pods.iter().collect();
     pods.sort_by_key(|pod| (pod.node_id.unwrap_or(i64::MAX), &pod.name));
-    for pod in pods {
+    let row = |pod: &BrokerPod| {
         let mut nodes = status["nodes"].as_array().into_iter().flatten();
         let node = nodes.find(|node| node["pod"] == *pod.name);
         let node = node.unwrap_or(&Value::Null);
-        lines.push(format!(
-            "{:<6} {:<24} {:<6} {:<6} {:<10} {:<8} {}",
-            field(&node["nodeId"]),
-            pod.name,
-            pod.is_ready,
+        [
+            field(&pod.node_id.into()),
+            pod.name.clone(),
+            pod.is_ready.to_string(),
             field(&node["voter"]),
             field(&node["version"]),
             field(&node["leaders"]),
             field(&node["underReplicated"]),
-        ));
-    }
-    lines.join("\n") + "\n"
+        ]
+    };
+    std::iter::once(headings.map(str::to_owned))
+        .chain(pods.into_iter().map(row))
+        .collect()
 }
 
 #[cfg(test)]
@@ -163,6 +207,7 @@ mod tests {
             name: format!("events-main-{ordinal}"),
             node_id: Some(ordinal),
             is_ready: true,
+            changed_at: None,
         };
         let resource = json!({
             "metadata": { "name": "events", "namespace": "kafka", "generation": 3 },
@@ -177,7 +222,7 @@ mod tests {
                 "nodes": [{ "nodeId": 0, "pod": "events-main-0", "ready": true, "voter": true, "version": "0.1.0", "leaders": 5, "underReplicated": 0 }],
             },
         });
-        let shown = format_status(&resource, &[pod(0), pod(1)]);
+        let shown = format_status(&resource, &[pod(0), pod(1)], Timestamp::UNIX_EPOCH);
         for expected in [
             "kafka/events  2/3 ready",
             "has not reported the latest changes",
@@ -194,6 +239,6 @@ mod tests {
     #[test]
     fn a_cluster_without_a_status_is_shown_too() {
         let resource = json!({ "metadata": { "name": "new", "namespace": "a" } });
-        assert!(format_status(&resource, &[]).contains("a/new  0/0 ready"));
+        assert!(format_status(&resource, &[], Timestamp::UNIX_EPOCH).contains("a/new  0/0 ready"));
     }
 }

@@ -1,7 +1,9 @@
 //! Runs the plugin with a stand-in for kubectl, which prints prepared objects and records its
 //! arguments.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -12,7 +14,12 @@ use tempfile::TempDir;
 const KUBECTL: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 echo "$*" >> calls
+case "$*" in
+    "get pods --all-namespaces"*) exec cat operators.json ;;
+esac
 case "$1 $2" in
+    "get chronikusers.chronik.io" | "get chroniktopics.chronik.io") cat entities.json ;;
+    "logs "*) echo "the log of $2" ;;
     "get chronikclusters.chronik.io") cat cluster.json ;;
     "get pods") cat pods.json ;;
     "annotate pods") cat annotated ;;
@@ -56,6 +63,32 @@ impl Kubectl {
             .current_dir(self.0.path())
             .output()
             .expect("the plugin runs")
+    }
+
+    /// Replaces the list of objects in a file of the stand-in.
+    fn set_items(&self, file: &str, items: Value) {
+        let list = json!({ "items": items }).to_string();
+        fs::write(self.path(file), list).expect("the folder is writable");
+    }
+
+    fn status(&self) -> String {
+        String::from_utf8(self.chronik(&["status", "events"]).stdout).expect("text")
+    }
+
+    /// The files in a new bundle.
+    fn bundle(&self) -> BTreeMap<String, String> {
+        let output = self.chronik(&["bundle", "events", "-o", "bundle"]);
+        assert!(output.status.success(), "{output:?}");
+        let file = fs::File::open(self.path("bundle")).expect("it was written");
+        let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file));
+        let mut files = BTreeMap::new();
+        for entry in archive.entries().expect("an archive") {
+            let (mut entry, mut text) = (entry.expect("an entry"), String::new());
+            entry.read_to_string(&mut text).expect("text");
+            let path = entry.path().expect("a path").display().to_string();
+            files.insert(path.replace("events-bundle/", ""), text);
+        }
+        files
     }
 }
 
@@ -162,4 +195,113 @@ fn pods_are_shown_as_they_are_although_no_operator_runs() {
     );
     assert!(text.starts_with("default/events  1/3 ready"), "{text}");
     assert!(text.contains("Is it running?"), "{text}");
+}
+
+#[test]
+fn the_status_has_all_listeners_and_offline_partitions_in_straight_columns() {
+    let mut cluster = cluster();
+    let status = &mut cluster["status"];
+    status["bootstrapServers"] = json!("a:1");
+    status["listeners"] = json!([{ "name": "kafka", "bootstrapServers": "a:1" }, { "name": "np" }]);
+    status["offlinePartitions"] = json!(["orders:1", "orders:7"]);
+    status["operation"] =
+        json!({ "kind": "Roll", "step": "Waiting", "cause": "spec.image changed" });
+    status["rebalance"] = json!({ "state": "Running", "progress": "1/4", "bytesLeft": 3 << 20 });
+    status["conditions"] = json!([
+        { "type": "Ready", "status": "False", "message": "No." },
+        { "type": "ListenersReady", "status": "True", "message": "Yes." },
+    ]);
+    let expected = "\
+default/events  1/3 ready  version -
+  bootstrap       a:1
+  listener kafka  a:1
+  listener np     no address yet
+  cluster id      -
+  metadata        leader -, term -, voters
+  operation       Roll: Waiting
+  cause           spec.image changed
+  offline         orders:1, orders:7
+  rebalance       1/4 moves, 3 MiB left to copy
+  Ready           False    No.
+  ListenersReady  True     Yes.
+
+NODE  POD            READY  VOTER  VERSION  LEADERS  OUT OF SYNC
+0     events-main-0  true   -      -        -        -
+";
+    assert_eq!(
+        Kubectl::new(&cluster, &[("events-main-0", true)]).status(),
+        expected
+    );
+}
+
+#[test]
+fn a_pod_that_has_just_restarted_has_its_id_and_raises_no_doubt_about_the_operator() {
+    let mut cluster = cluster();
+    cluster["spec"]["pools"][0]["firstNodeId"] = json!(10);
+    let kubectl = Kubectl::new(&cluster, &[]);
+    let status_with_pod_of = |created: jiff::Timestamp| {
+        let labels = json!({ "chronik.io/pool": "main" });
+        let metadata = json!({ "name": "events-main-2", "labels": labels, "creationTimestamp": created.to_string() });
+        kubectl.set_items("pods.json", json!([{ "metadata": metadata }]));
+        kubectl.status()
+    };
+    // The clock of the API server is ahead, so the test may take its time.
+    let text = status_with_pod_of(jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1));
+    assert!(
+        text.contains("\n12    events-main-2") && !text.contains("Is it running?"),
+        "{text}"
+    );
+    assert!(status_with_pod_of(jiff::Timestamp::UNIX_EPOCH).contains("Is it running?"));
+}
+
+#[test]
+fn a_bundle_has_the_log_of_the_operator_and_the_users_and_topics_of_its_cluster() {
+    let kubectl = Kubectl::new(&cluster(), &[("events-main-0", true)]);
+    let entity = |cluster: &str| json!({ "spec": { "cluster": cluster } });
+    kubectl.set_items("entities.json", json!([entity("events"), entity("other")]));
+    kubectl.set_items(
+        "operators.json",
+        json!([{ "metadata": { "name": "op", "namespace": "system" } }]),
+    );
+    let files = kubectl.bundle();
+    assert_eq!(files["operator/op.log"], "the log of op\n");
+    for name in ["users.json", "topics.json"] {
+        let resources: Value = serde_json::from_str(&files[name]).expect("JSON");
+        assert_eq!(resources, json!([entity("events")]));
+    }
+    assert!(!files.contains_key("missing.txt"));
+
+    kubectl.set_items("operators.json", json!([]));
+    assert!(kubectl.bundle()["missing.txt"].contains("--operator-namespace"));
+}
+
+#[test]
+fn topics_groups_and_rebalances_use_the_admin_port_of_a_ready_pod() {
+    let kubectl = Kubectl::new(
+        &cluster(),
+        &[("events-main-0", false), ("events-main-1", true)],
+    );
+    for (command, expected) in [
+        ("topics events", "topic list --output table --admin"),
+        (
+            "topics events orders -o json",
+            "topic describe --output json --admin -- orders",
+        ),
+        ("groups events", "group list --lag --output table --admin"),
+        (
+            "groups events -- -g",
+            "group describe --output table --admin -- -g",
+        ),
+        ("rebalance events --dry-run", "cluster rebalance --dry-run"),
+        (
+            "rebalance events -- --max-moves 2",
+            "cluster rebalance --max-moves 2",
+        ),
+    ] {
+        let output = kubectl.chronik(&command.split(' ').collect::<Vec<_>>());
+        assert!(output.status.success(), "{output:?}");
+        let calls = fs::read_to_string(kubectl.path("calls")).expect("the calls");
+        let expected = format!("exec events-main-1 -c chronik -- /chronik {expected}");
+        assert_eq!(calls.lines().last(), Some(expected.as_str()));
+    }
 }
