@@ -61,6 +61,56 @@ spec:
                     maxItems: 100
                     type: array
                 type: object
+              balancing:
+                description: 'Goals and limits of `rebalance: Continuous`. They have no effect otherwise.'
+                nullable: true
+                properties:
+                  diskLimitPercent:
+                    description: A node whose disk is fuller than this is relieved first, in percent. Defaults to 85.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 10.0
+                    nullable: true
+                    type: integer
+                  maxMoves:
+                    description: |-
+                      How many partitions are copied at the same time. Defaults to 10. A new value also applies to
+                      a rebalance in progress.
+                    format: int32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  minDiskBytes:
+                    description: A smaller difference from a node's share of disk use moves nothing. Defaults to 100 MiB.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  minTrafficBytesPerSecond:
+                    description: A smaller difference from a node's share of traffic moves nothing. Defaults to 100 KiB/s.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  throttleBytesPerSecond:
+                    description: |-
+                      How fast each node may send data to new replicas. Defaults to 50 MiB/s. A new value also
+                      applies to a rebalance in progress.
+                    format: int64
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  tolerancePercent:
+                    description: |-
+                      How far a node's disk use, traffic or number of leaders may be from its share before anything
+                      moves, in percent. Defaults to 10.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
               clientsCa:
                 description: |-
                   Secret with the authority of client certificates. Listeners trust the first certificate in its
@@ -79,19 +129,61 @@ spec:
                 - secretName
                 type: object
               config:
-                additionalProperties:
-                  type: string
                 description: |-
                   Broker settings under Kafka's names, such as `min.insync.replicas`. A change of a setting
                   that Kafka calls dynamic takes effect without a restart. A change of any other setting
                   restarts the nodes one after the other. A setting that is removed from this map returns to
                   its default. Dynamic settings that were made with other tools, such as `kafka-configs`, are
-                  kept.
+                  kept. A value is a string, a number, a boolean, or a list of these.
                 maxProperties: 100
+                properties:
+                  advertised.listeners:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  broker.id:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  broker.rack:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  listeners:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  log.dir:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  log.dirs:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  node.id:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: Node ids, racks, listeners and folders are the operator's. Remove node.id, broker.id, broker.rack, listeners, advertised.listeners, log.dir and log.dirs from config.
-                  rule: self.all(key, !(key in ['node.id', 'broker.id', 'broker.rack', 'listeners', 'advertised.listeners', 'log.dir', 'log.dirs']))
+                  rule: '!has(self.node__dot__id) && !has(self.broker__dot__id) && !has(self.broker__dot__rack) && !has(self.listeners) && !has(self.advertised__dot__listeners) && !has(self.log__dot__dir) && !has(self.log__dot__dirs)'
               deletionPolicy:
                 default: Retain
                 description: |-
@@ -3203,12 +3295,14 @@ spec:
               rebalance:
                 default: Manual
                 description: |-
-                  Whether existing partitions move to nodes that are added. `Manual`, the default, moves
-                  partitions only on request. `OnScale` moves a fair share of the partitions to the added
-                  nodes, once for each scale-up, after all of them have joined.
+                  When existing partitions move to other nodes. `Manual`, the default, moves them only on
+                  request. `OnScale` moves a fair share of the partitions to added nodes, once for each
+                  scale-up, after all of them have joined. `Continuous` does the same, and also keeps disk use,
+                  traffic and leaders of all nodes even.
                 enum:
                 - Manual
                 - OnScale
+                - Continuous
                 type: string
               replicas:
                 description: |-
@@ -3272,7 +3366,9 @@ spec:
                   Conditions of the cluster. `Ready`: it matches its spec and serves clients. `Reconciling`:
                   the operator is changing it. `Stalled`: the operator can't continue until a person acts, and
                   the message says what to do. `DataSafe`: every partition has all its replicas in sync.
-                  `ListenersReady`: all nodes have the listeners and the authorization of the spec.
+                  `ListenersReady`: all nodes have the listeners and the authorization of the spec. `Balanced`:
+                  the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
+                  no partitions.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -3418,10 +3514,21 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              offlinePartitions:
+                description: |-
+                  The first 20 partitions without a leader, as `TOPIC:PARTITION`. The condition `DataSafe` has
+                  their number.
+                items:
+                  type: string
+                type: array
               operation:
                 description: Operation in progress. Absent while the cluster matches its spec.
                 nullable: true
                 properties:
+                  cause:
+                    description: Why the operation began, in words.
+                    nullable: true
+                    type: string
                   kind:
                     default: ''
                     description: |-
@@ -3448,6 +3555,35 @@ spec:
                 description: Number of ready nodes and of desired nodes, such as `3/3`.
                 nullable: true
                 type: string
+              rebalance:
+                description: 'The rebalance in progress with `rebalance: Continuous`, or else the last one.'
+                nullable: true
+                properties:
+                  bytesLeft:
+                    default: 0
+                    description: Bytes that are still to be copied, by the sizes in the plan.
+                    format: int64
+                    type: integer
+                  id:
+                    default: 0
+                    description: Number that identifies the rebalance. Later ones have higher numbers.
+                    format: int64
+                    type: integer
+                  plan:
+                    description: What the plan does, in words. Absent if somebody else began the rebalance.
+                    nullable: true
+                    type: string
+                  progress:
+                    default: ''
+                    description: Number of moves that are done, and of all planned moves, such as `3/10`.
+                    type: string
+                  state:
+                    default: ''
+                    description: |-
+                      `Running`, `Done`, `Cancelled`, or `Expired` if the cluster was unhealthy for so long that the
+                      plan became outdated.
+                    type: string
+                type: object
               replicas:
                 description: |-
                   Number of pods of the pool whose number of nodes is `spec.replicas`. Absent if every pool has

@@ -34,6 +34,8 @@ pub const SURPLUS_FROM: &str = "chronik.io/surplus-from";
 pub const FILL_FROM: &str = "chronik.io/fill-from";
 /// Annotation of a StatefulSet of a suspended cluster: the replicas that it had before.
 pub const FORMER_SIZE: &str = "chronik.io/former-size";
+/// Annotation of a `ChronikCluster`, set by a person: the operator leaves the cluster as it is.
+pub const PAUSE: &str = "chronik.io/pause-reconciliation";
 /// Annotation of a pod: the hash of the template that it was created from.
 pub const TEMPLATE_HASH: &str = "chronik.io/template-hash";
 /// Annotation of a pod: its rack, which is the zone of its Kubernetes node. A space if it has none.
@@ -255,6 +257,11 @@ pub fn entity_labels(cluster: &str) -> BTreeMap<String, String> {
     [(MANAGED_BY, MANAGER), (CLUSTER, cluster)]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()
+}
+
+/// Whether the annotations of a `ChronikCluster` pause its reconciliation.
+pub fn is_paused(annotations: &BTreeMap<String, String>) -> bool {
+    annotations.get(PAUSE).is_some_and(|value| value == "true")
 }
 
 /// The name of the cluster that an object with these labels belongs to.

@@ -18,6 +18,7 @@ use kube::runtime::watcher;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::build::Kind;
 use crate::crd::ClusterObject;
 use crate::http::{self, HttpState};
 use crate::leader::LeaderElector;
@@ -206,7 +207,7 @@ pub(crate) async fn run_controllers(
             metrics.clone(),
         ));
         let (clusters, changes) = Stores::clusters(client, scope);
-        metrics.add_clusters(clusters.clone());
+        metrics.add_caches(clusters.clone(), context.stores.of(Kind::Secret).clone());
         let label_task = stop
             .clone()
             .run_until_cancelled_owned(label_claims(context.clone()));

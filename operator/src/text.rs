@@ -8,6 +8,13 @@ pub fn count<N: Display + PartialEq + From<u8>>(number: N, noun: &str) -> String
     format!("{number} {noun}{plural}")
 }
 
+/// Nodes by their ids, such as `node 1` or `nodes 1, 2`.
+pub fn nodes(ids: &[i32]) -> String {
+    let plural = if ids.len() == 1 { "" } else { "s" };
+    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+    format!("node{plural} {}", ids.join(", "))
+}
+
 /// The most names in a message.
 const MAX_NAMES: usize = 3;
 

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::admin::proto::{ApplyTopicRequest, DeleteTopicRequest};
-use crate::crd::{ChronikTopic, ChronikTopicSpec, TopicDeletionPolicy};
+use crate::crd::{ChronikTopic, ChronikTopicSpec, TopicDeletionPolicy, setting_text};
 
 /// The topic's name in the cluster.
 pub fn name(topic: &ChronikTopic) -> String {
@@ -84,28 +83,9 @@ impl TopicRecord {
     }
 }
 
-/// A value as Kafka writes it.
-fn setting_text(value: &Value) -> Option<String> {
-    let scalar = |value: &Value| match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(value) => Some(value.to_string()),
-        // Helm writes large integers as 6.048e+08. Rust prints such a number without an exponent.
-        Value::Number(number) if number.is_f64() => number.as_f64().map(|it| it.to_string()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    };
-    match value {
-        Value::Array(items) => {
-            let items: Option<Vec<String>> = items.iter().map(scalar).collect();
-            Some(items?.join(","))
-        }
-        _ => scalar(value),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

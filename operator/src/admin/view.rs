@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::connections::AdminResponses;
-use super::proto::{DescribeClusterResponse, DescribeNodeResponse, IsSafeToStopResponse, RaftRole};
+use super::proto::{
+    DescribeClusterResponse, DescribeNodeResponse, IsSafeToStopResponse, RaftRole, RebalanceState,
+};
 use crate::lifecycle::{
-    BrokerReport, ClusterMember, ClusterMetadata, LeaderlessPartition, OnlyCopies, StopGrant,
+    BrokerReport, ClusterMember, ClusterMetadata, LeaderlessPartition, OnlyCopies,
+    RunningRebalance, StopGrant,
 };
 
 pub fn broker_report(response: &DescribeNodeResponse) -> BrokerReport {
@@ -34,6 +37,9 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         member.replicas = node.replicas;
         member.out_of_sync = node.out_of_sync;
         member.adding = node.adding;
+        member.offline_replicas = node.offline_replicas;
+        member.leaders = node.leaders;
+        member.preferred_leaders = node.preferred_leaders;
         member.disk_full = node.disk_full;
     }
     let partitions = cluster.partitions.unwrap_or_default();
@@ -42,6 +48,8 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         name: partition_name(&it.topic, it.partition),
         replicas: it.replicas.clone(),
     });
+    let rebalance = cluster.rebalance.as_ref();
+    let running = rebalance.filter(|it| it.state() == RebalanceState::Running);
     Some(ClusterMetadata {
         leader: raft.leader?,
         cluster_version: cluster.cluster_version,
@@ -54,6 +62,11 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         offline: partitions.offline,
         leaderless: leaderless.collect(),
         only_copies: BTreeMap::new(),
+        rebalance: running.map(|it| RunningRebalance {
+            id: it.id,
+            throttle_bytes_per_second: it.throttle_bytes_per_second,
+            max_moves: it.max_moves,
+        }),
     })
 }
 

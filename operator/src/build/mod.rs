@@ -1,6 +1,7 @@
 //! Builds the Kubernetes objects of a cluster, without I/O. An object is the JSON that is sent with
 //! server-side apply, and has only the fields that the operator manages.
 
+mod changes;
 pub mod config;
 mod containers;
 mod earlier;
@@ -27,6 +28,7 @@ use crate::crd::{ChronikClusterSpec, Pool};
 use crate::lifecycle::Fill;
 use crate::names;
 
+pub use changes::changed_fields;
 pub use containers::broker_container;
 pub use existing::ExistingObjects;
 pub use hash::{hash, template_hash};

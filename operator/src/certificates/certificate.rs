@@ -240,6 +240,11 @@ pub(super) fn parse(pem: &[u8]) -> Option<CertificateInfo> {
     Some(info)
 }
 
+/// When the first certificate in `pem` expires, as Unix time.
+pub fn expiry(pem: &[u8]) -> Option<i64> {
+    parse(pem).map(|it| it.not_after)
+}
+
 /// All certificates in `pem`, as DER. `None` if one is damaged, because brokers then refuse the file.
 pub(super) fn parse_all(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();

@@ -20,7 +20,7 @@ mod provided;
 mod tests;
 
 pub use authority::{CaPurpose, ClusterCa, ROTATE_ANNOTATION};
-pub use certificate::{CertificateError, tls_server_name};
+pub use certificate::{CertificateError, expiry, tls_server_name};
 pub use nodes::{node_certificates, operator_certificate};
 pub use provided::{CHECK_NAMES_ANNOTATION, CertificateProblem, ProvidedSecret};
 

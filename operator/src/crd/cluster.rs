@@ -8,6 +8,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::balancing::{Balancing, Rebalance};
 use super::listener::{Authorization, Listener, SecretRef};
 use super::metadata::InheritedMetadata;
 use super::pool::Pool;
@@ -112,13 +113,13 @@ pub struct ChronikClusterSpec {
     /// that Kafka calls dynamic takes effect without a restart. A change of any other setting
     /// restarts the nodes one after the other. A setting that is removed from this map returns to
     /// its default. Dynamic settings that were made with other tools, such as `kafka-configs`, are
-    /// kept.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 100))]
-    #[schemars(inner(length(max = 4096)))]
-    #[x_kube(validation = Rule::new(
-        "self.all(key, !(key in ['node.id', 'broker.id', 'broker.rack', 'listeners', 'advertised.listeners', 'log.dir', 'log.dirs']))"
-    ).message("Node ids, racks, listeners and folders are the operator's. Remove node.id, broker.id, broker.rack, listeners, advertised.listeners, log.dir and log.dirs from config."))]
+    /// kept. A value is a string, a number, a boolean, or a list of these.
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "super::config::read_settings"
+    )]
+    #[schemars(schema_with = "super::config::settings_schema")]
     pub config: BTreeMap<String, String>,
 
     /// Listeners for Kafka clients. At least one has the type `Internal`. Defaults to a listener
@@ -160,11 +161,16 @@ pub struct ChronikClusterSpec {
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 
-    /// Whether existing partitions move to nodes that are added. `Manual`, the default, moves
-    /// partitions only on request. `OnScale` moves a fair share of the partitions to the added
-    /// nodes, once for each scale-up, after all of them have joined.
+    /// When existing partitions move to other nodes. `Manual`, the default, moves them only on
+    /// request. `OnScale` moves a fair share of the partitions to added nodes, once for each
+    /// scale-up, after all of them have joined. `Continuous` does the same, and also keeps disk use,
+    /// traffic and leaders of all nodes even.
     #[serde(default)]
     pub rebalance: Rebalance,
+
+    /// Goals and limits of `rebalance: Continuous`. They have no effect otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balancing: Option<Balancing>,
 
     /// Labels and annotations to add to the cluster's Services, ConfigMap, Secrets, StatefulSets,
     /// policies and ServiceAccount. Those of the pods are in `pools[].template`.
@@ -180,16 +186,6 @@ pub enum DeletionPolicy {
     Retain,
     /// Volumes are deleted with the node or the cluster that used them.
     Delete,
-}
-
-/// When the operator moves partitions to other nodes.
-#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Rebalance {
-    /// Only on request.
-    #[default]
-    Manual,
-    /// After nodes were added.
-    OnScale,
 }
 
 impl ChronikClusterSpec {

@@ -4,8 +4,10 @@
 //! `v1alpha1` has only fields for what the broker implements.
 
 mod acl;
+mod balancing;
 mod bounds;
 mod cluster;
+mod config;
 mod listener;
 mod metadata;
 mod object;
@@ -23,7 +25,9 @@ pub use acl::{
     AclOperation, AclPatternType, AclResource, AclResourceType, AclRule, AclRuleType,
     UserAuthorization, UserAuthorizationType,
 };
-pub use cluster::{ChronikCluster, ChronikClusterSpec, DeletionPolicy, Rebalance};
+pub use balancing::{Balancing, Rebalance, RebalanceStatus};
+pub use cluster::{ChronikCluster, ChronikClusterSpec, DeletionPolicy};
+pub use config::setting_text;
 pub use listener::{
     Authentication, AuthenticationType, Authorization, Listener, ListenerType, SecretRef,
 };
@@ -31,8 +35,8 @@ pub use metadata::InheritedMetadata;
 pub use object::{ClusterObject, UnreadableCluster};
 pub use pool::{ClaimTemplate, DataVolume, Pool, Storage};
 pub use status::{
-    ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, ListenerStatus, MetadataStatus, NodeStatus,
-    OperationStatus, READY, RECONCILING, STALLED,
+    BALANCED, ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, ListenerStatus, MetadataStatus,
+    NodeStatus, OperationStatus, READY, RECONCILING, STALLED,
 };
 pub use template::{AdditionalVolume, DnsPolicy, PoolTemplate};
 pub use topic::{ChronikTopic, ChronikTopicSpec, ChronikTopicStatus, TopicDeletionPolicy};

@@ -99,6 +99,8 @@ fn write_section(page: &mut String, path: &str, schema: &Value) {
     for (name, field) in fields
         .iter()
         .filter(|(name, _)| !is_kubernetes_field(path, name))
+        // Such an object declares only the keys that it refuses.
+        .filter(|(_, field)| field["x-kubernetes-preserve-unknown-fields"] != true)
     {
         write_section(page, &format!("{path}.{name}"), field);
         write_section(page, &format!("{path}.{name}[]"), &field["items"]);

@@ -5,6 +5,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::balancing::RebalanceStatus;
+
 /// Condition type: the cluster matches its spec and serves clients.
 pub const READY: &str = "Ready";
 /// Condition type: the operator is changing the cluster to match its spec.
@@ -15,6 +17,8 @@ pub const STALLED: &str = "Stalled";
 pub const DATA_SAFE: &str = "DataSafe";
 /// Condition type: all nodes have the listeners and the authorization of the spec, with their addresses.
 pub const LISTENERS_READY: &str = "ListenersReady";
+/// Condition type: the load of the nodes is even.
+pub const BALANCED: &str = "Balanced";
 
 /// Observed state of the cluster.
 // The API server adds the default to a new resource. Without it, kstatus takes the resource for
@@ -36,7 +40,9 @@ pub struct ChronikClusterStatus {
     /// Conditions of the cluster. `Ready`: it matches its spec and serves clients. `Reconciling`:
     /// the operator is changing it. `Stalled`: the operator can't continue until a person acts, and
     /// the message says what to do. `DataSafe`: every partition has all its replicas in sync.
-    /// `ListenersReady`: all nodes have the listeners and the authorization of the spec.
+    /// `ListenersReady`: all nodes have the listeners and the authorization of the spec. `Balanced`:
+    /// the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
+    /// no partitions.
     pub conditions: Vec<Condition>,
     /// Number of ready nodes and of desired nodes, such as `3/3`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,6 +73,13 @@ pub struct ChronikClusterStatus {
     /// Operation in progress. Absent while the cluster matches its spec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
+    /// The rebalance in progress with `rebalance: Continuous`, or else the last one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebalance: Option<RebalanceStatus>,
+    /// The first 20 partitions without a leader, as `TOPIC:PARTITION`. The condition `DataSafe` has
+    /// their number.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub offline_partitions: Vec<String>,
     /// Version of Chronik that the nodes run; the lowest one while they differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -136,6 +149,9 @@ pub struct OperationStatus {
     /// Kind of the operation: `Form`, `Recover`, `Roll`, `ScaleUp`, `ScaleDown`, `VoterChange`,
     /// `VolumeGrowth`, `VolumeChange`, `VolumeReplacement`, `Upgrade`, `Configure`, `Suspend` or `Resume`.
     pub kind: String,
+    /// Why the operation began, in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
     /// The current step and the node that it concerns, in words.
     pub step: String,
     /// Number of nodes that are done, and of all nodes that the operation concerns, such as `2/5`.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::decision::{PodRef, Problem, Step};
+use super::kinds::VOLUME_CHANGE;
 use super::recommendation::Recommendation;
 use super::state::{ClusterState, NodeState, PoolState, VolumeObstacle};
 use super::storage::{
@@ -13,8 +14,6 @@ use crate::names;
 
 /// The cluster version from which brokers have several data directories.
 pub const LOG_DIRS_VERSION: u32 = 4;
-
-const VOLUME_CHANGE: &str = "VolumeChange";
 
 /// Gives each StatefulSet a claim template for each volume that its nodes should have, and no other.
 pub(super) fn change_templates(state: &ClusterState) -> Recommendation {

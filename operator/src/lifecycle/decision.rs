@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::state::{ClaimState, Fill, PodState};
+use crate::crd::Balancing;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Decision {
@@ -70,6 +71,13 @@ pub enum Step {
     CancelDrain(i32),
     /// Moves a share of the partitions to new nodes.
     Fill(Vec<i32>),
+    /// Makes the preferred replicas the leaders of their partitions.
+    ElectLeaders,
+    /// Asks the brokers to balance their load. They change nothing if it is even. A rebalance in progress
+    /// gets these limits.
+    StartRebalance(Balancing),
+    /// Ends the rebalance in progress.
+    CancelRebalance,
     /// Makes a node a voter of the Raft group.
     Promote(i32),
     /// Makes a voter a learner.

@@ -1,5 +1,5 @@
-//! Moves a share of the existing partitions to new nodes, if `spec.rebalance` is `OnScale`. This
-//! happens once, after all new nodes have joined.
+//! Moves a share of the existing partitions to new nodes, unless `spec.rebalance` is `Manual`.
+//! This happens once, after all new nodes have joined.
 //!
 //! An annotation on the StatefulSet says which nodes are new. The write that makes the StatefulSet
 //! larger adds it, and it stays until the partitions have moved. If the operator crashes after it
@@ -8,10 +8,9 @@
 use std::collections::BTreeMap;
 
 use super::decision::Step;
+use super::kinds::SCALE_UP;
 use super::recommendation::Recommendation;
 use super::state::{ClusterState, Fill, PoolState};
-
-const SCALE_UP: &str = "ScaleUp";
 
 /// The new nodes of each pool, as the annotations on the StatefulSets should say.
 pub(super) fn pending(state: &ClusterState) -> BTreeMap<String, Fill> {
@@ -37,7 +36,7 @@ fn pending_in_pool(state: &ClusterState, pool: &PoolState) -> Option<Fill> {
 }
 
 /// The lowest ordinal that is being added now. Its node is beyond the StatefulSet's size and has
-/// never joined, or it is a node whose drain is to be cancelled.
+/// never joined, or it is a node whose drain is to be cancelled, or one that was added under `Manual`.
 fn first_new_ordinal(state: &ClusterState, pool: &PoolState) -> Option<i32> {
     let has_joined = |id| match &state.metadata {
         Some(_) => state.member(id).is_some_and(|member| member.registered),
@@ -52,7 +51,11 @@ fn first_new_ordinal(state: &ClusterState, pool: &PoolState) -> Option<i32> {
     let needed_again = pool.surplus_from.and_then(|from| {
         (from..pool.desired_replicas).find(|ordinal| is_draining(state, pool.node_id(*ordinal)))
     });
-    added.into_iter().chain(needed_again).min()
+    let empty = state.empty_nodes().into_iter().filter_map(|id| {
+        let (own, ordinal) = state.place(id)?;
+        (state.fills_empty_nodes && own.name == pool.name).then_some(ordinal)
+    });
+    added.into_iter().chain(needed_again).chain(empty).min()
 }
 
 fn node_ids(pool: &PoolState, fill: Fill) -> impl Iterator<Item = i32> {

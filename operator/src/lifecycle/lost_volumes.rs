@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use super::decision::{PodRef, Problem, Step};
+use super::kinds::VOLUME_REPLACEMENT;
 use super::recommendation::Recommendation;
 use super::state::{ClusterState, OnlyCopies};
 use crate::names;
 use crate::text::{count, first_names};
 
-pub(super) const VOLUME_REPLACEMENT: &str = "VolumeReplacement";
 const VOLUME_NEEDED: &str = "VolumeNeeded";
 
 /// Keeps the note on the first claim of each marked node that says whether it has only copies. Otherwise the

@@ -6,8 +6,11 @@
 //! which [`decide`] asks them.
 
 mod additional_volumes;
+mod balancing;
 mod decision;
 mod fill;
+pub mod kinds;
+mod leaders;
 mod lost_volumes;
 mod problems;
 mod recommendation;
@@ -25,8 +28,10 @@ mod voters;
 mod wait;
 
 pub use additional_volumes::LOG_DIRS_VERSION;
+pub use balancing::{BalancingState, RunningRebalance};
 pub use decision::{ClaimRef, Decision, Operation, PodRef, Problem, Step};
-pub use problems::volumes_cannot_grow;
+pub use leaders::MAX_ELECTIONS;
+pub use problems::{VOLUME_OFFLINE, volumes_cannot_grow};
 pub use state::{
     BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata, ClusterState,
     ConfigChanges, Fill, LeaderlessPartition, NodeState, OnlyCopies, PodState, PoolState,
@@ -80,7 +85,8 @@ pub fn decide(state: &ClusterState) -> Decision {
             .or_else(|| lost_volumes::await_other_copies(state));
         // Any other operation may be the upgrade that the volumes wait for.
         if next == Recommendation::Nothing {
-            next = additional_volumes::await_version(state);
+            next =
+                leaders::end_operation(state).or_else(|| additional_volumes::await_version(state));
         }
     }
     if let Some(Activity {
@@ -96,6 +102,7 @@ pub fn decide(state: &ClusterState) -> Decision {
     }
     if identities_match {
         settings::update_during_wait(state, &mut decision);
+        balancing::add_step(state, &mut decision);
     }
     decision.problems.extend(problems::lost_partitions(state));
     decision
@@ -108,6 +115,7 @@ pub fn decide(state: &ClusterState) -> Decision {
     decision.problems.extend(problems::pod_cannot_start(state));
     decision.problems.extend(sizes.problems);
     decision.problems.extend(problems::full_disks(state));
+    decision.problems.extend(problems::offline_volumes(state));
     decision.problems.extend(problems::node_without_pool(state));
     decision.problems.extend(problems::lost_voter(state));
     decision.max_unavailable = max_unavailable(state);

@@ -3,7 +3,10 @@
 use super::decision::Problem;
 use super::state::{ClaimState, ClusterState, LeaderlessPartition, PoolState, VolumeState};
 use crate::names;
-use crate::text::first_names;
+use crate::text::{count, first_names};
+
+/// The reason of the problem that a data directory has failed or stalled.
+pub const VOLUME_OFFLINE: &str = "VolumeOffline";
 
 /// Pods whose broker has another node id or cluster id than the pod should have. Somebody has mixed
 /// up volumes or names, and any step could hit the wrong node.
@@ -87,6 +90,33 @@ pub(super) fn full_disks(state: &ClusterState) -> Option<Problem> {
         message: format!(
             "{which} no records until there is space. Raise storage.size of the pool or the size of the additional \
              volume, shorten the retention of topics, or delete topics."
+        ),
+    })
+}
+
+/// A node that serves without one of its data directories. A volume that is being replaced needs nobody.
+pub(super) fn offline_volumes(state: &ClusterState) -> Option<Problem> {
+    let members = &state.metadata.as_ref()?.members;
+    let mut affected = members.iter().filter_map(|(id, member)| {
+        let is_affected = member.is_active() && member.offline_replicas > 0;
+        let node = state
+            .nodes
+            .get(id)
+            .filter(|it| is_affected && !it.is_marked())?;
+        Some((id, member.offline_replicas, &node.pod.as_ref()?.name))
+    });
+    let (id, replicas, pod) = affected.next()?;
+    let others = match affected.count() {
+        0 => String::new(),
+        others => format!(" (and {others} more)"),
+    };
+    Some(Problem {
+        reason: VOLUME_OFFLINE,
+        message: format!(
+            "A volume of node {id}{others} has failed or hangs, and takes {} offline. The log of pod {pod} names it. \
+             Repair it and restart the pod, or annotate its volume claim with {}=true to replace it.",
+            count(replicas, "replica"),
+            names::REPLACE_VOLUME
         ),
     })
 }

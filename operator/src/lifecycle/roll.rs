@@ -4,7 +4,7 @@
 //! 1. The cluster grants the node's stop and moves its leaderships away. It grants one stop at a
 //!    time, and only if no data becomes unavailable.
 //! 2. The pod is evicted.
-//! 3. The next node waits until this one is back in every ISR.
+//! 3. The next node waits until this one is back in every ISR, and has its [leaders](super::leaders) back.
 //!
 //! If the spec changes back meanwhile, the grant is cancelled. [`replace_outdated_pods`] takes these
 //! steps. The two functions before it replace pods without a grant.
@@ -12,12 +12,12 @@
 use std::collections::BTreeSet;
 
 use super::decision::{PodRef, Step};
-use super::lost_volumes::{VOLUME_REPLACEMENT, delete_lost_volume};
+use super::kinds::{FORM, ROLL, VOLUME_REPLACEMENT};
+use super::leaders;
+use super::lost_volumes::delete_lost_volume;
 use super::recommendation::Recommendation;
 use super::state::{ClusterMember, ClusterMetadata, ClusterState, NodeState, PodState, StopGrant};
-use super::wait::{await_nodes, await_replicas, first_to_await, wait_for_node};
-
-const ROLL: &str = "Roll";
+use super::wait::{await_nodes, await_replicas, first_to_await, kind_of_wait, wait_for_node};
 
 /// Replaces outdated pods whose brokers are not running, all at once. They serve no client, so
 /// there is nothing to wait for. This way a broken image heals as soon as the spec is corrected.
@@ -59,7 +59,11 @@ pub(super) fn restore_raft_leader(state: &ClusterState) -> Recommendation {
         if !has_nodes {
             return Recommendation::Nothing;
         }
-        let kind = if state.formed { "Recover" } else { "Form" };
+        let kind = if state.formed {
+            kind_of_wait(state)
+        } else {
+            FORM
+        };
         return Recommendation::in_progress(
             kind,
             "Waiting for a Raft leader: a majority of the voters must run",
@@ -117,12 +121,14 @@ pub(super) fn replace_outdated_pods(state: &ClusterState) -> Recommendation {
         VOLUME_REPLACEMENT
     };
     let Some(grant) = &metadata.stop_grant else {
-        return if to_replace.is_empty() {
-            await_nodes(state)
+        let next = if !to_replace.is_empty() {
+            stop_next_node(state, metadata, kind, &to_replace, &lost_volumes)
+        } else if state.down().is_empty() {
+            leaders::end_roll(state)
         } else {
-            let next = stop_next_node(state, metadata, kind, &to_replace, &lost_volumes);
-            with_progress(state, next)
+            await_nodes(state)
         };
+        return with_progress(state, next);
     };
     let id = grant.node;
     let node = state.nodes.get(&id);
@@ -296,11 +302,10 @@ fn stop_next_node(
         .filter(|id| !do_others_lag(metadata, *id));
     // The Raft leader is the last one, so that the leadership moves only once.
     match candidates.max_by_key(|id| (metadata.leader != *id, *id)) {
-        Some(id) => Recommendation::step(
-            kind,
-            format!("Preparing node {id} to stop"),
-            Step::PrepareStop(id),
-        ),
+        Some(id) => leaders::elect(state, kind).or_else(|| {
+            let message = format!("Preparing node {id} to stop");
+            Recommendation::step(kind, message, Step::PrepareStop(id))
+        }),
         None => await_replicas(metadata, kind),
     }
 }
@@ -342,16 +347,18 @@ fn do_others_lag(metadata: &ClusterMetadata, id: i32) -> bool {
     metadata.under_replicated > 0 && !only_this_lags
 }
 
-/// Adds how many pods are up to date.
+/// Adds how many nodes have an up-to-date pod. A node whose pod is being replaced counts among the others.
 fn with_progress(state: &ClusterState, recommendation: Recommendation) -> Recommendation {
-    let outdated = state.outdated().len();
-    if outdated == 0 {
+    if state.outdated().is_empty() && state.previous_kind() != Some(ROLL) {
         return recommendation;
     }
-    let pods = state
-        .nodes
-        .values()
-        .filter(|node| node.pod.is_some())
-        .count();
-    recommendation.with_progress(pods - outdated, pods)
+    let needs_pod = |node: &&NodeState| {
+        let size = state.pool(&node.pool).and_then(|it| it.current_replicas);
+        node.pod.is_some() || size.is_some_and(|size| node.ordinal < size)
+    };
+    let is_done = |node: &&NodeState| {
+        node.pod.as_ref().is_some_and(|pod| !pod.terminating) && !state.is_outdated(node)
+    };
+    let nodes = state.nodes.values().filter(needs_pod);
+    recommendation.with_progress(nodes.clone().filter(is_done).count(), nodes.count())
 }

@@ -3,13 +3,11 @@
 //! (see [`super::replicas`]), it is removed from the cluster, and its volume is kept or deleted.
 
 use super::decision::Step;
+use super::kinds::{FORM, SCALE_DOWN, SCALE_UP};
 use super::recommendation::Recommendation;
 use super::state::{ClusterState, NodeState, PoolState};
 use crate::crd::DeletionPolicy;
 use crate::text::count;
-
-const SCALE_DOWN: &str = "ScaleDown";
-const SCALE_UP: &str = "ScaleUp";
 
 /// The ordinals and ids of a pool's members of the cluster, from an ordinal on. The highest come
 /// first.
@@ -208,5 +206,7 @@ pub(super) fn await_new_nodes(state: &ClusterState) -> Recommendation {
     }
     let missing = count(desired - joined, "node");
     let message = format!("Waiting for {missing} to join");
-    Recommendation::in_progress(SCALE_UP, message).with_progress(joined, desired)
+    let is_forming = state.previous_kind() == Some(FORM);
+    let kind = if is_forming { FORM } else { SCALE_UP };
+    Recommendation::in_progress(kind, message).with_progress(joined, desired)
 }

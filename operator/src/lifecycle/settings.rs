@@ -1,11 +1,9 @@
 //! Dynamic settings: changed in all running brokers at once, without a restart.
 
 use super::decision::{Decision, Step};
+use super::kinds::CONFIGURE;
 use super::recommendation::{Activity, Recommendation};
 use super::state::{ClusterState, ConfigChanges};
-
-/// The kind of the operation that changes settings.
-const CONFIGURE: &str = "Configure";
 
 pub(super) fn update(state: &ClusterState) -> Recommendation {
     let Some(ConfigChanges { values, reset }) = &state.config_changes else {

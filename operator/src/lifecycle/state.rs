@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::balancing::{BalancingState, RunningRebalance};
 use super::decision::{Problem, Step};
+use super::kinds;
 use crate::crd::DeletionPolicy;
 use crate::names;
 
@@ -33,6 +35,15 @@ pub struct ClusterState {
     /// Nodes for which this operator has asked the brokers to plan moves. The StatefulSets may not say so
     /// yet.
     pub filled: BTreeSet<i32>,
+    /// Whether the status reports empty nodes that were added under `rebalance: Manual`. They count as new
+    /// ones if the spec has changed since.
+    pub fills_empty_nodes: bool,
+    pub balancing: BalancingState,
+    /// How many more times the operator may ask for preferred leaders before it goes on without them. 0 if
+    /// the spec turns the brokers' own elections off, because somebody else then chooses the leaders.
+    pub elections_left: u32,
+    /// The kind of the operation in the status.
+    pub previous_operation: Option<String>,
     /// Whether the cluster ever had a Raft leader.
     pub formed: bool,
     /// Whether the spec asks for all nodes to be stopped.
@@ -300,6 +311,7 @@ pub struct ClusterMetadata {
     pub leaderless: Vec<LeaderlessPartition>,
     /// What would be lost with each volume that a person has marked, by node.
     pub only_copies: BTreeMap<i32, OnlyCopies>,
+    pub rebalance: Option<RunningRebalance>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -340,6 +352,12 @@ pub struct ClusterMember {
     pub out_of_sync: u32,
     /// How many of its replicas a reassignment is adding.
     pub adding: u32,
+    /// How many of its replicas are in a data directory that has failed or stalled.
+    pub offline_replicas: u32,
+    /// How many partitions it leads.
+    pub leaders: u32,
+    /// How many partitions have it as their preferred leader.
+    pub preferred_leaders: u32,
     /// Whether its disk is full.
     pub disk_full: bool,
     /// Whether it should be a voter of the Raft group.
@@ -366,6 +384,24 @@ pub struct StopGrant {
 impl ClusterState {
     pub fn pool(&self, name: &str) -> Option<&PoolState> {
         self.pools.iter().find(|pool| pool.name == name)
+    }
+
+    /// The kind of the operation in the status, unless only another version of the operator knows it.
+    pub fn previous_kind(&self) -> Option<&'static str> {
+        let previous = self.previous_operation.as_deref()?;
+        kinds::ALL.into_iter().find(|kind| *kind == previous)
+    }
+
+    /// Nodes of the spec without any replica, although another node has some to spare.
+    pub fn empty_nodes(&self) -> Vec<i32> {
+        let members = || self.metadata.iter().flat_map(|it| &it.members);
+        if members().all(|(_, member)| member.replicas <= 1) {
+            return Vec::new();
+        }
+        let empty = members().filter(|(id, member)| {
+            member.registered && !member.draining && member.replicas == 0 && self.is_desired(**id)
+        });
+        empty.map(|(id, _)| *id).collect()
     }
 
     /// The pool of a node, and its ordinal there.

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::decision::{ClaimRef, PodRef, Problem, Step};
-use super::lost_volumes::VOLUME_REPLACEMENT;
+use super::kinds::{SCALE_DOWN, VOLUME_GROWTH, VOLUME_REPLACEMENT};
 use super::problems::{
     pool_volume, storage_class_fixed, volumes_cannot_grow, volumes_cannot_shrink,
 };
@@ -13,9 +13,6 @@ use super::state::{ClaimPhase, ClaimState, ClusterState, NodeState, PoolState, V
 use crate::crd::DeletionPolicy;
 use crate::quantity;
 use crate::text::count;
-
-const VOLUME_GROWTH: &str = "VolumeGrowth";
-const SCALE_DOWN: &str = "ScaleDown";
 
 /// The first recommendation for one of the pools. A pool that was removed from the spec is only drained.
 pub(super) fn for_each_pool(

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::decision::{Decision, Operation};
+use super::kinds::{RESUME, SUSPEND};
 use super::recommendation::Recommendation;
 use super::replicas::present_size;
 use super::state::{ClusterState, PoolState};
@@ -28,7 +29,7 @@ pub(super) fn suspend(state: &ClusterState) -> Decision {
     let total: i32 = former_sizes.values().sum();
     let total = usize::try_from(total).unwrap_or(0).max(stopping);
     let operation = Operation {
-        kind: "Suspend",
+        kind: SUSPEND,
         step: format!(
             "Stopping all nodes: {} left",
             count(u32::try_from(stopping).unwrap_or(u32::MAX), "pod")
@@ -59,7 +60,7 @@ fn by_pool<T>(
 /// outdated, and a step could remove the annotation with the former size.
 pub(super) fn resume(state: &ClusterState) -> Recommendation {
     if state.pools.iter().any(|pool| pool.stopped) {
-        return Recommendation::wait("Resume", "Starting all nodes");
+        return Recommendation::wait(RESUME, "Starting all nodes");
     }
     Recommendation::Nothing
 }

@@ -1,6 +1,7 @@
 //! The cluster version, which decides what nodes write to each other.
 
 use super::decision::Step;
+use super::kinds::UPGRADE;
 use super::recommendation::Recommendation;
 use super::state::ClusterState;
 
@@ -22,7 +23,7 @@ pub(super) fn raise(state: &ClusterState) -> Recommendation {
     let supported_by_all = supported.and_then(|versions| versions.into_iter().min());
     match supported_by_all {
         Some(version) if version > metadata.cluster_version => Recommendation::step(
-            "Upgrade",
+            UPGRADE,
             format!(
                 "Raising the cluster version from {} to {version}",
                 metadata.cluster_version

@@ -3,10 +3,9 @@
 //! becomes smaller than necessary. They are spread over the zones.
 
 use super::decision::Step;
+use super::kinds::VOTER_CHANGE;
 use super::recommendation::Recommendation;
 use super::state::{ClusterMetadata, ClusterState};
-
-const VOTER_CHANGE: &str = "VoterChange";
 
 pub(super) fn change(state: &ClusterState) -> Recommendation {
     let Some(metadata) = &state.metadata else {

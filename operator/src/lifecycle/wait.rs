@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::kinds::{FORM, RECOVER, RESUME, ROLL, SCALE_UP, VOLUME_REPLACEMENT};
 use super::recommendation::Recommendation;
 use super::state::{ClusterMetadata, ClusterState};
 use crate::text::count;
@@ -27,8 +28,16 @@ pub(super) fn await_replicas(metadata: &ClusterMetadata, kind: &'static str) -> 
 /// Reports a node that is down while no pod needs a replacement. Other operations continue.
 pub(super) fn await_nodes(state: &ClusterState) -> Recommendation {
     match first_to_await(state, &state.down()) {
-        Some(id) => Recommendation::in_progress("Recover", waiting_for_node(state, id)),
+        Some(id) => Recommendation::in_progress(kind_of_wait(state), waiting_for_node(state, id)),
         None => Recommendation::Nothing,
+    }
+}
+
+/// The kind of the operation while nodes are down. An operation that starts nodes lasts until they serve.
+pub(super) fn kind_of_wait(state: &ClusterState) -> &'static str {
+    match state.previous_kind() {
+        Some(kind @ (FORM | RESUME | ROLL | SCALE_UP | VOLUME_REPLACEMENT)) => kind,
+        _ => RECOVER,
     }
 }
 

@@ -10,14 +10,10 @@ use super::common::context::Context;
 use super::common::error::{Attempt, ReconcileError, is_conflict};
 use super::status::conditions::NewCondition;
 use crate::crd::{ChronikCluster, ClusterObject, RECONCILING};
-use crate::names;
-
-/// Annotation of a `ChronikCluster`, set by a person: the operator leaves the cluster as it is.
-const PAUSE: &str = "chronik.io/pause-reconciliation";
+use crate::names::{self, PAUSE};
 
 pub(super) fn is_paused(cluster: &ChronikCluster) -> bool {
-    let value = cluster.annotations().get(PAUSE);
-    cluster.metadata.deletion_timestamp.is_none() && value.is_some_and(|value| value == "true")
+    cluster.metadata.deletion_timestamp.is_none() && names::is_paused(cluster.annotations())
 }
 
 /// Reports the pause in the condition `Reconciling`. The rest of the status stays. It keeps the generation of

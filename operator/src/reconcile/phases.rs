@@ -16,6 +16,7 @@ use super::apply::{
 use super::common::context::Context;
 use super::common::error::ReconcileError;
 use super::common::memory::ClusterMemory;
+use super::decide::cause::cause;
 use super::decide::desired::desired_cluster;
 use super::decide::{cluster_state, settings};
 use super::observe::addresses::{self, Addresses};
@@ -188,6 +189,11 @@ async fn run_phases(
         now,
     )
     .await;
+    if decision.operation.is_none() {
+        memory.elections = 0;
+    }
+    let operation = decision.operation.as_ref();
+    let cause = operation.and_then(|it| cause(it.kind, &observed, &undecided, &state));
     // These problems come first, because they keep the operator from solving the others.
     decision.problems.splice(0..0, problems);
     let listeners = listener_report(&observed, &desired, &addresses, &decision.problems);
@@ -208,6 +214,8 @@ async fn run_phases(
         state: Some(state),
         responses,
         decision,
+        has_decided: true,
+        cause,
         listeners: Some(listeners),
         ..ReconcileResults::default()
     };

@@ -249,3 +249,25 @@ fn brokers_that_know_one_directory_are_a_problem_unless_they_are_being_upgraded(
     assert_eq!(decision.problems, []);
     assert_eq!(decision.operation.map(|it| it.kind), Some("VolumeChange"));
 }
+
+#[test]
+fn a_failed_volume_is_a_problem_until_it_is_marked_for_replacement() {
+    let mut state = settled(3);
+    state.member_mut(1).offline_replicas = 2;
+    let problems = decide(&state).problems;
+    assert_eq!((problems.len(), problems[0].reason), (1, "VolumeOffline"));
+    for part in [
+        "node 1 ",
+        "2 replicas",
+        "pod c-main-1",
+        "chronik.io/replace-volume=true",
+    ] {
+        assert!(
+            problems[0].message.contains(part),
+            "{}",
+            problems[0].message
+        );
+    }
+    state.mark_volume(1);
+    assert_eq!(decide(&state).problems, []);
+}

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::crd::DeletionPolicy;
 use crate::lifecycle::{
-    BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata, ClusterState, Decision,
-    NodeState, PodState, PoolState, Step, StopGrant, VolumeState, decide,
+    BalancingState, BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata,
+    ClusterState, Decision, MAX_ELECTIONS, NodeState, PodState, PoolState, Step, StopGrant,
+    VolumeState, decide,
 };
 use crate::names::{self, DATA_VOLUME};
 
@@ -40,6 +41,7 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         offline: 0,
         leaderless: Vec::new(),
         only_copies: [].into(),
+        rebalance: None,
     };
     ClusterState {
         cluster_id: "c".to_owned(),
@@ -55,6 +57,10 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         deletion_policy: DeletionPolicy::Retain,
         rebalances: false,
         filled: BTreeSet::new(),
+        fills_empty_nodes: false,
+        balancing: BalancingState::default(),
+        elections_left: MAX_ELECTIONS,
+        previous_operation: None,
         formed: true,
         suspended: false,
     }
@@ -81,6 +87,9 @@ pub(super) fn member(votes: bool) -> ClusterMember {
         out_of_sync: 0,
         disk_full: false,
         adding: 0,
+        offline_replicas: 0,
+        leaders: 1,
+        preferred_leaders: 1,
         wants_vote: votes,
         votes,
     }

@@ -2,8 +2,10 @@
 //! and random sequences.
 
 mod additional_volumes;
+mod balancing;
 mod fill;
 mod fixture;
+mod leaders;
 mod only_copies;
 mod progress;
 mod random;

@@ -24,9 +24,10 @@ prop_compose! {
             replicas: if registered { replicas } else { 0 },
             adding: if registered { adding.min(replicas) } else { 0 },
             out_of_sync: if registered { out_of_sync.min(replicas) } else { 0 },
-            disk_full: false,
+            leaders: u32::from(settled),
             wants_vote: votes,
             votes: votes == settled,
+            ..member(votes)
         }
     }
 }

@@ -32,6 +32,9 @@ fn any_event() -> impl Strategy<Value = Event> {
         1 => (0..6_usize).prop_map(Event::MarkVolume),
         1 => (0..9_usize).prop_map(Event::MarkClaim),
         2 => any::<bool>().prop_map(Event::Suspend),
+        2 => prop::bool::weighted(0.8).prop_map(Event::Balance),
+        2 => (1..10_u32).prop_map(Event::Skew),
+        1 => Just(Event::ControllerDies),
     ]
 }
 
@@ -40,6 +43,7 @@ fn any_round() -> impl Strategy<Value = Round> {
         8 => Just(None),
         1 => Just(Some(Crash::BeforeWrites)),
         1 => Just(Some(Crash::BeforeStep)),
+        1 => Just(Some(Crash::BeforeStatus)),
     ];
     let late = prop::array::uniform3(prop::bool::weighted(0.2));
     (late, crash).prop_map(|(late, crash)| Round { late, crash })
@@ -124,8 +128,48 @@ fn a_lost_volume_is_replaced_while_volumes_are_added() {
     assert!(settles(&mut simulation), "{:?}", simulation.differences());
 }
 
+/// Each combination of a round in which the operator dies, and one in which the controller does.
+#[test]
+fn a_rebalance_ends_whenever_the_operator_or_the_controller_dies() {
+    const MOVES: u32 = 4;
+    let rounds = || 0..MOVES + 3;
+    let crashes = [Crash::BeforeWrites, Crash::BeforeStep, Crash::BeforeStatus];
+    for (operator, controller) in rounds().flat_map(|it| rounds().map(move |other| (it, other))) {
+        for crash in crashes {
+            let mut simulation = play(&vec![
+                (Event::Balance(true), vec![]),
+                (Event::Skew(MOVES), vec![]),
+            ]);
+            for round in rounds() {
+                if round == controller {
+                    simulation.happen(Event::ControllerDies);
+                }
+                let crash = (round == operator).then_some(crash);
+                simulation.run(Round { crash, ..CALM });
+            }
+            let case =
+                format!("{crash:?} in round {operator}, the controller dies in round {controller}");
+            assert!(
+                settles(&mut simulation),
+                "{case}: {:?}",
+                simulation.differences()
+            );
+            assert_eq!(simulation.rebalances, 1, "{case}");
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(cases(100, 300))]
+
+    #[test]
+    fn a_roll_ends_with_all_leaders_back(rounds in prop::collection::vec(any_round(), 0..30)) {
+        // The first round writes the status, which tells the next operators that a roll is to be ended.
+        let rounds = [vec![CALM], rounds].concat();
+        let mut simulation = play(&vec![(Event::Template { works: true }, rounds)]);
+        prop_assert!(settles(&mut simulation), "{:?}", simulation.differences());
+        prop_assert_eq!(simulation.lacking_leaders(), [0; 0]);
+    }
 
     #[test]
     fn a_cluster_becomes_what_its_spec_says_once_its_machines_are_back(history in any_history()) {

@@ -1,39 +1,13 @@
-//! Publishes events about clusters, which `kubectl describe` shows.
+//! Publishes events about resources, which `kubectl describe` shows.
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use kube::Resource;
 use kube::runtime::events::{Event, EventType};
 
 use super::context::Context;
-use crate::crd::{ChronikCluster, RECONCILING, STALLED};
-use crate::lifecycle::Decision;
+use crate::build::hash;
 
 /// The longest note that the API server accepts.
 const MAX_NOTE_BYTES: usize = 1024;
-
-/// Publishes an event when an operation begins or a problem appears, which is when the former
-/// status does not have it.
-pub(crate) async fn report(context: &Context, cluster: &ChronikCluster, decision: &Decision) {
-    let (type_, condition, reason, note) = match (decision.problems.first(), &decision.operation) {
-        (Some(problem), _) => (
-            EventType::Warning,
-            STALLED,
-            problem.reason,
-            &problem.message,
-        ),
-        (None, Some(operation)) => (
-            EventType::Normal,
-            RECONCILING,
-            operation.kind,
-            &operation.step,
-        ),
-        (None, None) => return,
-    };
-    let mut before = cluster.status.iter().flat_map(|status| &status.conditions);
-    if !before.any(|it| it.type_ == condition && it.status == "True" && it.reason == reason) {
-        publish(context, &cluster.object_ref(&()), type_, reason, note).await;
-    }
-}
 
 /// Publishes one event. A failure is only logged, because the status has the same information.
 pub(crate) async fn publish(
@@ -45,7 +19,8 @@ pub(crate) async fn publish(
 ) {
     let event = Event {
         type_,
-        action: reason.to_owned(),
+        // Events with the same action and reason form a series, which keeps the first note.
+        action: format!("{reason}-{}", hash(&note.into())),
         reason: reason.to_owned(),
         note: Some(shorten(note, MAX_NOTE_BYTES)),
         secondary: None,

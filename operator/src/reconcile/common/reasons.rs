@@ -18,3 +18,6 @@ pub(crate) const OBJECT_REFUSED: &str = "ObjectRefused";
 
 /// The reason of the problem that a Secret in the spec can't be used.
 pub(crate) const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";
+
+/// The reason of the condition `Balanced` while nodes have no partitions under `rebalance: Manual`.
+pub(crate) const EMPTY_NODES: &str = "EmptyNodes";

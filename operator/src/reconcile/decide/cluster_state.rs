@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
@@ -10,10 +11,13 @@ use super::nodes::{PoolNodes, assign_nodes};
 use super::settings;
 use crate::admin::{self, AdminResponses};
 use crate::build::{broker_container, config};
-use crate::crd::{Pool, Rebalance};
-use crate::lifecycle::{ClusterState, OnlyCopies, PoolState, VolumeObstacle, VolumeState};
+use crate::crd::{BALANCED, Pool, Rebalance};
+use crate::lifecycle::{
+    BalancingState, ClusterState, MAX_ELECTIONS, OnlyCopies, PoolState, VolumeObstacle, VolumeState,
+};
 use crate::names;
-use crate::reconcile::common::memory::ClusterMemory;
+use crate::reconcile::common::memory::{ClusterMemory, balance_check};
+use crate::reconcile::common::reasons::EMPTY_NODES;
 use crate::reconcile::observe::claims::PoolVolume;
 use crate::reconcile::observe::dereference::{ObservedObjects, all_pools};
 use crate::reconcile::observe::volumes::desired_storage;
@@ -78,6 +82,10 @@ pub(crate) fn cluster_state(
         nodes,
         other_claims,
     } = assign_nodes(observed, &pools, identity, responses, &memory.lost_machines);
+    let status = observed.cluster.status.as_ref();
+    let mut conditions = status.iter().flat_map(|status| &status.conditions);
+    let auto_elections = spec.config.get("auto.leader.rebalance.enable");
+    let is_manual = auto_elections.is_some_and(|it| it.trim().eq_ignore_ascii_case("false"));
     ClusterState {
         cluster_id: identity.cluster_id.clone(),
         pools,
@@ -88,14 +96,33 @@ pub(crate) fn cluster_state(
         refused_steps: memory.refused_steps.problems(),
         desired_voters: usize::try_from(spec.metadata_voters).unwrap_or(1),
         deletion_policy: spec.deletion_policy,
-        rebalances: spec.rebalance == Rebalance::OnScale,
+        rebalances: spec.rebalance != Rebalance::Manual,
         filled: memory.filled.clone(),
-        formed: observed
-            .cluster
-            .status
-            .as_ref()
-            .is_some_and(|status| status.metadata.is_some()),
+        fills_empty_nodes: conditions.any(|it| it.type_ == BALANCED && it.reason == EMPTY_NODES),
+        balancing: balancing_state(observed, memory),
+        elections_left: if is_manual {
+            0
+        } else {
+            MAX_ELECTIONS.saturating_sub(memory.elections)
+        },
+        previous_operation: status.and_then(|it| Some(it.operation.as_ref()?.kind.clone())),
+        formed: status.is_some_and(|status| status.metadata.is_some()),
         suspended: spec.suspend,
+    }
+}
+
+fn balancing_state(observed: &ObservedObjects, memory: &ClusterMemory) -> BalancingState {
+    let cluster = &observed.cluster;
+    let is_continuous = cluster.spec.rebalance == Rebalance::Continuous;
+    let reported = cluster.status.as_ref().and_then(|it| it.rebalance.as_ref());
+    BalancingState {
+        options: is_continuous.then(|| cluster.spec.balancing.unwrap_or_default()),
+        is_check_due: balance_check::is_due(
+            memory.balance_check.as_ref(),
+            cluster.metadata.generation,
+            Timestamp::now(),
+        ),
+        reported: reported.map(|it| it.id.unsigned_abs()),
     }
 }
 

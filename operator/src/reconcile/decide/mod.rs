@@ -6,7 +6,9 @@
 //! - [`settings`]: the dynamic settings to change
 //! - [`cluster_state`]: the input of the lifecycle
 //! - [`desired`]: the input of the builders
+//! - [`cause`]: why the operation of a decision is needed
 
+pub(super) mod cause;
 pub(super) mod cluster_state;
 pub(super) mod desired;
 mod nodes;

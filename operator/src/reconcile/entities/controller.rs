@@ -15,7 +15,7 @@ use kube::runtime::{WatchStreamExt, watcher};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::cache::Cache;
+use super::cache::{Cache, Stored};
 use super::phases::{Memory, Reconciliation};
 use super::{ClusterName, Entity};
 use crate::crd::{ChronikTopic, ChronikUser, ClusterObject};
@@ -119,6 +119,7 @@ async fn run<E: Entity>(
                 let mut memory = memories.remove(&cluster).unwrap_or_default();
                 memory.deleted.extend(cache.take_deleted(&cluster));
                 let resources = cache.resources(&cluster);
+                count_not_ready(context, &cluster, &resources);
                 reconciliations.push(async move {
                     let reconciliation = Reconciliation {
                         context,
@@ -134,6 +135,15 @@ async fn run<E: Entity>(
             else => return,
         }
     }
+}
+
+/// Updates the metric. Each change of a resource, its status included, causes a reconciliation.
+fn count_not_ready<E: Entity>(context: &Context, cluster: &ClusterName, all: &[Arc<Stored<E>>]) {
+    let count = (!all.is_empty()).then(|| all.iter().filter(|it| !it.is_applied()).count());
+    let (namespace, kind) = (&cluster.namespace, E::kind(&()));
+    context
+        .metrics
+        .set_not_ready(namespace, &cluster.name, &kind, count);
 }
 
 /// Logs a failure of the watch. The watch starts again by itself, so a kind that is installed later is

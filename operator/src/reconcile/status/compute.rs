@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 
+use super::balance::{balanced_condition, rebalance_status};
 use super::conditions::conditions;
 use super::results::ReconcileResults;
 use crate::admin::{self, AdminResponses};
@@ -12,6 +13,9 @@ use crate::crd::{
 use crate::lifecycle::ClusterState;
 use crate::reconcile::validate::identity::ClusterIdentity;
 use crate::{names, versions};
+
+/// How many partitions without a leader the status lists.
+const MAX_OFFLINE: usize = 20;
 
 pub(crate) struct StatusInputs<'a> {
     pub(crate) cluster: &'a ChronikCluster,
@@ -55,6 +59,7 @@ pub(crate) fn cluster_status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus 
         observed_generation: inputs.cluster.metadata.generation,
         conditions: conditions
             .into_iter()
+            .chain(balanced_condition(inputs.cluster, inputs.results))
             .map(|condition| condition.with_transition_time(&before, inputs.now))
             .collect(),
         ready: Some(format!("{ready}/{desired}")),
@@ -83,10 +88,13 @@ pub(crate) fn cluster_status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus 
             .as_ref()
             .map(|operation| OperationStatus {
                 kind: operation.kind.to_owned(),
+                cause: operation_cause(inputs, operation.kind),
                 step: operation.step.clone(),
                 progress: operation.progress_text(),
                 unavoidable: inputs.unavoidable.clone(),
             }),
+        rebalance: rebalance_status(inputs.cluster, inputs.results),
+        offline_partitions: state.as_ref().map_or_else(Vec::new, offline_partitions),
         upgrade_available: chosen_image
             .filter(|image| versions::is_upgrade(inputs.default_image, image, version.as_deref()))
             .map(|_| inputs.default_image.to_owned()),
@@ -102,6 +110,31 @@ pub(crate) fn cluster_status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus 
             .as_ref()
             .map_or(before.initial_voters, |it| it.initial_voters.clone()),
     }
+}
+
+/// An operation keeps the cause with which it began, until the spec changes.
+fn operation_cause(inputs: &StatusInputs<'_>, kind: &str) -> Option<String> {
+    let status = inputs.cluster.status.as_ref();
+    let operation = status.and_then(|it| it.operation.as_ref());
+    let former = operation
+        .filter(|it| it.kind == kind)
+        .and_then(|it| it.cause.clone());
+    let is_same_spec =
+        status.is_some_and(|it| it.observed_generation == inputs.cluster.metadata.generation);
+    let present = inputs.results.cause.clone();
+    if is_same_spec {
+        former.or(present)
+    } else {
+        present.or(former)
+    }
+}
+
+fn offline_partitions(state: &ClusterState) -> Vec<String> {
+    let leaderless = state.metadata.iter().flat_map(|it| &it.leaderless);
+    leaderless
+        .take(MAX_OFFLINE)
+        .map(|it| it.name.clone())
+        .collect()
 }
 
 fn pod_count(state: &ClusterState, pool: &str) -> i32 {

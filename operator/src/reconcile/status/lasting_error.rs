@@ -4,12 +4,12 @@ use jiff::Timestamp;
 
 use super::conditions::failed_conditions;
 use super::publish::write_status;
+use super::transitions;
 use crate::crd::{ChronikCluster, ChronikClusterStatus};
-use crate::lifecycle::{Decision, Problem};
+use crate::lifecycle::Problem;
 use crate::reconcile::apply::objects::refusal;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::ReconcileError;
-use crate::reconcile::common::events;
 
 /// This many failures take half a minute. Fewer are not reported, because an overloaded API server or a
 /// concurrent change often causes one.
@@ -43,9 +43,5 @@ pub(crate) async fn report(
     if let Err(why) = write_status(context, cluster, &status).await {
         tracing::debug!(%why, "failed to report a failure");
     }
-    let decision = Decision {
-        problems: vec![problem],
-        ..Decision::default()
-    };
-    events::report(context, cluster, &decision).await;
+    transitions::report(context, cluster, &status, false).await;
 }

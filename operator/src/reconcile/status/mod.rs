@@ -5,10 +5,13 @@
 //! - [`pod_problems`]: why Kubernetes can't create or schedule pods
 //! - [`results`]: what a reconciliation found out and decided
 //! - [`conditions`]: the conditions
+//! - [`balance`]: the part about the load of the nodes
 //! - [`compute`]: the whole status, without I/O
+//! - [`transitions`]: the events for its changes
 //! - [`publish`]: writes it and the events at the end of a reconciliation
 //! - [`lasting_error`]: writes the conditions if reconciliations keep failing
 
+mod balance;
 pub(super) mod compute;
 pub(super) mod conditions;
 pub(super) mod lasting_error;
@@ -16,3 +19,4 @@ pub(super) mod listeners;
 mod pod_problems;
 pub(super) mod publish;
 pub(super) mod results;
+pub(super) mod transitions;

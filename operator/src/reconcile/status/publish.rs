@@ -10,15 +10,14 @@ use kube::{Resource, ResourceExt};
 use serde_json::json;
 
 use super::compute::{StatusInputs, cluster_status};
-use super::pod_problems;
 use super::results::ReconcileResults;
-use crate::crd::{ChronikCluster, ChronikClusterStatus, ClusterObject};
+use super::{pod_problems, transitions};
+use crate::crd::{ChronikCluster, ChronikClusterStatus, ClusterObject, RebalanceStatus};
 use crate::lifecycle::Step;
 use crate::names;
 use crate::reconcile::apply::claim_metadata;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{Attempt, ReconcileError};
-use crate::reconcile::common::events;
 use crate::reconcile::common::memory::{ClusterMemory, deadline};
 use crate::reconcile::observe::dereference::ObservedObjects;
 
@@ -27,6 +26,8 @@ use crate::reconcile::observe::dereference::ObservedObjects;
 const SETTLED_INTERVAL: Duration = Duration::from_secs(20);
 /// How often a cluster is reconciled while an operation is under way.
 const OPERATION_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a cluster is reconciled during a rebalance. It may take hours, and the operator only watches.
+const REBALANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How many unavoidably unavailable partitions the status lists.
 const MAX_UNAVOIDABLE: usize = 20;
@@ -55,6 +56,7 @@ pub(crate) async fn publish_results(
     let unlabelled = claim_metadata::label(context, &observed.claims).await;
     results.decision.problems.extend(unlabelled);
 
+    results.balance_check.clone_from(&memory.balance_check);
     let unavoidable = unavoidable_partitions(&results, memory).await;
     let status = cluster_status(&StatusInputs {
         cluster: &observed.cluster,
@@ -65,9 +67,9 @@ pub(crate) async fn publish_results(
     });
     if observed.cluster.status.as_ref() != Some(&status) {
         write_status(context, &observed.cluster, &status).await?;
+        transitions::report(context, &observed.cluster, &status, results.has_decided).await;
     }
     let decision = &results.decision;
-    events::report(context, &observed.cluster, decision).await;
     let is_ready = status
         .conditions
         .first()
@@ -75,10 +77,13 @@ pub(crate) async fn publish_results(
     let is_suspended = results.state.as_ref().is_some_and(|it| it.suspended);
     let is_settled = (is_ready || is_suspended) && decision.operation.is_none();
     let awaits_person = decision.step.is_none() && !decision.problems.is_empty();
-    Ok(Action::requeue(if is_settled || awaits_person {
-        SETTLED_INTERVAL
-    } else {
+    let rebalance = status.rebalance.as_ref();
+    Ok(Action::requeue(if !is_settled && !awaits_person {
         OPERATION_INTERVAL
+    } else if rebalance.is_some_and(RebalanceStatus::is_running) {
+        REBALANCE_INTERVAL
+    } else {
+        SETTLED_INTERVAL
     }))
 }
 

@@ -3,6 +3,7 @@
 use super::listeners::ListenerReport;
 use crate::admin::AdminResponses;
 use crate::lifecycle::{ClusterState, Decision, Problem};
+use crate::reconcile::common::memory::balance_check::BalanceCheck;
 use crate::reconcile::validate::identity::ClusterIdentity;
 
 #[derive(Debug, Default)]
@@ -13,6 +14,12 @@ pub(crate) struct ReconcileResults {
     pub(crate) state: Option<ClusterState>,
     pub(crate) responses: AdminResponses,
     pub(crate) decision: Decision,
+    /// False if a problem kept the operator from looking for work. The decision then has only problems.
+    pub(crate) has_decided: bool,
+    /// Why the operation of the decision is needed now.
+    pub(crate) cause: Option<String>,
+    /// What the brokers last said about their load.
+    pub(crate) balance_check: Option<BalanceCheck>,
     /// `None` without an identity.
     pub(crate) listeners: Option<ListenerReport>,
     /// A transient problem in its grace period. It is not in the decision.

@@ -9,8 +9,10 @@ use kube::api::{Api, DeleteParams, PostParams, Preconditions};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
+use super::balance::start_rebalance;
 use super::create_pod::create_pod;
 use crate::admin::{proto, root_cause, write};
+use crate::crd::Balancing;
 use crate::lifecycle::{ClaimRef, PodRef, Problem, Step, volumes_cannot_grow};
 use crate::names;
 use crate::reconcile::common::context::Context;
@@ -18,6 +20,7 @@ use crate::reconcile::common::error::{
     Attempt, ReconcileError, explanation, is_conflict, is_refusal,
 };
 use crate::reconcile::common::memory::ClusterMemory;
+use crate::reconcile::common::memory::balance_check::BalanceCheck;
 use crate::reconcile::common::memory::refused_steps::StepOutcome;
 use crate::reconcile::common::patch;
 use crate::reconcile::observe::dereference::ObservedObjects;
@@ -30,13 +33,21 @@ pub(crate) async fn execute(
     memory: &mut ClusterMemory,
     step: &Step,
 ) -> Result<StepOutcome, ReconcileError> {
-    tracing::info!(
-        cluster = observed.name,
-        namespace = observed.namespace,
-        ?step,
-        "taking a step"
-    );
+    // This one is taken every minute, and mostly changes nothing.
+    if !matches!(step, Step::StartRebalance(_)) {
+        tracing::info!(
+            cluster = observed.name,
+            namespace = observed.namespace,
+            ?step,
+            "taking a step"
+        );
+    }
     context.metrics.record_step(metric_name(step));
+    match step {
+        Step::ElectLeaders => memory.elections += 1,
+        Step::Evict(_) | Step::DeletePod(_) => memory.elections = 0,
+        _ => {}
+    }
     match step {
         Step::GrowClaims {
             pool,
@@ -72,6 +83,9 @@ pub(crate) async fn execute(
             }
             Ok(outcome)
         }
+        Step::StartRebalance(options) => {
+            Ok(check_balance(context, observed, memory, *options).await)
+        }
         _ => Ok(ask_cluster(context, memory, step).await),
     }
 }
@@ -95,6 +109,9 @@ fn metric_name(step: &Step) -> &'static str {
         Step::Drain(_) => "drain",
         Step::CancelDrain(_) => "cancel_drain",
         Step::Fill(_) => "fill",
+        Step::ElectLeaders => "elect_leaders",
+        Step::StartRebalance(_) => "start_rebalance",
+        Step::CancelRebalance => "cancel_rebalance",
         Step::Promote(_) => "promote",
         Step::Demote(_) => "demote",
         Step::Remove(_) => "remove",
@@ -277,22 +294,69 @@ async fn delete_claim(
     }
 }
 
-/// Takes a step that the brokers execute.
-async fn ask_cluster(context: &Context, memory: &mut ClusterMemory, step: &Step) -> StepOutcome {
+/// Sends a request that may change the cluster, with the epoch of the operator's lease.
+async fn with_lease<T, F: Future<Output = Result<T, Status>>>(
+    context: &Context,
+    memory: &mut ClusterMemory,
+    request: impl FnOnce(AdminClient, u64) -> F,
+) -> Result<T, Status> {
     let Some(connections) = memory.connections.as_mut() else {
-        return StepOutcome::Retry("no broker is running".to_owned());
+        return Err(Status::unavailable("no broker is running"));
     };
     let outcome = match connections.write_client(&context.settings.holder).await {
-        Ok((client, epoch)) => send(client, Some(epoch), step).await,
+        Ok((client, epoch)) => request(client, epoch).await,
         Err(status) => Err(status),
     };
     if connections.forget_lost_lease(&outcome) {
         context.lease_lost.notify_one();
     }
-    match outcome {
+    outcome
+}
+
+/// Takes a step that the brokers execute.
+async fn ask_cluster(context: &Context, memory: &mut ClusterMemory, step: &Step) -> StepOutcome {
+    match with_lease(context, memory, |client, epoch| {
+        send(client, Some(epoch), step)
+    })
+    .await
+    {
         Ok(()) => StepOutcome::Done,
         Err(status) => failure_outcome(step, &status),
     }
+}
+
+/// Asks the brokers to balance their load. The status has their answer, or the failure, until the next check.
+async fn check_balance(
+    context: &Context,
+    observed: &ObservedObjects,
+    memory: &mut ClusterMemory,
+    options: Balancing,
+) -> StepOutcome {
+    let request = |client, epoch| start_rebalance(client, epoch, options);
+    let answer = with_lease(context, memory, request).await;
+    let (cluster, namespace) = (&observed.name, &observed.namespace);
+    match &answer {
+        Ok(response) if response.started => {
+            let plan = response.plan.as_ref().map(|it| &it.summary);
+            tracing::info!(cluster, namespace, plan, "began a rebalance");
+        }
+        Ok(_) => {}
+        Err(status) => {
+            let why = root_cause(status);
+            tracing::warn!(
+                cluster,
+                namespace,
+                why,
+                "the brokers did not check their load"
+            );
+        }
+    }
+    memory.balance_check = Some(BalanceCheck {
+        at: Timestamp::now(),
+        generation: observed.cluster.metadata.generation,
+        answer: answer.map_err(|status| root_cause(&status)),
+    });
+    StepOutcome::Done
 }
 
 async fn send(
@@ -351,6 +415,20 @@ async fn send(
         .await
         .map(drop),
         Step::Fill(ref nodes) => fill_nodes(client, operator_epoch, nodes.clone()).await,
+        Step::ElectLeaders => {
+            let request = proto::ElectLeadersRequest {
+                operator_epoch,
+                kind: proto::ElectionKind::Preferred.into(),
+                partitions: Vec::new(),
+            };
+            // The next reconciliation sees which partitions could not get their preferred leader.
+            write(client.elect_leaders(request)).await.map(drop)
+        }
+        Step::CancelRebalance => {
+            let request = proto::CancelRebalanceRequest { operator_epoch };
+            write(client.cancel_rebalance(request)).await.map(drop)
+        }
+        Step::StartRebalance(_) => unreachable!("this step has an answer to keep"),
         Step::Promote(node) => {
             let request = proto::PromoteVoterRequest {
                 operator_epoch,

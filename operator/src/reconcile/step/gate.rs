@@ -66,17 +66,15 @@ async fn try_step(
     outcome
 }
 
-/// The step of a decision, unless a problem forbids it. The operation then names that problem.
+/// The step of a decision, unless a problem forbids it. The operation then names that problem instead
+/// of the step.
 fn allowed_step(decision: &mut Decision, problems: &[Problem]) -> Option<Step> {
     let step = decision.step.as_ref()?;
     let Some(problem) = problems.iter().find(|it| !is_allowed(step, it)) else {
         return Some(step.clone());
     };
     if let Some(operation) = &mut decision.operation {
-        operation.step = format!(
-            "{}: waiting until the problem {} is solved",
-            operation.step, problem.reason
-        );
+        operation.step = format!("Waiting until the problem {} is solved", problem.reason);
     }
     None
 }
@@ -90,7 +88,7 @@ fn is_allowed(step: &Step, problem: &Problem) -> bool {
             matches!(step, Step::GrowClaims { .. } | Step::CreatePod { .. })
         }
         // The certificate may lack the names of the new nodes, so clients could not reach leaders there.
-        CERTIFICATE_UNUSABLE => !matches!(step, Step::Fill(_)),
+        CERTIFICATE_UNUSABLE => !matches!(step, Step::Fill(_) | Step::StartRebalance(_)),
         _ => true,
     }
 }
@@ -120,7 +118,7 @@ mod tests {
             let is_taken = allowed_step(&mut decision, &[problem]).is_some();
             (is_taken, decision.operation.expect("it stays").step)
         };
-        let waiting = "Planning: waiting until the problem CertificateUnusable is solved";
+        let waiting = "Waiting until the problem CertificateUnusable is solved";
         assert_eq!(
             decide(Step::Fill(vec![3]), CERTIFICATE_UNUSABLE),
             (false, waiting.to_owned())
@@ -129,5 +127,34 @@ mod tests {
         assert_eq!(decide(Step::Promote(3), CERTIFICATE_UNUSABLE), taken);
         assert_eq!(decide(Step::Fill(vec![3]), "ClientsCaAmbiguous"), taken);
         assert!(!decide(Step::Promote(3), FOREIGN_OBJECT).0);
+        assert!(
+            !decide(
+                Step::StartRebalance(Default::default()),
+                CERTIFICATE_UNUSABLE
+            )
+            .0
+        );
+    }
+
+    /// For example, the API server refuses a Service because its node port is taken.
+    #[test]
+    fn an_operation_does_not_claim_a_step_that_a_problem_forbids() {
+        let mut decision = Decision {
+            step: Some(Step::PrepareStop(2)),
+            operation: Some(Operation {
+                step: "Preparing node 2 to stop".to_owned(),
+                ..Operation::default()
+            }),
+            ..Decision::default()
+        };
+        let problem = Problem {
+            reason: OBJECT_REFUSED,
+            message: String::new(),
+        };
+        assert_eq!(allowed_step(&mut decision, &[problem]), None);
+        assert_eq!(
+            decision.operation.expect("it stays").step,
+            "Waiting until the problem ObjectRefused is solved"
+        );
     }
 }

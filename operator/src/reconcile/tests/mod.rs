@@ -1,8 +1,10 @@
-//! Runs the operator against an API server in memory, without brokers. [`status`] needs no server.
+//! Runs the operator against an API server in memory. [`entities`] and [`serving`] have fake brokers, and
+//! [`status`] needs no server.
 
 mod api_server;
 mod claims;
 mod entities;
+mod grpc;
 mod identity;
 mod listeners;
 mod merge;
@@ -19,6 +21,7 @@ mod restored;
 mod retained;
 mod scale;
 mod secrets;
+mod serving;
 mod settings;
 mod settled;
 mod status;

@@ -35,6 +35,10 @@ impl Drop for Reconciler {
 
 impl Reconciler {
     pub(super) fn new(server: &ApiServer) -> Self {
+        Self::with_admin_port(server, 9391)
+    }
+
+    pub(super) fn with_admin_port(server: &ApiServer, admin_port: u16) -> Self {
         let client = server.client();
         let (stores, triggers) = Stores::watch(&client, &Scope::All);
         let watches = tokio::spawn(async move {
@@ -44,7 +48,7 @@ impl Reconciler {
         let settings = Settings {
             default_image: "chronik:1".to_owned(),
             holder: "operator".to_owned(),
-            admin_port: 9391,
+            admin_port,
             assigned_ids: false,
         };
         let reporter = Reporter {

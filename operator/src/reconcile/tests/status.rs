@@ -5,7 +5,9 @@ use serde_json::json;
 
 use crate::crd::{ChronikCluster, DeletionPolicy, RECONCILING};
 use crate::decode::decode;
-use crate::lifecycle::{ClusterMetadata, ClusterState, Decision, Operation, Problem};
+use crate::lifecycle::{
+    BalancingState, ClusterMetadata, ClusterState, Decision, MAX_ELECTIONS, Operation, Problem,
+};
 use crate::reconcile::status::compute::{StatusInputs, cluster_status};
 use crate::reconcile::status::results::ReconcileResults;
 use crate::reconcile::validate::identity::ClusterIdentity;
@@ -23,6 +25,7 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         offline: 0,
         leaderless: Vec::new(),
         only_copies: [].into(),
+        rebalance: None,
     };
     let state = ClusterState {
         cluster_id: String::new(),
@@ -36,6 +39,10 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         deletion_policy: DeletionPolicy::Retain,
         rebalances: false,
         filled: [].into(),
+        fills_empty_nodes: false,
+        balancing: BalancingState::default(),
+        elections_left: MAX_ELECTIONS,
+        previous_operation: None,
         formed: true,
         suspended: false,
     };

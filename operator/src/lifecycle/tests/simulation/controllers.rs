@@ -101,7 +101,7 @@ impl Simulation {
     }
 
     pub(super) fn runs(&self, id: i32) -> bool {
-        let pod = self.live.pods.get(&id);
+        let pod = self.live.pods.get(&id).filter(|_| self.crashed != Some(id));
         pod.is_some_and(|pod| !pod.dead && !self.broken_templates.contains(&pod.template))
     }
 
@@ -135,6 +135,9 @@ impl Simulation {
             .any(|(id, member)| running.contains(id) && !member.draining);
         for (id, state) in &mut self.members {
             state.fenced = !running.contains(id);
+            if state.fenced {
+                state.leaders = 0;
+            }
             if !state.wants_vote || running.contains(id) {
                 state.votes = state.wants_vote;
             }
@@ -148,11 +151,21 @@ impl Simulation {
             let has_returned = self.runs(id) && self.live.pods[&id].uid != pod;
             (!has_returned && age < GRANT_TIMEOUT).then_some((id, pod, age + 1))
         });
+        self.run_rebalance();
         let members = &self.members;
         let is_back = |id: &i32| {
             let member = members.get(id);
             member.is_none_or(|member| !member.fenced || member.replicas == 0)
         };
         self.stopped.retain(|id| !is_back(id));
+    }
+
+    /// Whichever node is the controller makes the next move, unless a node is down or about to stop.
+    fn run_rebalance(&mut self) {
+        let is_held = self.grant.is_some() || self.members.values().any(|it| it.fenced);
+        if self.rebalance.is_some() && !is_held {
+            self.moves_needed -= 1;
+            self.rebalance = self.rebalance.filter(|_| self.moves_needed > 0);
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! A simulated Kubernetes cluster with brokers, and an operator that sees the Kubernetes objects late and may
 //! crash. Each step of the operator is checked: it never takes down two nodes, never enlarges a pool beyond
-//! its spec, and never deletes data.
+//! its spec, never deletes data, stops no node while another lacks its leaders, and moves nothing for load
+//! during other work.
 
 mod controllers;
 mod operator;
@@ -8,7 +9,7 @@ mod operator;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::fixture;
-use crate::lifecycle::{ClusterMember, Decision};
+use crate::lifecycle::{ClusterMember, Decision, MAX_ELECTIONS};
 use crate::names;
 
 /// The distance between the first node ids of two pools.
@@ -77,6 +78,7 @@ pub(super) struct Round {
 pub(super) enum Crash {
     BeforeWrites,
     BeforeStep,
+    BeforeStatus,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -101,6 +103,12 @@ pub(super) enum Event {
     MarkClaim(usize),
     /// `spec.suspend`.
     Suspend(bool),
+    /// Whether `spec.rebalance` is `Continuous`.
+    Balance(bool),
+    /// The load becomes uneven, so that this many more moves are needed.
+    Skew(u32),
+    /// The process of the Raft leader, which is the controller, dies and starts again.
+    ControllerDies,
 }
 
 #[derive(Debug, Clone)]
@@ -121,6 +129,19 @@ pub(super) struct Simulation {
     next_uid: u32,
     /// Nodes that the operator has stopped, until they serve again or hold nothing.
     stopped: BTreeSet<i32>,
+    is_continuous: bool,
+    /// How many moves would balance the load.
+    moves_needed: u32,
+    /// The id of the rebalance in progress.
+    rebalance: Option<u64>,
+    /// How many rebalances have begun.
+    pub(super) rebalances: u64,
+    /// The node whose process is dead for one round.
+    crashed: Option<i32>,
+    /// What the status of the resource says: the kind of the operation, and the id of the last rebalance.
+    reported: (Option<&'static str>, Option<u64>),
+    /// This is in the memory of the operator.
+    elections_left: u32,
 }
 
 fn pool_of(id: i32) -> i32 {
@@ -162,6 +183,13 @@ impl Simulation {
             grant: None,
             next_uid: 0,
             stopped: BTreeSet::new(),
+            is_continuous: false,
+            moves_needed: 0,
+            rebalance: None,
+            rebalances: 0,
+            crashed: None,
+            reported: (None, None),
+            elections_left: MAX_ELECTIONS,
         };
         let set = StatefulSet {
             replicas: 3,
@@ -225,6 +253,9 @@ impl Simulation {
                 }
             }
             Event::Suspend(suspended) => self.suspended = suspended,
+            Event::Balance(is_continuous) => self.is_continuous = is_continuous,
+            Event::Skew(moves) => self.moves_needed += moves,
+            Event::ControllerDies => self.crashed = self.leader,
         }
     }
 
@@ -232,7 +263,16 @@ impl Simulation {
     pub(super) fn run(&mut self, round: Round) -> Decision {
         self.run_stateful_sets();
         self.run_brokers();
-        self.reconcile(round)
+        let decision = self.reconcile(round);
+        self.crashed = None;
+        decision
+    }
+
+    /// The nodes that lead fewer partitions than prefer them.
+    pub(super) fn lacking_leaders(&self) -> Vec<i32> {
+        let members = self.members.iter();
+        let lacking = members.filter(|(_, it)| it.leaders < it.preferred_leaders);
+        lacking.map(|(id, _)| *id).collect()
     }
 
     /// What must not change while the cluster is suspended: the cluster's metadata, and the volumes.
@@ -275,6 +315,9 @@ impl Simulation {
         let mut claims = self.live.claims.iter();
         if claims.any(|((id, _), claim)| desired.contains(id) && claim.size != self.volume_size) {
             differences.push("volumes have another size".to_owned());
+        }
+        if self.rebalance.is_some() || (self.is_continuous && self.moves_needed > 0) {
+            differences.push(format!("{} moves are left", self.moves_needed));
         }
         let voters = self.members.values().filter(|it| it.votes).count();
         if voters != if desired.len() < 3 { 1 } else { 3 } {

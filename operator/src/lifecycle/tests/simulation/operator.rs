@@ -6,10 +6,12 @@ use super::{
     Crash, Objects, POOL_DISTANCE, Pod, Round, Simulation, StatefulSet, first_node_id, pool_name,
     pool_of, volume_name,
 };
+use crate::crd::Balancing;
 use crate::lifecycle::tests::fixture::{self, settled};
 use crate::lifecycle::{
-    ClaimState, ClusterMember, ClusterMetadata, ClusterState, Decision, NodeState, PodRef,
-    PodState, PoolState, Step, StopGrant, VolumeState, decide,
+    BalancingState, ClaimState, ClusterMember, ClusterMetadata, ClusterState, Decision,
+    MAX_ELECTIONS, NodeState, PodRef, PodState, PoolState, RunningRebalance, Step, StopGrant,
+    VolumeState, decide,
 };
 
 impl Simulation {
@@ -32,6 +34,9 @@ impl Simulation {
         }
         let state = self.state();
         let decision = decide(&state);
+        if crash.is_some() || decision.operation.is_none() {
+            self.elections_left = MAX_ELECTIONS;
+        }
         if matches!(crash, Some(Crash::BeforeWrites)) {
             return decision;
         }
@@ -40,8 +45,15 @@ impl Simulation {
             "{decision:?} for a suspended cluster"
         );
         let is_applied = self.apply(&state, &decision);
-        if let (None, true, Some(step)) = (crash, is_applied, &decision.step) {
+        if let (None | Some(Crash::BeforeStatus), true, Some(step)) =
+            (crash, is_applied, &decision.step)
+        {
             self.take(step);
+        }
+        if crash.is_none() && is_applied {
+            let rebalance = self.rebalance.filter(|_| self.is_continuous);
+            let kind = decision.operation.as_ref().map(|it| it.kind);
+            self.reported = (kind, rebalance.or(self.reported.1));
         }
         decision
     }
@@ -83,6 +95,10 @@ impl Simulation {
             offline: 0,
             leaderless: Vec::new(),
             only_copies: [].into(),
+            rebalance: self.rebalance.map(|id| RunningRebalance {
+                id,
+                ..RunningRebalance::default()
+            }),
         });
         let replicas: i32 = self.spec.values().sum();
         let template = settled(1).pools.remove(0);
@@ -114,6 +130,13 @@ impl Simulation {
             nodes: nodes.collect(),
             metadata,
             suspended: self.suspended,
+            balancing: BalancingState {
+                options: self.is_continuous.then(Balancing::default),
+                is_check_due: true,
+                reported: self.reported.1,
+            },
+            elections_left: self.elections_left,
+            previous_operation: self.reported.0.map(str::to_owned),
             desired_voters: if replicas < 3 { 1 } else { 3 },
             ..settled(0)
         }
@@ -205,6 +228,12 @@ impl Simulation {
 
     /// Takes a step, unless the object has changed since the operator has seen it.
     fn take(&mut self, step: &Step) {
+        assert!(
+            !(self.is_continuous
+                && self.rebalance.is_some()
+                && matches!(step, Step::PrepareStop(_) | Step::Drain(_))),
+            "{step:?} during a rebalance"
+        );
         match step {
             Step::GrowClaims { claims, .. } => {
                 for claim in claims {
@@ -252,11 +281,21 @@ impl Simulation {
                 }
             }
             Step::PrepareStop(id) => {
+                self.assert_replaced_nodes_lead();
                 let is_free = self.grant.is_none_or(|(node, _, _)| node == *id);
                 if let Some(pod) = self.live.pods.get(id).filter(|_| is_free) {
                     self.grant = Some((*id, pod.uid, 0));
+                    self.change(*id, |it| it.leaders = 0);
                 }
             }
+            Step::ElectLeaders => {
+                self.elections_left -= 1;
+                for member in self.members.values_mut().filter(|it| !it.fenced) {
+                    member.leaders = member.preferred_leaders;
+                }
+            }
+            Step::StartRebalance(_) => self.start_rebalance(),
+            Step::CancelRebalance => self.rebalance = None,
             Step::CancelStop(id) => self.grant = self.grant.filter(|(node, _, _)| node != id),
             Step::TransferRaftLeadership => {
                 let mut voters = self.members.iter().filter(|(_, it)| it.votes);
@@ -278,6 +317,34 @@ impl Simulation {
             | Step::SetClusterVersion(_) => {
                 panic!("{step:?} is not needed")
             }
+        }
+    }
+
+    /// Checks the nodes of the spec that the operator knows to have the newest pod.
+    fn assert_replaced_nodes_lead(&self) {
+        let state = self.state();
+        for id in self.lacking_leaders() {
+            let stays = state.is_desired(id) && !self.members[&id].draining;
+            assert!(
+                !stays || state.is_outdated(&state.nodes[&id]) || self.elections_left == 0,
+                "another node stops before node {id} has its leaders back"
+            );
+        }
+    }
+
+    fn start_rebalance(&mut self) {
+        let is_calm = |it: &ClusterMember| !it.fenced && !it.draining;
+        let is_current = |it: &Pod| it.template == self.template;
+        assert!(
+            self.is_continuous
+                && self.grant.is_none()
+                && self.members.values().all(is_calm)
+                && self.live.pods.values().all(is_current),
+            "a rebalance is asked for while the cluster is unhealthy or changing: {self:?}"
+        );
+        if self.rebalance.is_none() && self.moves_needed > 0 {
+            self.rebalances += 1;
+            self.rebalance = Some(self.rebalances);
         }
     }
 
@@ -313,6 +380,7 @@ impl Simulation {
                 self.stopped
             );
             self.stopped.insert(id);
+            self.elections_left = MAX_ELECTIONS;
         }
         self.delete_pod(id);
     }

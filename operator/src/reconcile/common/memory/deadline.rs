@@ -230,7 +230,7 @@ mod tests {
                 kind: operation.kind.to_owned(),
                 step: "Evicting c-main-2".to_owned(),
                 progress: Some("1/3".to_owned()),
-                unavoidable: vec![],
+                ..OperationStatus::default()
             }),
             ..ChronikClusterStatus::default()
         });

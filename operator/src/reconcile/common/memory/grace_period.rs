@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::deadline::is_reported;
 use crate::crd::ChronikCluster;
-use crate::lifecycle::Problem;
+use crate::lifecycle::{Problem, VOLUME_OFFLINE};
 use crate::reconcile::common::reasons::{FAILED_CREATE, FAILED_SCHEDULING, FORMER_OBJECT};
 
 /// A problem that is absent for this long is over. A broker in a crash loop runs for a
@@ -19,6 +19,8 @@ fn grace_period(reason: &str) -> Option<SignedDuration> {
     match reason {
         // Kubernetes retries after a few seconds.
         "PodCannotStart" | FAILED_CREATE | FORMER_OBJECT => Some(SignedDuration::from_mins(1)),
+        // A disk that has stalled may answer again.
+        VOLUME_OFFLINE => Some(SignedDuration::from_mins(1)),
         // An autoscaler may add a machine.
         FAILED_SCHEDULING => Some(SignedDuration::from_mins(10)),
         _ => None,

@@ -1,9 +1,11 @@
 //! What the operator remembers of a cluster between reconciliations.
 //!
+//! - [`balance_check`]: when the brokers last checked their load
 //! - [`deadline`]: when an operation has last made progress
 //! - [`grace_period`]: since when transient problems exist
 //! - [`refused_steps`]: the steps that are not retried for a while
 
+pub(crate) mod balance_check;
 pub(crate) mod deadline;
 pub(crate) mod grace_period;
 pub(crate) mod refused_steps;
@@ -13,6 +15,7 @@ use std::collections::{BTreeSet, HashMap};
 use jiff::Timestamp;
 
 use crate::admin::BrokerConnections;
+use balance_check::BalanceCheck;
 use deadline::Progress;
 use grace_period::SeenProblems;
 use refused_steps::RefusedSteps;
@@ -31,6 +34,9 @@ pub(crate) struct ClusterMemory {
     /// Nodes whose partition moves were planned, until the annotations of their StatefulSets say
     /// so.
     pub(crate) filled: BTreeSet<i32>,
+    /// How often the operator has asked for preferred leaders since it last stopped a node.
+    pub(crate) elections: u32,
+    pub(crate) balance_check: Option<BalanceCheck>,
     /// The last progress of the operation that is under way.
     pub(crate) progress: Option<Progress>,
     /// Transient problems.

@@ -1,22 +1,17 @@
 //! An admin service in memory, with the calls for users and topics.
 
 use std::collections::BTreeMap;
-use std::future::{Ready, ready};
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::routing::post;
 use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use tokio::task::JoinHandle;
-use tonic::server::{Grpc, UnaryService};
+use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::server::{ServerTlsConfig, TcpIncoming};
 use tonic::transport::{Identity, Server};
-use tonic::{Response, Status};
-use tonic_prost::ProstCodec;
 
 use crate::admin::proto::{
     Acl, AcquireOperatorLeaseRequest, AcquireOperatorLeaseResponse, AlterAclsRequest,
@@ -28,6 +23,7 @@ use crate::admin::{BrokerConnections, Credentials, NodeAddress};
 use crate::certificates::{
     CA, CERTIFICATE, CaPurpose, ClusterCa, KEY, node_certificates, operator_certificate,
 };
+use crate::reconcile::tests::grpc::admin_route;
 
 pub(super) const CLUSTER_ID: &str = "c1";
 
@@ -116,30 +112,17 @@ impl FakeBrokers {
 
 type Handler<I, O> = fn(&mut Metadata, I) -> Result<O, Status>;
 
-struct Method<I, O>(Arc<Mutex<Metadata>>, Handler<I, O>);
-
-impl<I, O> UnaryService<I> for Method<I, O> {
-    type Response = O;
-    type Future = Ready<Result<Response<O>, Status>>;
-
-    fn call(&mut self, request: tonic::Request<I>) -> Self::Future {
-        let mut metadata = self.0.lock();
-        metadata.requests += 1;
-        ready(self.1(&mut metadata, request.into_inner()).map(Response::new))
-    }
-}
-
 fn route<I, O>(name: &str, metadata: &Arc<Mutex<Metadata>>, handler: Handler<I, O>) -> Router
 where
     I: Message + Default + 'static,
     O: Message + 'static,
 {
     let metadata = Arc::clone(metadata);
-    let answer = move |request: Request| async move {
-        let mut grpc = Grpc::new(ProstCodec::<O, I>::default());
-        grpc.unary(Method(metadata, handler), request).await
-    };
-    Router::new().route(&format!("/chronik.admin.v1.Admin/{name}"), post(answer))
+    admin_route(name, move |request| {
+        let mut metadata = metadata.lock();
+        metadata.requests += 1;
+        handler(&mut metadata, request)
+    })
 }
 
 impl Metadata {

@@ -322,3 +322,24 @@ async fn an_operator_with_a_former_epoch_changes_nothing_and_checks_its_lease() 
     let context = fixture.reconciler.context();
     assert!(futures::FutureExt::now_or_never(context.lease_lost.notified()).is_some());
 }
+
+#[tokio::test]
+async fn resources_that_are_not_ready_are_counted_until_they_are_deleted() {
+    let server = super::ApiServer::new();
+    let operator = super::Operator::start(&server);
+    let topic = json!({ "metadata": { "name": "orders" }, "spec": { "cluster": "missing" } });
+    let line = r#"chronik_operator_resources_not_ready{namespace="default",chronik_cluster="missing",kind="ChronikTopic"} 1"#;
+    let await_metric = async |is_present: bool| {
+        let changed = async {
+            while operator.has_metric(line) != is_present {
+                tokio::task::yield_now().await;
+            }
+        };
+        let changed = tokio::time::timeout(Duration::from_mins(1), changed).await;
+        changed.expect("the metric follows the resource");
+    };
+    server.put("chroniktopics", topic);
+    await_metric(true).await;
+    server.delete("chroniktopics", "orders");
+    await_metric(false).await;
+}

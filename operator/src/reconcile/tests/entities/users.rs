@@ -337,14 +337,14 @@ async fn a_password_that_was_copied_before_the_label_was_needed_keeps_working() 
     let mut fixture = Fixture::start().await;
     put_password(&fixture, "vault", "first");
     fixture.apply("app", password_from("vault")).await;
-    for (given, ready) in [("first", "True"), ("second", "False")] {
+    for (given, ready, warnings) in [("first", "True", 1), ("second", "False", 2)] {
         put_unlabelled_password(&fixture, "vault", given);
         fixture.check().await;
         assert_eq!(
             fixture.ready("app"),
             format!("{ready} PasswordSourceUnlabelled")
         );
-        assert_eq!(fixture.warnings("app").len(), 1);
+        assert_eq!(fixture.warnings("app").len(), warnings);
         assert_eq!(password(&fixture), "first");
     }
     put_password(&fixture, "vault", "second");

@@ -1,5 +1,12 @@
-//! The operator's own metrics.
+//! The operator's metrics: of its own work, and of the [`resources`] that it manages.
 
+mod resources;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use kube::api::DynamicObject;
 use kube::runtime::reflector::Store;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -10,6 +17,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use crate::crd::ClusterObject;
+use resources::ResourceGroup;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct NameLabel {
@@ -25,6 +33,9 @@ pub struct Metrics {
     leader: Gauge,
     /// The caches of `ChronikCluster` resources, one for each watched scope.
     clusters: Mutex<Vec<Store<ClusterObject>>>,
+    /// The caches of the operator's Secrets.
+    secrets: Mutex<Vec<Store<DynamicObject>>>,
+    not_ready: Mutex<BTreeMap<ResourceGroup, usize>>,
 }
 
 impl Metrics {
@@ -51,9 +62,23 @@ impl Metrics {
         self.leader.set(i64::from(leader));
     }
 
-    /// Adds a cache of resources, whose unreadable resources are counted.
-    pub fn add_clusters(&self, clusters: Store<ClusterObject>) {
+    /// Adds the caches of a watched scope.
+    pub fn add_caches(&self, clusters: Store<ClusterObject>, secrets: Store<DynamicObject>) {
         self.clusters.lock().push(clusters);
+        self.secrets.lock().push(secrets);
+    }
+
+    /// Sets how many of a cluster's resources of one kind are not ready. `None` if it has none at all.
+    pub fn set_not_ready(&self, namespace: &str, cluster: &str, kind: &str, count: Option<usize>) {
+        let group = ResourceGroup {
+            namespace: namespace.to_owned(),
+            cluster: cluster.to_owned(),
+            kind: kind.to_owned(),
+        };
+        match count {
+            Some(count) => self.not_ready.lock().insert(group, count),
+            None => self.not_ready.lock().remove(&group),
+        };
     }
 
     fn unreadable_clusters(&self) -> Gauge {
@@ -98,6 +123,11 @@ impl Metrics {
             "ChronikCluster resources that this operator can't decode",
             self.unreadable_clusters(),
         );
+        let clusters: Vec<_> = self.clusters.lock().iter().flat_map(Store::state).collect();
+        resources::register_clusters(&mut registry, &clusters);
+        resources::register_not_ready(&mut registry, self.not_ready.lock().iter());
+        let secrets: Vec<_> = self.secrets.lock().iter().flat_map(Store::state).collect();
+        resources::register_certificates(&mut registry, &secrets);
         let mut text = String::new();
         encode(&mut text, &registry)?;
         Ok(text)

@@ -1,0 +1,71 @@
+//! Which fields of the spec make a pod outdated, for people. Whether it is outdated depends only on the
+//! hash of its template: the API server and webhooks change pods, so they can't be compared as a whole.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::pod::CONFIG_HASH;
+use super::{DesiredCluster, DesiredPool, pod};
+use crate::{names, quantity};
+
+/// The fields of the spec in which an outdated pod differs from its pool's template. At least one.
+pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value) -> Vec<String> {
+    let template = pod::template(desired, pool);
+    let (old, new) = (broker(pod), broker(&template));
+    let variables_differ = |parts: &[&str]| variables(old, parts) != variables(new, parts);
+    let config_hash = |it: &Value| it["metadata"]["annotations"][CONFIG_HASH].clone();
+    let of_pool = |field: &str| format!("spec.pools[{}].{field}", pool.pool.name);
+    let listeners = ["LISTENER", "CHRONIK_KAFKA_ADDR"];
+    let fields = [
+        ("spec.image".to_owned(), old["image"] != new["image"]),
+        (
+            "spec.config".to_owned(),
+            config_hash(pod) != config_hash(&template),
+        ),
+        ("spec.listeners".to_owned(), variables_differ(&listeners)),
+        (
+            "spec.authorization".to_owned(),
+            variables_differ(&["AUTHORIZER", "SUPER_USERS"]),
+        ),
+        (of_pool("storage"), variables_differ(&["CHRONIK_LOG_DIRS"])),
+        (of_pool("resources"), resources_differ(old, new)),
+    ];
+    let changed = fields.into_iter().filter(|(_, differs)| *differs);
+    let changed: Vec<String> = changed.map(|(field, _)| field).collect();
+    if changed.is_empty() {
+        return vec![of_pool("template")];
+    }
+    changed
+}
+
+fn broker(pod: &Value) -> &Value {
+    let mut containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+    let found = containers.find(|it| it["name"] == names::BROKER_CONTAINER);
+    found.unwrap_or(&Value::Null)
+}
+
+/// The variables whose names contain one of `parts`. The API server leaves empty values out.
+fn variables<'a>(container: &'a Value, parts: &[&str]) -> BTreeMap<&'a str, &'a str> {
+    let all = container["env"].as_array().into_iter().flatten();
+    all.filter_map(|it| {
+        Some((
+            it["name"].as_str()?,
+            it["value"].as_str().unwrap_or_default(),
+        ))
+    })
+    .filter(|(name, _)| parts.iter().any(|part| name.contains(part)))
+    .collect()
+}
+
+/// Whether the old container lacks a request or limit of the new one. It may have more: Kubernetes adds
+/// defaults.
+fn resources_differ(old: &Value, new: &Value) -> bool {
+    ["requests", "limits"].into_iter().any(|kind| {
+        let mut wanted = new["resources"][kind].as_object().into_iter().flatten();
+        wanted.any(|(name, amount)| {
+            let amounts = amount.as_str().zip(old["resources"][kind][name].as_str());
+            !amounts.is_some_and(|(wanted, present)| quantity::same(wanted, present))
+        })
+    })
+}

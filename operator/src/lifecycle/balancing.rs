@@ -1,0 +1,70 @@
+//! `spec.rebalance: Continuous`: lets the brokers balance their load while nothing else goes on.
+//!
+//! A rebalance is part of the cluster's metadata, and the controller executes it. The operator only
+//! starts and cancels it, so neither its death nor that of the controller loses anything. It is not an
+//! operation: the cluster matches its spec meanwhile, and stays `Ready`.
+
+use super::decision::{Decision, Step};
+use super::is_healthy;
+use super::state::ClusterState;
+use crate::crd::Balancing;
+
+/// What decides about rebalances by load.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BalancingState {
+    /// The options in the spec. `None` unless it asks for continuous balancing.
+    pub options: Option<Balancing>,
+    /// Whether it is time to ask the brokers again. They must measure all nodes to answer.
+    pub is_check_due: bool,
+    /// The rebalance that the status shows. It ran while the spec asked for continuous balancing.
+    pub reported: Option<u64>,
+}
+
+/// A rebalance in progress.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RunningRebalance {
+    pub id: u64,
+    pub throttle_bytes_per_second: u64,
+    pub max_moves: u32,
+}
+
+impl RunningRebalance {
+    /// Whether it keeps the limits that the options name.
+    fn follows(&self, options: &Balancing) -> bool {
+        let throttle = options.throttle_bytes_per_second.map(i64::unsigned_abs);
+        let max_moves = options.max_moves.map(i32::unsigned_abs);
+        throttle.is_none_or(|it| it == self.throttle_bytes_per_second)
+            && max_moves.is_none_or(|it| it == self.max_moves)
+    }
+}
+
+/// Adds the step that starts or cancels a rebalance to a decision.
+pub(super) fn add_step(state: &ClusterState, decision: &mut Decision) {
+    let Some(metadata) = &state.metadata else {
+        return;
+    };
+    let Some(options) = state.balancing.options else {
+        // A person's rebalance goes on.
+        let is_own = |it: RunningRebalance| state.balancing.reported == Some(it.id);
+        if decision.step.is_none() && metadata.rebalance.is_some_and(is_own) {
+            decision.step = Some(Step::CancelRebalance);
+        }
+        return;
+    };
+    let is_idle = decision.operation.is_none() && metadata.stop_grant.is_none();
+    match (metadata.rebalance, &decision.step) {
+        // Its copies would compete with these, and its plan does not know the nodes that come or go.
+        (Some(_), Some(Step::PrepareStop(_) | Step::Drain(_) | Step::Fill(_))) => {
+            decision.step = Some(Step::CancelRebalance);
+            if let Some(operation) = &mut decision.operation {
+                "Cancelling the rebalance in progress".clone_into(&mut operation.step);
+            }
+        }
+        (running, None) if is_idle && is_healthy(state) && state.balancing.is_check_due => {
+            if running.is_none_or(|running| !running.follows(&options)) {
+                decision.step = Some(Step::StartRebalance(options));
+            }
+        }
+        _ => {}
+    }
+}

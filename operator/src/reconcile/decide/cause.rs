@@ -1,0 +1,74 @@
+//! Why an operation began, in words for the status and for events.
+
+use std::collections::BTreeSet;
+
+use kube::ResourceExt;
+use serde_json::json;
+
+use crate::build::{self, DesiredCluster};
+use crate::lifecycle::{ClusterState, kinds};
+use crate::names;
+use crate::reconcile::observe::dereference::ObservedObjects;
+use crate::text::{count, nodes};
+
+/// The cause of an operation of this kind that begins now.
+pub(crate) fn cause(
+    kind: &str,
+    observed: &ObservedObjects,
+    desired: &DesiredCluster,
+    state: &ClusterState,
+) -> Option<String> {
+    let spec = &observed.cluster.spec;
+    let text = match kind {
+        kinds::ROLL => return roll_cause(observed, desired, state),
+        kinds::RECOVER if state.metadata.is_some() => {
+            let down = Vec::from_iter(state.down());
+            return Some(format!("{} went down", nodes(&down)));
+        }
+        kinds::SCALE_UP | kinds::SCALE_DOWN => {
+            let nodes = count(spec.total_replicas(), "node");
+            return Some(format!("the spec asks for {nodes}"));
+        }
+        kinds::VOTER_CHANGE => {
+            let voters = count(spec.metadata_voters, "voter");
+            return Some(format!(
+                "the cluster needs {voters}, spread over its zones and pools"
+            ));
+        }
+        kinds::RECOVER => "no Raft leader answers",
+        kinds::FORM => "the cluster is new",
+        kinds::CONFIGURE => "the brokers' settings differ from spec.config",
+        kinds::UPGRADE => "all nodes support a newer cluster version",
+        kinds::SUSPEND => "spec.suspend is true",
+        kinds::RESUME => "spec.suspend is no longer true",
+        kinds::VOLUME_GROWTH => "the spec asks for another size of volumes",
+        kinds::VOLUME_CHANGE => "the spec asks for other volumes",
+        kinds::VOLUME_REPLACEMENT => "a volume has to be replaced",
+        _ => return None,
+    };
+    Some(text.to_owned())
+}
+
+/// `None` if no pod is outdated, as when a stop is only cancelled.
+fn roll_cause(
+    observed: &ObservedObjects,
+    desired: &DesiredCluster,
+    state: &ClusterState,
+) -> Option<String> {
+    let hashes = build::template_hashes(desired);
+    let (mut fields, mut is_requested) = (BTreeSet::new(), false);
+    for node in state.nodes.values().filter(|node| state.is_outdated(node)) {
+        let name = &node.pod.as_ref()?.name;
+        let pod = observed.pods.iter().find(|pod| pod.name_any() == *name)?;
+        let pool = desired.pools.iter().find(|it| it.pool.name == node.pool)?;
+        if pod.annotations().get(names::TEMPLATE_HASH) == hashes.get(&node.pool) {
+            is_requested = true;
+        } else {
+            fields.extend(build::changed_fields(desired, pool, &json!(**pod)));
+        }
+    }
+    if fields.is_empty() {
+        return is_requested.then(|| "a restart was requested".to_owned());
+    }
+    Some(format!("{} changed", Vec::from_iter(fields).join(", ")))
+}

@@ -1,0 +1,275 @@
+//! The admin service of a Raft leader in memory, with the calls for rolls and rebalances.
+
+use std::sync::Arc;
+
+use axum::Router;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::task::JoinHandle;
+use tonic::service::Routes;
+use tonic::transport::server::{ServerTlsConfig, TcpIncoming};
+use tonic::transport::{Identity, Server};
+
+use crate::admin::proto::{self, RaftRole, RebalanceState};
+use crate::reconcile::tests::ApiServer;
+use crate::reconcile::tests::grpc::admin_route;
+
+/// How many partitions prefer each node as their leader.
+pub(super) const LEADERS: u32 = 4;
+
+#[derive(Default)]
+pub(super) struct FakeCluster {
+    id: String,
+    pub(super) nodes: Vec<proto::Node>,
+    pub(super) stop: Option<i32>,
+    /// The partitions of the topic `orders` that have no leader.
+    pub(super) offline: Vec<i32>,
+    /// Whether preferred leaders can't be elected.
+    pub(super) refuses_elections: bool,
+    /// How many moves would balance the load.
+    pub(super) moves_needed: u32,
+    pub(super) hold: Option<proto::HoldReason>,
+    pub(super) rebalance: Option<proto::Rebalance>,
+    /// How often the load was checked.
+    pub(super) checks: u32,
+    /// The requests that would have written to the metadata.
+    pub(super) changes: Vec<String>,
+}
+
+pub(super) struct FakeLeader {
+    pub(super) cluster: Arc<Mutex<FakeCluster>>,
+    pub(super) port: u16,
+    server: JoinHandle<Result<(), tonic::transport::Error>>,
+}
+
+impl Drop for FakeLeader {
+    fn drop(&mut self) {
+        self.server.abort();
+    }
+}
+
+impl FakeLeader {
+    /// Serves with the certificate that the operator has issued for node 0.
+    pub(super) fn start(server: &ApiServer) -> Self {
+        let secret = server
+            .get("secrets", "events-main-tls")
+            .expect("the Secret");
+        let entry = |name: &str| {
+            let text = secret["data"][name].as_str().expect("the entry");
+            STANDARD.decode(text).expect("base64")
+        };
+        let identity = Identity::from_pem(entry("events-main-0.crt"), entry("events-main-0.key"));
+        let resource = server
+            .get("chronikclusters", "events")
+            .expect("the cluster");
+        let node = |id| proto::Node {
+            id,
+            replicas: 3 * LEADERS,
+            leaders: LEADERS,
+            preferred_leaders: LEADERS,
+            ..proto::Node::default()
+        };
+        let cluster = Arc::new(Mutex::new(FakeCluster {
+            id: resource["status"]["clusterId"]
+                .as_str()
+                .expect("an id")
+                .to_owned(),
+            nodes: (0..3).map(node).collect(),
+            ..FakeCluster::default()
+        }));
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        let port = incoming.local_addr().expect("bound").port();
+        let tls = ServerTlsConfig::new().identity(identity);
+        let mut server = Server::builder().tls_config(tls).expect("a certificate");
+        let server = server.add_routes(Routes::from(routes(&cluster)));
+        Self {
+            cluster,
+            port,
+            server: tokio::spawn(server.serve_with_incoming(incoming.with_nodelay(Some(true)))),
+        }
+    }
+}
+
+fn route<I: Message + Default + 'static, O: Message + 'static>(
+    name: &str,
+    cluster: &Arc<Mutex<FakeCluster>>,
+    handler: fn(&mut FakeCluster, I) -> O,
+) -> Router {
+    let cluster = Arc::clone(cluster);
+    admin_route(name, move |request| {
+        Ok(handler(&mut cluster.lock(), request))
+    })
+}
+
+/// Requests without fields of interest are read as empty messages, and such responses are sent as those.
+fn routes(it: &Arc<Mutex<FakeCluster>>) -> Router {
+    let safe = |_: &mut FakeCluster, ()| proto::IsSafeToStopResponse {
+        safe: true,
+        ..proto::IsSafeToStopResponse::default()
+    };
+    Router::new()
+        .merge(route("DescribeNode", it, |it, ()| it.describe_node()))
+        .merge(route("DescribeCluster", it, |it, ()| it.describe()))
+        .merge(route("ListUnhealthyPartitions", it, |it, ()| {
+            it.unhealthy()
+        }))
+        .merge(route("CheckConfigFile", it, |_, ()| ()))
+        .merge(route("AcquireOperatorLease", it, |_, ()| ()))
+        .merge(route("IsSafeToStop", it, safe))
+        .merge(route("PrepareStop", it, FakeCluster::prepare_stop))
+        .merge(route("ElectLeaders", it, FakeCluster::elect))
+        .merge(route("FillNodes", it, FakeCluster::fill))
+        .merge(route("StartRebalance", it, FakeCluster::start_rebalance))
+        .merge(route("CancelRebalance", it, |it, ()| {
+            it.changes.push("cancel".to_owned());
+            it.end_rebalance(RebalanceState::Cancelled);
+        }))
+}
+
+impl FakeCluster {
+    fn describe_node(&self) -> proto::DescribeNodeResponse {
+        proto::DescribeNodeResponse {
+            cluster_id: self.id.clone(),
+            leader: Some(0),
+            ..proto::DescribeNodeResponse::default()
+        }
+    }
+
+    fn describe(&self) -> proto::DescribeClusterResponse {
+        let member = |node: &proto::Node| proto::RaftMember {
+            node: node.id,
+            role: match node.id {
+                0 => RaftRole::Leader.into(),
+                _ => RaftRole::Learner.into(),
+            },
+            wants_vote: node.id == 0,
+            ..proto::RaftMember::default()
+        };
+        proto::DescribeClusterResponse {
+            cluster_id: self.id.clone(),
+            cluster_version: 4,
+            raft: Some(proto::RaftGroup {
+                leader: Some(0),
+                members: self.nodes.iter().map(member).collect(),
+                ..proto::RaftGroup::default()
+            }),
+            nodes: self.nodes.clone(),
+            partitions: Some(proto::PartitionCounts {
+                offline: self.offline.len() as u32,
+                ..proto::PartitionCounts::default()
+            }),
+            stop: self.stop.map(|node| proto::StopGrant {
+                node,
+                leaders_left: 0,
+            }),
+            rebalance: self.rebalance.clone(),
+            ..proto::DescribeClusterResponse::default()
+        }
+    }
+
+    fn unhealthy(&self) -> proto::ListUnhealthyPartitionsResponse {
+        let partition = |partition: &i32| proto::UnhealthyPartition {
+            topic: "orders".to_owned(),
+            partition: *partition,
+            ..proto::UnhealthyPartition::default()
+        };
+        proto::ListUnhealthyPartitionsResponse {
+            partitions: self.offline.iter().map(partition).collect(),
+            total: self.offline.len() as u32,
+        }
+    }
+
+    fn prepare_stop(&mut self, request: proto::PrepareStopRequest) {
+        self.changes.push(format!("stop {}", request.node));
+        self.stop = Some(request.node);
+        let node = request.node as usize;
+        self.nodes[(node + 1) % 3].leaders += std::mem::take(&mut self.nodes[node].leaders);
+    }
+
+    fn elect(&mut self, request: proto::ElectLeadersRequest) {
+        assert_eq!(request.kind(), proto::ElectionKind::Preferred);
+        self.changes.push("elect".to_owned());
+        for node in self.nodes.iter_mut().filter(|_| !self.refuses_elections) {
+            node.leaders = node.preferred_leaders;
+        }
+    }
+
+    /// The replicas are copied at once, and the former leaders stay.
+    fn fill(&mut self, request: proto::FillNodesRequest) {
+        self.changes.push(format!("fill {:?}", request.nodes));
+        for node in request.nodes {
+            let node = &mut self.nodes[node as usize];
+            (node.replicas, node.preferred_leaders) = (3 * LEADERS, LEADERS);
+        }
+    }
+
+    fn running_rebalance(&mut self) -> Option<&mut proto::Rebalance> {
+        let rebalance = self.rebalance.as_mut();
+        rebalance.filter(|it| it.state() == RebalanceState::Running)
+    }
+
+    fn start_rebalance(
+        &mut self,
+        request: proto::StartRebalanceRequest,
+    ) -> proto::StartRebalanceResponse {
+        self.checks += 1;
+        let max_moves = request.max_moves.unwrap_or(10);
+        if let Some(running) = self.running_rebalance() {
+            running.max_moves = max_moves;
+            self.changes.push(format!("limit to {max_moves}"));
+            return proto::StartRebalanceResponse {
+                rebalance: self.rebalance.clone(),
+                ..proto::StartRebalanceResponse::default()
+            };
+        }
+        let started = self.hold.is_none() && self.moves_needed > 0;
+        if started {
+            self.changes.push("start".to_owned());
+            self.begin_rebalance(max_moves);
+        }
+        // The texts of real brokers have measurements, which change from call to call.
+        let plan = proto::RebalancePlan {
+            balanced: true,
+            summary: format!("{} moves, by check {}", self.moves_needed, self.checks),
+            hold: self.hold.map(|reason| proto::RebalanceHold {
+                reason: reason.into(),
+                message: format!("check {}", self.checks),
+            }),
+            ..proto::RebalancePlan::default()
+        };
+        proto::StartRebalanceResponse {
+            started,
+            plan: Some(plan),
+            rebalance: self.rebalance.clone().filter(|_| started),
+        }
+    }
+
+    pub(super) fn begin_rebalance(&mut self, max_moves: u32) {
+        self.rebalance = Some(proto::Rebalance {
+            id: self.rebalance.as_ref().map_or(1, |it| it.id + 1),
+            state: RebalanceState::Running.into(),
+            moves_total: self.moves_needed,
+            bytes_left: 1000 * u64::from(self.moves_needed),
+            max_moves,
+            ..proto::Rebalance::default()
+        });
+    }
+
+    pub(super) fn finish_move(&mut self) {
+        let running = self.running_rebalance().expect("a rebalance is running");
+        running.moves_done += 1;
+        running.bytes_left -= 1000;
+        self.moves_needed -= 1;
+        if self.moves_needed == 0 {
+            self.end_rebalance(RebalanceState::Done);
+        }
+    }
+
+    fn end_rebalance(&mut self, state: RebalanceState) {
+        if let Some(running) = self.running_rebalance() {
+            running.set_state(state);
+        }
+    }
+}
