@@ -6,7 +6,6 @@ name: ""
 # Pools of identical nodes, one StatefulSet each.
 pools:
   - name: main
-    replicas: 3
     firstNodeId: 0
     storage:
       size: 10Gi
@@ -16,7 +15,7 @@ pools:
     # template:
     #   imagePullSecrets: [registry]
 
-# Number of nodes of the pool that has no replicas of its own. `kubectl scale` and autoscalers change it.
+# Number of nodes of the pool that has no replicas of its own; with null it has 3. `kubectl scale` and autoscalers change it.
 replicas: null
 
 # Whether all nodes are stopped. Their data stays.
@@ -25,7 +24,7 @@ suspend: false
 # Number of nodes that vote in the Raft group for the metadata: 1, 3 or 5.
 metadataVoters: 3
 
-# Broker settings under Kafka's names. The values must be strings.
+# Broker settings under Kafka's names.
 config:
   default.replication.factor: "3"
   min.insync.replicas: "2"
@@ -49,8 +48,12 @@ image: ""
 # What happens to the volumes when the cluster or some of its nodes are deleted: Retain or Delete.
 deletionPolicy: Retain
 
-# Whether existing partitions move to nodes that are added: Manual (only on request) or OnScale (after each scale-up).
+# When existing partitions move to other nodes: Manual (only on request), OnScale (after each scale-up), or Continuous (also
+# whenever the load is uneven).
 rebalance: Manual
+
+# Goals and limits of Continuous, such as {throttleBytesPerSecond: 52428800, maxMoves: 10}.
+balancing: {}
 
 # Labels and annotations to add to the cluster's objects, except its pods: those have their own in the pools' template.
 inheritedMetadata: {}

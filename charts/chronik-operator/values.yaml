@@ -23,6 +23,10 @@ watchNamespaces: []
 # it can't read storage classes; and somebody else has to apply the custom resource definitions, as with applyCrds: false.
 createGlobalResources: true
 
+# Whether Kubernetes' roles view, edit and admin include ChronikCluster, ChronikTopic and ChronikUser resources. Needs
+# createGlobalResources.
+aggregateRoles: true
+
 # Number of operator pods. One of them is the leader and does the work; the others are on standby.
 replicas: 1
 

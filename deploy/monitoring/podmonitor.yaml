@@ -35,3 +35,5 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
+      # The label `namespace` of its metrics is that of the cluster.
+      honorLabels: true

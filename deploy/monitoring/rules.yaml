@@ -125,3 +125,14 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} uses more than 90 % of its file descriptors'
           description: The broker will reject connections when the limit is reached. Raise the limit, or reduce the number of clients.
+      - alert: ChronikListenerCertificateExpiring
+        expr: >-
+          min by (namespace, chronik_cluster, listener) (chronik_kafka_certificate_expiry_timestamp_seconds) - time()
+          < 14 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The certificate of the listener {{ $labels.listener }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
+            expires within two weeks
+          description: No client can connect with TLS after that. The nodes read a renewed certificate without a restart.

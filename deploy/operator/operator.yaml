@@ -82,6 +82,50 @@ rules:
     resources: [events]
     verbs: [list, create, patch]
 ---
+# Source: chronik-operator/templates/user-roles.yaml
+# Kubernetes adds these rules to its roles view, edit and admin, so that people can use the resources in their namespaces.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: chronik-system-chronik-operator-view
+  labels:
+    app.kubernetes.io/name: chronik-operator
+    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: chronik-operator-0.2.0
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [chronik.io]
+    resources: [chronikclusters, chroniktopics, chronikusers]
+    verbs: [get, list, watch]
+  - apiGroups: [chronik.io]
+    resources: [chronikclusters/scale, chronikclusters/status, chroniktopics/status, chronikusers/status]
+    verbs: [get]
+---
+# Source: chronik-operator/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: chronik-system-chronik-operator-edit
+  labels:
+    app.kubernetes.io/name: chronik-operator
+    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: chronik-operator-0.2.0
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [chronik.io]
+    resources: [chronikclusters, chroniktopics, chronikusers]
+    verbs: [create, update, patch, delete, deletecollection]
+  - apiGroups: [chronik.io]
+    resources: [chronikclusters/scale]
+    verbs: [update, patch]
+---
 # Source: chronik-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -7,9 +7,10 @@ kind: ChronikCluster
 metadata:
   name: events
 spec:
+  # The nodes of the pool without replicas of its own. `kubectl scale` changes this number.
+  replicas: 3
   pools:
     - name: main
-      replicas: 3
       firstNodeId: 0
       storage:
         size: 500Gi
@@ -48,6 +49,8 @@ spec:
     num.partitions: "6"
     auto.create.topics.enable: "false"
     log.retention.ms: "604800000"
+  # Continuous keeps disk use, traffic and leaders of all nodes even.
+  rebalance: OnScale
   deletionPolicy: Retain
 ---
 apiVersion: chronik.io/v1alpha1

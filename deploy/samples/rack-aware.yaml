@@ -6,9 +6,10 @@ kind: ChronikCluster
 metadata:
   name: zones
 spec:
+  # The nodes of the pool without replicas of its own. `kubectl scale` changes this number.
+  replicas: 3
   pools:
     - name: main
-      replicas: 3
       firstNodeId: 0
       storage:
         size: 200Gi

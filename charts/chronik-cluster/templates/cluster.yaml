@@ -11,7 +11,13 @@ metadata:
 spec:
   pools:
     {{- toYaml .Values.pools | nindent 4 }}
-  {{- with .Values.replicas }}
+  {{- $replicas := .Values.replicas }}
+  {{- range .Values.pools }}
+  {{- if not .replicas }}
+  {{- $replicas = $replicas | default 3 }}
+  {{- end }}
+  {{- end }}
+  {{- with $replicas }}
   replicas: {{ . }}
   {{- end }}
   {{- if .Values.suspend }}
@@ -44,6 +50,12 @@ spec:
   {{- end }}
   {{- with .Values.rebalance }}
   rebalance: {{ . }}
+  {{- end }}
+  {{- with .Values.balancing }}
+  balancing:
+    {{- range $name, $value := . }}
+    {{ $name }}: {{ int64 $value }}
+    {{- end }}
   {{- end }}
   {{- with .Values.inheritedMetadata }}
   inheritedMetadata:

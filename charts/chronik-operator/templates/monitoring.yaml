@@ -17,6 +17,8 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
+      # The label `namespace` of its metrics is that of the cluster.
+      honorLabels: true
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -59,5 +61,6 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/rules.yaml" | nindent 2 }}
+  {{- /* Both files are one list of groups. */}}
+  {{- print (.Files.Get "files/rules.yaml") (.Files.Get "files/operator-rules.yaml" | trimPrefix "groups:\n") | nindent 2 }}
 {{- end }}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::kube::{Namespace, is_condition_true, wait_for, wait_until};
+use crate::tool::run;
 
 /// How long a change may take that moves or restarts every node.
 pub const CHANGE_TIMEOUT: Duration = Duration::from_mins(4);
@@ -169,6 +170,51 @@ impl Cluster {
     pub fn chronik_json(&self, arguments: &[&str]) -> Value {
         let output = self.chronik(&[arguments, &["--output", "json"]].concat());
         serde_json::from_str(&output).unwrap_or_else(|why| panic!("{why}: {output}"))
+    }
+
+    /// Runs `kubectl chronik COMMAND CLUSTER ARGUMENTS…` of this build, and returns its output.
+    pub fn plugin(&self, arguments: &[&str]) -> String {
+        let test = std::env::current_exe().expect("the test has a path");
+        let build = test
+            .ancestors()
+            .nth(2)
+            .expect("tests are in the directory deps");
+        let plugin = build.join("kubectl-chronik").display().to_string();
+        let cluster = [
+            "--namespace",
+            self.namespace.name(),
+            arguments[0],
+            &self.name,
+        ];
+        run(&plugin, &[&cluster[..], &arguments[1..]].concat(), "").expect("kubectl chronik")
+    }
+
+    /// The messages of the events about the resource.
+    pub fn events(&self) -> Vec<String> {
+        let uid = self.resource()["metadata"]["uid"].take();
+        let selector = format!("involvedObject.uid={}", uid.as_str().expect("it exists"));
+        let messages = r#"jsonpath={range .items[*]}{.message}{"\n"}{end}"#;
+        let get = [
+            "get",
+            "events",
+            "--field-selector",
+            &selector,
+            "-o",
+            messages,
+        ];
+        self.namespace
+            .kubectl(&get)
+            .lines()
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Asserts that each partition of a topic is led by its preferred leader.
+    pub fn assert_preferred_leaders(&self, topic: &str) {
+        let topic = self.chronik_json(&["topic", "describe", topic]);
+        for partition in topic["partitions"].as_array().expect("a list") {
+            assert_eq!(partition["leader"], partition["replicas"][0], "{topic}");
+        }
     }
 
     /// Deletes the cluster and waits until its pods are gone. Its deletion policy decides what

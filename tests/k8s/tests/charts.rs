@@ -3,6 +3,8 @@
 
 use chronik_k8s_tests::tool::{ToolOutput, is_installed, path, run};
 use chronik_tests::skip;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 /// Whether helm is installed. Reports that the test is skipped if not.
 fn has_helm() -> bool {
@@ -109,6 +111,81 @@ fn an_operator_without_global_resources_needs_no_rights_outside_its_namespaces()
     );
 }
 
+fn objects(manifests: &str) -> Vec<Value> {
+    let documents = serde_yaml::Deserializer::from_str(manifests);
+    documents
+        .map(|it| Value::deserialize(it).expect("YAML"))
+        .collect()
+}
+
+#[test]
+fn the_owner_of_a_namespace_can_use_the_resources_and_a_viewer_can_only_read_them() {
+    if !has_helm() {
+        return;
+    }
+    let roles = objects(&render("chronik-operator", &[]).expect("helm template"));
+    let may = |role: &str, verb: &str, resource: &str| {
+        let label = format!("rbac.authorization.k8s.io/aggregate-to-{role}");
+        let added = roles
+            .iter()
+            .filter(|it| it["metadata"]["labels"][&label] == "true");
+        let has =
+            |list: &Value, item: &str| list.as_array().expect("a list").contains(&item.into());
+        let mut rules = added.flat_map(|it| it["rules"].as_array().expect("rules"));
+        rules.any(|it| has(&it["verbs"], verb) && has(&it["resources"], resource))
+    };
+    for resource in ["chronikclusters", "chroniktopics", "chronikusers"] {
+        let who_may =
+            |verb, resource: &str| ["view", "edit", "admin"].map(|role| may(role, verb, resource));
+        assert_eq!(who_may("list", resource), [true; 3]);
+        assert_eq!(who_may("create", resource), [false, true, true]);
+        assert_eq!(who_may("patch", &format!("{resource}/status")), [false; 3]);
+    }
+    assert!(may("edit", "patch", "chronikclusters/scale"));
+    let without = render("chronik-operator", &["--set", "aggregateRoles=false"]);
+    assert!(!without.expect("helm template").contains("aggregate-to"));
+}
+
+#[test]
+fn the_chart_installs_the_alerts_of_brokers_and_of_the_operator() {
+    if !has_helm() {
+        return;
+    }
+    let rendered = render("chronik-operator", &["--set", "monitoring.enabled=true"]);
+    let rendered = objects(&rendered.expect("helm template"));
+    let rules = rendered.iter().find(|it| it["kind"] == "PrometheusRule");
+    let groups = ["rules.yaml", "operator-rules.yaml"].map(|file| {
+        let text = std::fs::read_to_string(path(&format!("deploy/monitoring/{file}")));
+        objects(&text.expect("the file exists"))[0]["groups"][0].take()
+    });
+    assert_eq!(
+        rules.expect("there are rules")["spec"]["groups"],
+        json!(groups)
+    );
+}
+
+/// `kubectl scale` changes `spec.replicas`, which needs exactly one pool without its own.
+#[test]
+fn the_samples_and_the_default_cluster_can_be_scaled() {
+    let assert_scalable = |manifests: &str| {
+        let spec = &objects(manifests)[0]["spec"];
+        let pools = spec["pools"].as_array().expect("pools").iter();
+        let scalable = pools.filter(|it| it["replicas"].is_null()).count();
+        assert_eq!((&spec["replicas"], scalable), (&json!(3), 1), "{manifests}");
+    };
+    for sample in ["small", "production", "rack-aware"] {
+        let text = std::fs::read_to_string(path(&format!("deploy/samples/{sample}.yaml")));
+        assert_scalable(&text.expect("the sample exists"));
+    }
+    if !has_helm() {
+        return;
+    }
+    assert_scalable(&render("chronik-cluster", &[]).expect("helm template"));
+    let pools = r#"pools=[{"name":"a","replicas":5,"firstNodeId":0,"storage":{"size":"1Gi"}}]"#;
+    let own = render("chronik-cluster", &["--set-json", pools]).expect("helm template");
+    assert_eq!(objects(&own)[0]["spec"]["replicas"], Value::Null);
+}
+
 /// A hook would keep `helm install` waiting for an image that can't be pulled, and then fail without
 /// the reason.
 #[test]
@@ -204,11 +281,9 @@ fn the_chart_has_the_current_definitions_and_alert_rules() {
     let definitions = ["chronikclusters", "chroniktopics", "chronikusers"]
         .map(|plural| format!("crds/{plural}.chronik.io.yaml"))
         .map(|file| (file.clone(), file));
-    let rules = (
-        "deploy/monitoring/rules.yaml".to_owned(),
-        "files/rules.yaml".to_owned(),
-    );
-    for (original, copy) in definitions.into_iter().chain([rules]) {
+    let rules = ["rules.yaml", "operator-rules.yaml"]
+        .map(|file| (format!("deploy/monitoring/{file}"), format!("files/{file}")));
+    for (original, copy) in definitions.into_iter().chain(rules) {
         let (original, copy) = (
             path(&original),
             path(&format!("charts/chronik-operator/{copy}")),

@@ -68,6 +68,40 @@ fn a_new_cluster_accepts_clients_within_a_minute() {
             "1",
         ],
     );
+    assert_easy_to_operate(&cluster);
+}
+
+/// What only a real API server shows: the rules of the schema, aggregated roles, and events.
+fn assert_easy_to_operate(cluster: &Cluster) {
+    let namespace = &cluster.namespace;
+    let resource = format!("chronikcluster/{}", cluster.name);
+    namespace.kubectl(&["scale", &resource, "--replicas=4", "--dry-run=server"]);
+    let patch = |config: serde_json::Value, dry_run: &str| {
+        let patch = json!({ "spec": { "config": config } }).to_string();
+        namespace.kubectl(&["patch", &resource, "--type=merge", "-p", &patch, dry_run]);
+    };
+    patch(
+        json!({ "auto.create.topics.enable": false }),
+        "--dry-run=server",
+    );
+    patch(json!({ "log.retention.ms": 3_600_000 }), "--dry-run=none");
+    cluster.wait_until_settled();
+    assert!(
+        cluster
+            .chronik(&["topic", "config", "greetings"])
+            .contains(" 3600000")
+    );
+
+    for role in ["view", "edit", "admin"] {
+        let role = namespace.kubectl(&["get", "clusterrole", role, "-o", "json"]);
+        assert!(role.contains("chronikclusters"), "{role}");
+    }
+    let events = cluster.events();
+    assert!(
+        events.contains(&"Form: the cluster is new.".to_owned()),
+        "{events:?}"
+    );
+    assert!(!events.concat().contains("Recover"), "{events:?}");
 }
 
 /// Runs `chronik produce` with `kubectl run`, which gives it the lines as standard input.

@@ -53,6 +53,7 @@ fn a_new_image_restarts_each_node() {
             );
         }
         cluster.assert_all_pods_replaced(&pods);
+        cluster.assert_preferred_leaders("load-3");
     });
 }
 
@@ -134,6 +135,7 @@ fn nodes_that_are_added_get_their_share_of_the_replicas() {
             after.len() == 5 && most <= fewest.map(|fewest| fewest + 1).as_ref(),
             "{after:?}"
         );
+        cluster.assert_preferred_leaders("even");
         loads.wait_for_acks(ACKS_BETWEEN_CHANGES);
     });
 }

@@ -37,8 +37,7 @@ fn start(namespace: &Namespace) -> Cluster {
         .map(|document| Value::deserialize(document).expect("the sample is YAML"))
         .collect();
     let mut spec = objects.remove(0)["spec"].take();
-    spec["pools"] =
-        json!([{ "name": "main", "replicas": 3, "firstNodeId": 0, "storage": { "size": "1Gi" } }]);
+    spec["pools"] = json!([{ "name": "main", "firstNodeId": 0, "storage": { "size": "1Gi" } }]);
     spec["deletionPolicy"] = json!("Delete");
     spec["config"]["offsets.topic.num.partitions"] = json!("4");
     let listeners = spec["listeners"].as_array_mut().expect("listeners");
@@ -279,6 +278,21 @@ fn applications_inside_and_outside_use_tls_and_scram_while_certificates_are_rene
     written.sort();
     assert_eq!(read, written);
     assert_eq!(cluster.pod_uids(), pods, "no node was restarted");
+
+    // The person on call has no user.
+    let consume = [
+        "consume",
+        TOPIC,
+        "--from-beginning",
+        "--group",
+        "shop-a",
+        "--max-messages",
+        "1",
+    ];
+    client.run(&consume, "").expect_success();
+    assert!(cluster.plugin(&["topics"]).contains(TOPIC));
+    assert!(cluster.plugin(&["groups"]).contains("shop-a"));
+    assert!(cluster.plugin(&["groups", "shop-a"]).contains("LAG"));
 
     on_users_and_topic(&namespace, &["delete"]);
     applications.delete();

@@ -1,12 +1,14 @@
 //! Every query of the alert rules and of the dashboard finds series in the metrics of running
-//! brokers.
+//! brokers. [`operator`] has the tests of the operator's alerts.
 
+mod operator;
 mod promql;
 
 use chronik_k8s_tests::tool::repository;
 use chronik_tests::exposition::{ExpositionFormat, parse_metrics};
 use chronik_tests::raw_connection::exceed_connection_limit;
-use chronik_tests::{Cluster, wait_until};
+use chronik_tests::secured::SecurityFiles;
+use chronik_tests::{Cluster, Node, NodeBuilder, wait_until};
 use promql::{QueryEngine, Scrape};
 use serde_json::Value;
 
@@ -19,10 +21,10 @@ fn read_file(file: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|why| panic!("{}: {why}", path.display()))
 }
 
-/// Every query of the rules and of the dashboard, with the name of its alert, panel or variable.
-fn read_queries() -> Vec<(String, String)> {
+/// The names and the queries of the alerts in a file.
+fn read_alerts(file: &str) -> Vec<(String, String)> {
     let mut queries = Vec::new();
-    let rules: Value = serde_yaml::from_str(&read_file("deploy/monitoring/rules.yaml"))
+    let rules: Value = serde_yaml::from_str(&read_file(&format!("deploy/monitoring/{file}")))
         .expect("the rules are YAML");
     for group in rules["groups"].as_array().expect("there are groups") {
         for rule in group["rules"].as_array().expect("a group has rules") {
@@ -42,6 +44,24 @@ fn read_queries() -> Vec<(String, String)> {
             ));
         }
     }
+    queries
+}
+
+/// The query of the sample for autoscalers, for the cluster of this test.
+fn autoscaler_query() -> String {
+    let sample = read_file("deploy/samples/autoscaling.yaml");
+    let sample: Value = serde_yaml::from_str(&sample).expect("the sample is YAML");
+    let query = sample["spec"]["triggers"][0]["metadata"]["query"].as_str();
+    let query = query
+        .expect("it has a query")
+        .replace("default", "$namespace");
+    query.replace("events", "$cluster")
+}
+
+/// Every query of the rules and of the dashboard, with the name of its alert, panel or variable.
+fn read_queries() -> Vec<(String, String)> {
+    let mut queries = read_alerts("rules.yaml");
+    queries.push(("the autoscaler".to_owned(), autoscaler_query()));
     let dashboard: Value =
         serde_json::from_str(&read_file("deploy/monitoring/dashboard.json")).expect("it is JSON");
     for panel in dashboard["panels"].as_array().expect("there are panels") {
@@ -71,9 +91,9 @@ fn read_queries() -> Vec<(String, String)> {
 
 /// The metrics of all brokers, with the labels that Prometheus adds on Kubernetes. The values of
 /// two labels are the names of Grafana's variables, so that queries with these variables match.
-fn scrape(cluster: &Cluster) -> Scrape {
+fn scrape<'a>(nodes: impl Iterator<Item = &'a Node>) -> Scrape {
     let mut scrape = Scrape::new();
-    for (id, node) in cluster.nodes().enumerate() {
+    for (id, node) in nodes.enumerate() {
         let (_, page) = node.metrics_for("application/openmetrics-text");
         let families =
             parse_metrics(&page, ExpositionFormat::OpenMetrics).expect("the page is valid");
@@ -115,11 +135,19 @@ fn every_query_finds_series_in_the_metrics_of_running_brokers() {
             node.metrics().contains("\nchronik_kafka_connections 0\n")
         });
     }
-    let before = scrape(&cluster);
+    let before = scrape(cluster.nodes());
     use_cluster(&cluster, "second");
+    let mut now = scrape(cluster.nodes());
+    // Only a listener with TLS has this metric.
+    let files = SecurityFiles::new();
+    let secured = files.secure(NodeBuilder::default()).start();
+    let expiry = scrape([&secured].into_iter()).into_iter();
+    now.extend(expiry.filter(|it| it.name == "chronik_kafka_certificate_expiry_timestamp_seconds"));
     let engine = QueryEngine {
         before,
-        now: scrape(&cluster),
+        now,
+        time: 0.0,
+        filters: false,
     };
     for (name, query) in read_queries() {
         let result = engine

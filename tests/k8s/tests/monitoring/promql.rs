@@ -1,8 +1,6 @@
 //! Evaluates the part of PromQL that the alert rules and the dashboard use.
-//!
-//! Unlike in Prometheus, a comparison such as `> 0` filters nothing: the test is whether a query
-//! finds series, also if its alert would not fire.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use chronik_tests::exposition::{Labels, Sample};
@@ -24,6 +22,11 @@ enum Value {
 pub(crate) struct QueryEngine {
     pub(crate) before: Scrape,
     pub(crate) now: Scrape,
+    /// The value of `time()`, in seconds.
+    pub(crate) time: f64,
+    /// Whether a comparison such as `> 0` filters, as in Prometheus. If not, a query shows whether it
+    /// finds series, also if its alert would not fire.
+    pub(crate) filters: bool,
 }
 
 impl QueryEngine {
@@ -43,6 +46,13 @@ impl QueryEngine {
             Expr::Binary(binary) => self.combine(binary),
             Expr::Call(call) => match (call.func.name, &call.args.args[..]) {
                 ("rate" | "delta", [range]) => self.difference(range).map(Value::Vector),
+                ("time", []) => Ok(Value::Scalar(self.time)),
+                ("absent", [series]) => {
+                    let is_absent = self.evaluate_vector(series)?.is_empty();
+                    Ok(Value::Vector(Vec::from_iter(
+                        is_absent.then(|| (Labels::new(), 1.0)),
+                    )))
+                }
                 ("histogram_quantile", [quantile, buckets]) => {
                     match (self.evaluate(quantile)?, self.evaluate(buckets)?) {
                         (Value::Scalar(quantile), Value::Vector(buckets)) => {
@@ -113,9 +123,32 @@ impl QueryEngine {
     }
 
     fn combine(&self, binary: &BinaryExpr) -> Result<Value, String> {
-        let left = self.evaluate_vector(&binary.lhs)?;
-        match (binary.op.to_string().as_str(), self.evaluate(&binary.rhs)?) {
-            (">" | "<" | "==", Value::Scalar(_)) => Ok(Value::Vector(left)),
+        let (operator, right) = (binary.op.to_string(), self.evaluate(&binary.rhs)?);
+        let mut left = match (self.evaluate(&binary.lhs)?, &right) {
+            (Value::Vector(left), _) => left,
+            (Value::Scalar(left), Value::Scalar(right)) if operator == "*" => {
+                return Ok(Value::Scalar(left * right));
+            }
+            (Value::Scalar(_), _) => {
+                return Err(format!("{operator} after a number is not supported"));
+            }
+        };
+        match (operator.as_str(), right) {
+            (">" | "<" | "==", Value::Scalar(right)) => {
+                let wanted = match operator.as_str() {
+                    ">" => Ordering::Greater,
+                    "<" => Ordering::Less,
+                    _ => Ordering::Equal,
+                };
+                left.retain(|(_, value)| !self.filters || value.total_cmp(&right) == wanted);
+                Ok(Value::Vector(left))
+            }
+            ("-", Value::Scalar(right)) => {
+                let subtracted = left
+                    .into_iter()
+                    .map(|(labels, value)| (labels, value - right));
+                Ok(Value::Vector(subtracted.collect()))
+            }
             ("and", Value::Vector(right)) => {
                 let on = match binary.modifier.as_ref().map(|it| &it.matching) {
                     None | Some(None) => None,

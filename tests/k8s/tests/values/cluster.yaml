@@ -29,7 +29,7 @@ pools:
 replicas: 5
 suspend: true
 metadataVoters: 5
-config: {min.insync.replicas: "2", log.retention.ms: "86400000"}
+config: {min.insync.replicas: "2", log.retention.ms: 86400000, auto.create.topics.enable: false}
 listeners:
   - {name: clients, type: Internal, port: 19092, allowedPeers: [{podSelector: {matchLabels: {kafka: client}}}]}
   - name: outside
@@ -43,5 +43,6 @@ authorization: {}
 clientsCa: {secretName: clients-ca}
 image: registry.example/chronik:1.2.3
 deletionPolicy: Delete
-rebalance: OnScale
+rebalance: Continuous
+balancing: {tolerancePercent: 20, throttleBytesPerSecond: 104857600, maxMoves: 4}
 inheritedMetadata: {labels: {team: platform}, annotations: {example.org/owner: platform}}
