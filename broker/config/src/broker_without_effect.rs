@@ -173,16 +173,11 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Boolean "ssl.allow.san.changes", Some("false"), Any, ReadOnly;
     String "ssl.endpoint.identification.algorithm", Some("https"), Any, PerBroker;
     Class "ssl.engine.factory.class", None, Any, PerBroker;
-    Password "ssl.key.password", None, Any, PerBroker;
     String "ssl.keymanager.algorithm", Some("SunX509"), Any, PerBroker;
-    Password "ssl.keystore.password", None, Any, PerBroker;
-    String "ssl.keystore.type", Some("JKS"), Any, PerBroker;
     String "ssl.protocol", Some("TLSv1.3"), Any, PerBroker;
     String "ssl.provider", None, Any, PerBroker;
     String "ssl.secure.random.implementation", None, Any, PerBroker;
     String "ssl.trustmanager.algorithm", Some("PKIX"), Any, PerBroker;
-    Password "ssl.truststore.password", None, Any, PerBroker;
-    String "ssl.truststore.type", Some("JKS"), Any, PerBroker;
     Int "telemetry.max.bytes", Some("1048576"), AtLeast(1), ReadOnly;
     Int "transaction.state.log.load.buffer.size", Some("5242880"), AtLeast(1), ReadOnly;
     Boolean "transaction.two.phase.commit.enable", Some("false"), Any, ReadOnly;

@@ -213,6 +213,20 @@ mod tests {
             .collect()
     }
 
+    /// The metadata log would have it as text.
+    #[test]
+    fn the_password_of_a_store_cannot_be_set_dynamically() {
+        let layers = ConfigLayers::from_static(&crate::load(None, [], []).unwrap());
+        for name in [
+            "ssl.key.password",
+            "ssl.keystore.password",
+            "ssl.truststore.password",
+        ] {
+            let checked = check_broker(&layers, &overrides(&[(name, "a")]), false);
+            assert_eq!(checked, Err(CheckError::ReadOnly(name)));
+        }
+    }
+
     #[test]
     fn topic_settings_are_checked() {
         let layers = ConfigLayers::default();

@@ -1,7 +1,7 @@
 //! The configuration of a node: Chronik's own settings, and the broker, topic and group settings of
 //! Apache Kafka.
 //!
-//! [`load_on`] reads the static configuration at start: the YAML file, then `CHRONIK_*` variables, then
+//! [`load_on`] reads the static configuration at start: the file, then `CHRONIK_*` variables, then
 //! flags. A later source overrides the same name in an earlier one. Two names of one setting, such
 //! as `data_dir` and `log.dirs`, must have the same value. [`Settings`] adds the dynamic settings
 //! from the metadata image.

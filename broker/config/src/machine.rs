@@ -54,6 +54,11 @@ pub trait Machine {
         false
     }
 
+    /// Reads a small text file.
+    fn read_text(&self, _file: &Path) -> std::io::Result<String> {
+        Err(std::io::ErrorKind::NotFound.into())
+    }
+
     /// Whether a host is this machine. `None` if its name can't be resolved.
     fn is_own_host(&self, _host: &str) -> Option<bool> {
         None

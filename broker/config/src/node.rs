@@ -185,7 +185,7 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "ssl.key.location",
         default: "",
-        documentation: "PEM file with the private key of `ssl.certificate.location`, without encryption.",
+        documentation: "PEM file with the private key of `ssl.certificate.location`. If it is encrypted, set `ssl.key.password`.",
         synonyms: &[],
     },
     NodeSetting {

@@ -9,8 +9,9 @@ use super::{
 
 const HEAD: &str = "# Settings\n\n\
     This page is generated from the program by `make docs`.\n\n\
-    You can set a setting in the YAML file (`chronik start --config FILE`), in the environment and on the command line \
-    (`--set name=value`). The environment overrides the file, and the command line overrides both. In the file, Kafka's \
+    You can set a setting in a file (`chronik start --config FILE`: YAML, or \
+    [Kafka's `server.properties`](../start/migrate.md#serverproperties)), in the environment and on the command line \
+    (`--set name=value`). The environment overrides the file, and the command line overrides both. In YAML, Kafka's \
     settings can also be in a map `config`. The name of the environment variable is `CHRONIK_` and the name of the \
     setting in capitals, with `_` instead of `.`: `CHRONIK_LOG_RETENTION_MS`. It does \
     not repeat a leading `chronik.`: `CHRONIK_DURABILITY`. [Listeners](../secure/listeners.md) explains the prefix \

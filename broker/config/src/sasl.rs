@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_base::io::keystore::StoreSource;
 use chronik_base::io::path;
 use chronik_base::security::jaas::JaasConfig;
 use chronik_base::security::jwt::JwtRules;
@@ -90,8 +91,7 @@ pub enum JwksEndpoint {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JwksTrust {
     System,
-    File(PathBuf),
-    Pem(String),
+    Store(StoreSource),
 }
 
 impl SaslConfig {
@@ -296,15 +296,19 @@ impl JwksTrust {
     /// As in Kafka, the options of the login module configure the connection to the provider.
     fn read(jaas: Option<&JaasConfig>) -> Result<Self, String> {
         let option = |name: &str| jaas?.options.get(name).filter(|value| !value.is_empty());
+        let password = option("ssl.truststore.password").map(String::as_str);
         match (
             option("ssl.truststore.location"),
             option("ssl.truststore.certificates"),
         ) {
             (None, None) => Ok(Self::System),
             (Some(file), None) => path::check(file)
-                .map(|()| Self::File(file.into()))
+                .map(|()| Self::Store(StoreSource::file(file).with_password(password)))
                 .map_err(|why| format!("ssl.truststore.location in sasl.jaas.config: {why}")),
-            (None, Some(pem)) => Ok(Self::Pem(pem.clone())),
+            (None, Some(pem)) => Ok(Self::Store(StoreSource::text(
+                "ssl.truststore.certificates in sasl.jaas.config",
+                pem,
+            ))),
             (Some(_), Some(_)) => Err("sasl.jaas.config has both ssl.truststore.location and \
                                        ssl.truststore.certificates: remove one of them"
                 .to_owned()),
@@ -370,7 +374,7 @@ mod tests {
         );
         let (url, trust) = (
             OAUTH[1].1.parse().unwrap(),
-            JwksTrust::File("/ca.pem".into()),
+            JwksTrust::Store(StoreSource::file("/ca.pem").with_password(None)),
         );
         assert_eq!(
             config.jwks.unwrap().endpoint,

@@ -19,7 +19,7 @@ settings! {
         sasl_enabled_mechanisms: Vec<String> = List "sasl.enabled.mechanisms", Some("GSSAPI"), Any, ReadOnly,
             "The mechanisms of a SASL listener: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. GSSAPI is not supported, so this must be set.";
         sasl_jaas_config: Option<String> = Password "sasl.jaas.config", None, Any, ReadOnly,
-            "Only its options `ssl.truststore.location` and `ssl.truststore.certificates` are used, for the download of the keys that sign tokens. Options `user_NAME` are refused.";
+            "Only its options `ssl.truststore.location`, `ssl.truststore.password` and `ssl.truststore.certificates` are used, for the download of the keys that sign tokens. Options `user_NAME` are refused.";
         sasl_oauthbearer_allow_unverified_audience: bool = Boolean "sasl.oauthbearer.allow.unverified.audience", Some("false"), Any, ReadOnly,
             "Whether OAUTHBEARER works without `sasl.oauthbearer.expected.audience`.";
         sasl_oauthbearer_allow_unverified_issuer: bool = Boolean "sasl.oauthbearer.allow.unverified.issuer", Some("false"), Any, ReadOnly,
@@ -48,18 +48,28 @@ settings! {
             "Whether clients must, or may, present a certificate. On a SASL_SSL listener it counts only with the listener's prefix.";
         ssl_enabled_protocols: Vec<String> = List "ssl.enabled.protocols", Some("TLSv1.2,TLSv1.3"), Any, ReadOnly,
             "The enabled versions of TLS: TLSv1.2, TLSv1.3 or both.";
+        ssl_key_password: Option<String> = Password "ssl.key.password", None, Any, ReadOnly,
+            "The password of an encrypted PEM key, or of the key in a JKS store if that has its own.";
         ssl_keystore_certificate_chain: Option<String> = Password "ssl.keystore.certificate.chain", None, Any, ReadOnly,
             "The listener's certificate and the intermediate ones, as PEM text.";
         ssl_keystore_key: Option<String> = Password "ssl.keystore.key", None, Any, ReadOnly,
-            "The listener's private key, as PEM text without encryption.";
+            "The listener's private key, as PEM text.";
         ssl_keystore_location: Option<String> = String "ssl.keystore.location", None, Any, ReadOnly,
-            "PEM file with the listener's private key and certificates. It is reloaded when it changes.";
+            "PEM, PKCS#12 or JKS file with the listener's private key and certificates. It is reloaded when it changes.";
+        ssl_keystore_password: Option<String> = Password "ssl.keystore.password", None, Any, ReadOnly,
+            "The password of a PKCS#12 or JKS file in `ssl.keystore.location`.";
+        ssl_keystore_type: String = String "ssl.keystore.type", Some("JKS"), Any, ReadOnly,
+            "`JKS`, `PKCS12` or `PEM`. It can be left out, because the file's content decides.";
         ssl_principal_mapping_rules: String = String "ssl.principal.mapping.rules", Some("DEFAULT"), Any, ReadOnly,
             "Rules that turn the subject of a client's certificate into a user name: `RULE:pattern/replacement/` or `DEFAULT`.";
         ssl_truststore_certificates: Option<String> = Password "ssl.truststore.certificates", None, Any, ReadOnly,
             "The authorities that sign the certificates of clients, as PEM text.";
         ssl_truststore_location: Option<String> = String "ssl.truststore.location", None, Any, ReadOnly,
-            "PEM file with the authorities that sign the certificates of clients. It is reloaded when it changes.";
+            "PEM, PKCS#12 or JKS file with the authorities that sign the certificates of clients. It is reloaded when it changes.";
+        ssl_truststore_password: Option<String> = Password "ssl.truststore.password", None, Any, ReadOnly,
+            "The password of a PKCS#12 or JKS file in `ssl.truststore.location`.";
+        ssl_truststore_type: String = String "ssl.truststore.type", Some("JKS"), Any, ReadOnly,
+            "`JKS`, `PKCS12` or `PEM`. It can be left out, because the file's content decides.";
     }
 }
 

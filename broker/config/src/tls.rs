@@ -1,6 +1,8 @@
 //! The TLS settings of a listener.
 
-use chronik_base::io::net::tls::acceptor::{AcceptorConfig, ClientAuth, PemSource};
+use chronik_base::io::keystore::StoreSource;
+use chronik_base::io::net::tls::CertificateSource;
+use chronik_base::io::net::tls::acceptor::{AcceptorConfig, ClientAuth};
 use chronik_base::security::principal_mapper::SslPrincipalMapper;
 use rustls::crypto::ring::ALL_CIPHER_SUITES;
 use rustls::version::{TLS12, TLS13};
@@ -31,11 +33,17 @@ impl TlsConfig {
         let chain = source(settings, chain, &["ssl.certificate.location", KEYSTORE]);
         let (Some(key), Some(chain)) = (key, chain) else {
             return Err(format!(
-                "TLS needs a certificate and its key, in PEM: set {KEYSTORE}, or ssl.certificate.location \
+                "TLS needs a certificate and its key: set {KEYSTORE}, or ssl.certificate.location \
                  and ssl.key.location"
             ));
         };
-        let mut acceptor = AcceptorConfig::new(chain, key);
+        let [chain, key] = [chain, key].map(|source| {
+            source.with_key_passwords(
+                effective.ssl_keystore_password.as_deref(),
+                effective.ssl_key_password.as_deref(),
+            )
+        });
+        let mut acceptor = AcceptorConfig::new(CertificateSource { chain, key });
         acceptor.protocols = protocols(&effective.ssl_enabled_protocols)?;
         if !effective.ssl_cipher_suites.is_empty() {
             acceptor.cipher_suites = cipher_suites(&effective.ssl_cipher_suites)?;
@@ -44,12 +52,12 @@ impl TlsConfig {
         let applies = !protocol.has_sasl() || settings.is_own("ssl.client.auth");
         if applies && effective.ssl_client_auth != "none" {
             let truststore = source(settings, "ssl.truststore.certificates", &[TRUSTSTORE]);
+            let password = effective.ssl_truststore_password.as_deref();
+            let truststore = truststore.map(|it| it.with_password(password));
             acceptor.client_auth = Some(ClientAuth {
                 // Kafka falls back to Java's public CAs, which sign certificates for anyone.
                 truststore: truststore.ok_or_else(|| {
-                    format!(
-                        "ssl.client.auth needs the authorities of clients, in PEM: set {TRUSTSTORE}"
-                    )
+                    format!("ssl.client.auth needs the authorities of clients: set {TRUSTSTORE}")
                 })?,
                 required: effective.ssl_client_auth == "required",
             });
@@ -70,17 +78,14 @@ fn source(
     settings: &ListenerSettings,
     text: &'static str,
     files: &[&'static str],
-) -> Option<PemSource> {
+) -> Option<StoreSource> {
     let names = [text].into_iter().chain(files.iter().copied());
     let given = names.filter_map(|name| Some((name, settings.given(None, name)?)));
     let (name, value) = given.min_by_key(|(name, _)| !settings.is_own(name))?;
     Some(if name == text {
-        PemSource::Text {
-            setting: name,
-            pem: value.to_owned(),
-        }
+        StoreSource::text(name, value)
     } else {
-        PemSource::File(value.into())
+        StoreSource::file(value)
     })
 }
 

@@ -20,6 +20,7 @@ mod disks;
 mod drain;
 mod exactly_once;
 mod full_disk;
+mod kafka_files;
 mod kill;
 mod librdkafka;
 mod links;

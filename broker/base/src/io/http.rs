@@ -2,12 +2,13 @@
 //! follows no redirects. The caller limits the time.
 
 use std::error::Error;
-use std::fmt;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
+use hyper::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use hyper::http::request;
 use hyper::{Response, StatusCode};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -59,9 +60,25 @@ impl HttpResponse {
     }
 
     /// Reads the body. Fails as soon as it is longer than `max_bytes`.
+    ///
+    /// A body without a length ends with the connection, and many servers close that without TLS's
+    /// `close_notify`. So the body may be cut off, which the caller must see from its format, as with JSON.
     pub fn body(self, max_bytes: usize) -> BoxFuture<'static, Result<Bytes, HttpError>> {
-        let body = Limited::new(self.0.into_body(), max_bytes).collect();
-        Box::pin(async move { Ok(body.await.map_err(HttpError)?.to_bytes()) })
+        let headers = self.0.headers();
+        let has_length =
+            headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+        let mut body = Limited::new(self.0.into_body(), max_bytes);
+        Box::pin(async move {
+            let mut content = Vec::new();
+            while let Some(frame) = body.frame().await {
+                match frame.map_err(HttpError) {
+                    Ok(frame) => content.extend_from_slice(&frame.into_data().unwrap_or_default()),
+                    Err(error) if !has_length && error.is_unexpected_end() => break,
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(content.into())
+        })
     }
 }
 
@@ -81,10 +98,20 @@ impl HttpError {
         self.messages().pop().unwrap_or_default()
     }
 
+    fn is_unexpected_end(&self) -> bool {
+        let mut of_io = self
+            .causes()
+            .filter_map(|it| it.downcast_ref::<io::Error>());
+        of_io.any(|it| it.kind() == io::ErrorKind::UnexpectedEof)
+    }
+
     fn messages(&self) -> Vec<String> {
+        self.causes().map(ToString::to_string).collect()
+    }
+
+    fn causes(&self) -> impl Iterator<Item = &(dyn Error + 'static)> {
         let outermost: &(dyn Error + 'static) = &*self.0;
-        let chain = std::iter::successors(Some(outermost), |&error| error.source());
-        chain.map(ToString::to_string).collect()
+        std::iter::successors(Some(outermost), |&error| error.source())
     }
 }
 

@@ -1,25 +1,14 @@
-//! Reads certificates and private keys in PEM format. Java's key stores and encrypted keys are
-//! recognized, and refused with the command that converts them.
+//! Reads certificates and private keys in PEM format.
 
 use rustls::pki_types::pem::{self, PemObject as _};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::text::decode_text;
 
 /// Why a certificate or a key can't be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PemError {
-    #[error(
-        "it is a JKS store, and Chronik reads PEM; convert it with: keytool -importkeystore -srckeystore FILE \
-         -destkeystore store.p12 -deststoretype PKCS12 && openssl pkcs12 -in store.p12 -nodes -out store.pem"
-    )]
-    Jks,
-    #[error(
-        "it is a PKCS#12 store or DER, and Chronik reads PEM; convert a store with: openssl pkcs12 -in FILE -nodes \
-         -out store.pem, and a certificate with: openssl x509 -inform der -in FILE -out certificate.pem"
-    )]
-    Der,
-    #[error("the private key is encrypted; decrypt it with: openssl pkey -in FILE -out key.pem")]
+    #[error("the private key is encrypted")]
     EncryptedKey,
     #[error("no certificate in it")]
     NoCertificate,
@@ -33,7 +22,7 @@ pub enum PemError {
 
 /// Returns all certificates, in their order. There is at least one.
 pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let all = CertificateDer::pem_slice_iter(normalize(bytes)?.as_bytes())
+    let all = CertificateDer::pem_slice_iter(normalize(bytes).as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(malformed)?;
     if all.is_empty() {
@@ -44,7 +33,7 @@ pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErr
 
 /// Returns the first private key: PKCS#8, PKCS#1 or SEC1.
 pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
-    let text = normalize(bytes)?;
+    let text = normalize(bytes);
     if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
         return Err(PemError::EncryptedKey);
     }
@@ -52,6 +41,18 @@ pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
         pem::Error::NoItemsFound => PemError::NoKey,
         other => malformed(other),
     })
+}
+
+/// Returns the DER of the first encrypted PKCS#8 key, if there is one.
+pub(super) fn encrypted_pkcs8_key(bytes: &[u8]) -> Result<Option<Vec<u8>>, PemError> {
+    let text = normalize(bytes);
+    let Some(start) = text.find("-----BEGIN ENCRYPTED PRIVATE KEY") else {
+        return Ok(None);
+    };
+    // The library skips sections whose label it does not know.
+    let text = text[start..].replace(" ENCRYPTED PRIVATE KEY", " PRIVATE KEY");
+    let key = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes()).map_err(malformed)?;
+    Ok(Some(key.secret_pkcs8_der().to_vec()))
 }
 
 /// The library's errors quote lines, which may be parts of a key.
@@ -65,13 +66,9 @@ fn malformed(error: pem::Error) -> PemError {
 
 /// Returns the text with each BEGIN and END mark on a line of its own. In a properties file or a
 /// variable, PEM is often one line with spaces or `\n` in it.
-fn normalize(bytes: &[u8]) -> Result<String, PemError> {
-    let text = match bytes {
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => return Err(PemError::Jks),
-        [0x30, 0x80..=0x84, ..] => return Err(PemError::Der),
-        // Comments around the sections may have any encoding.
-        _ => decode_text(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned()),
-    };
+fn normalize(bytes: &[u8]) -> String {
+    // Comments around the sections may have any encoding.
+    let text = decode_text(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
     let mut lines = String::with_capacity(text.len());
     for part in text.replace("\\n", "\n").split("-----") {
         if part.starts_with("BEGIN ") || part.starts_with("END ") {
@@ -80,7 +77,7 @@ fn normalize(bytes: &[u8]) -> Result<String, PemError> {
             lines.push_str(part.trim());
         }
     }
-    Ok(lines)
+    lines
 }
 
 #[cfg(test)]
@@ -113,12 +110,10 @@ mod tests {
     }
 
     #[test]
-    fn other_formats_are_named() {
+    fn the_cause_of_a_missing_key_is_named() {
         let encrypted =
             "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----";
         for (bytes, error) in [
-            (&[0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2][..], PemError::Jks),
-            (&[0x30, 0x82, 9, 9, 2, 1, 3], PemError::Der),
             (encrypted.as_bytes(), PemError::EncryptedKey),
             (b"", PemError::NoKey),
             (

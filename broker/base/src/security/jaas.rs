@@ -20,27 +20,52 @@ impl FromStr for JaasConfig {
     type Err = InvalidJaasConfig;
 
     fn from_str(mut text: &str) -> Result<Self, InvalidJaasConfig> {
-        let (login_module, flag) = (word(&mut text).to_owned(), word(&mut text));
+        skip_comments(&mut text)?;
+        let login_module = word(&mut text).to_owned();
+        skip_comments(&mut text)?;
+        let flag = word(&mut text);
         if !CONTROL_FLAGS.contains(&flag.to_ascii_lowercase().as_str()) {
             return Err(InvalidJaasConfig(
                 "the login module is not followed by the word required",
             ));
         }
         let mut options = BTreeMap::new();
-        while !matches!(text.trim(), "" | ";") {
-            if text.trim_start().starts_with(';') {
-                return Err(InvalidJaasConfig("there is text after the semicolon"));
-            }
+        skip_comments(&mut text)?;
+        while !text.is_empty() && !text.starts_with(';') {
             // Java allows quotes around a name too.
             let name = token(&mut text)?;
-            let rest = text.trim_start().strip_prefix('=');
+            let rest = text.strip_prefix('=');
             text = rest.ok_or(InvalidJaasConfig("an option has no value"))?;
             options.insert(name, token(&mut text)?);
+        }
+        text = text.strip_prefix(';').unwrap_or(text);
+        skip_comments(&mut text)?;
+        if !text.is_empty() {
+            return Err(InvalidJaasConfig("there is text after the semicolon"));
         }
         Ok(Self {
             login_module,
             options,
         })
+    }
+}
+
+/// Skips blanks, `// …` and `/* … */`. A comment can't begin within a word, which may be a URL.
+fn skip_comments(text: &mut &str) -> Result<(), InvalidJaasConfig> {
+    loop {
+        *text = text.trim_start();
+        if let Some(comment) = text.strip_prefix("//") {
+            *text = comment
+                .split_once(['\n', '\r'])
+                .map_or("", |(_, rest)| rest);
+        } else if let Some(comment) = text.strip_prefix("/*") {
+            let end = comment.split_once("*/");
+            *text = end
+                .ok_or(InvalidJaasConfig("a comment is not closed with */"))?
+                .1;
+        } else {
+            return Ok(());
+        }
     }
 }
 
@@ -53,9 +78,16 @@ fn word<'a>(text: &mut &'a str) -> &'a str {
     word
 }
 
-/// Takes a word, or a text in quotes, from the start of the text.
+/// Takes a word, or a text in quotes, and the comments around it, from the start of the text.
 fn token(text: &mut &str) -> Result<String, InvalidJaasConfig> {
-    let mut characters = text.trim_start().chars();
+    skip_comments(text)?;
+    let token = word_or_quoted(text)?;
+    skip_comments(text)?;
+    Ok(token)
+}
+
+fn word_or_quoted(text: &mut &str) -> Result<String, InvalidJaasConfig> {
+    let mut characters = text.chars();
     let Some(quote @ ('"' | '\'')) = characters.next() else {
         return Ok(word(text).to_owned());
     };
@@ -73,8 +105,8 @@ fn token(text: &mut &str) -> Result<String, InvalidJaasConfig> {
     Err(InvalidJaasConfig("a closing quote is missing"))
 }
 
-/// What a character stands for after a backslash, in Java's configuration files.
-pub fn unescaped(character: char) -> char {
+/// What a character stands for after a backslash, in quotes.
+fn unescaped(character: char) -> char {
     match character {
         't' => '\t',
         'n' => '\n',
@@ -110,6 +142,25 @@ mod tests {
             "a.B required user;",
             "a.B required a=\"b;",
             "a.B required; c.D required;",
+        ] {
+            assert!(text.parse::<JaasConfig>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn comments_are_skipped_outside_of_values() {
+        for text in [
+            r#"a.B required url=http://h/*/k key="/* x */ // y"; // note"#,
+            r#"/* 1 */ a.B /* 2 */ required /* a=b; */ url /**/ = /**/ http://h/*/k key="/* x */ // y"/* " */;/**/"#,
+            "a.B required // it's a=b;\n url=http://h/*/k // 2\r\n key='/* x */ // y';",
+        ] {
+            let options = text.parse::<JaasConfig>().unwrap().options;
+            let options: Vec<_> = options.iter().map(|(name, it)| (&**name, &**it)).collect();
+            assert_eq!(options, [("key", "/* x */ // y"), ("url", "http://h/*/k")]);
+        }
+        for text in [
+            "a.B required /* a=b;",
+            "a.B required; /* 1 */ c.D required;",
         ] {
             assert!(text.parse::<JaasConfig>().is_err(), "{text}");
         }

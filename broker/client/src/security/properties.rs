@@ -1,50 +1,53 @@
-//! Reads Java's properties format, as `java.util.Properties` defines it.
+//! The properties of a client, from a file for Kafka's tools or for librdkafka.
 
-use std::collections::BTreeMap;
-use std::str::Chars;
+use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::io::text::decode_text;
-use chronik_base::security::jaas::unescaped;
+use chronik_base::io::properties::{self, Property};
 
 use super::PropertyError;
 
-const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
+/// Only librdkafka has these. Its files have no escapes.
+const OF_LIBRDKAFKA: [&str; 8] = [
+    "sasl.username",
+    "sasl.password",
+    "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.client.secret",
+    "ssl.ca.location",
+    "ssl.certificate.location",
+    "ssl.key.location",
+    "https.ca.location",
+];
+/// How the names of the properties begin that decide how a client connects.
+const IMPORTANT: [&str; 4] = ["security.", "ssl.", "sasl.", "bootstrap."];
 
 /// Settings by name. There is no `Debug`, because values may be secret.
 #[derive(Default)]
-pub struct Properties(BTreeMap<String, String>);
+pub struct Properties {
+    values: BTreeMap<String, String>,
+    /// The names of those whose backslashes were taken as escapes.
+    escaped: BTreeSet<String>,
+}
 
 impl Properties {
-    /// Reads a file's content. It may have a byte-order mark. If it is not UTF-8, it is ISO 8859-1,
-    /// as Java writes it. Of two lines with the same name the last one counts.
+    /// Reads a file's content, in Java's format and any of its encodings. Of two lines with the same
+    /// name the last one counts.
     pub fn parse(bytes: &[u8]) -> Result<Self, PropertyError> {
-        let text =
-            decode_text(bytes).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect());
-        let text = text.replace("\r\n", "\n");
-        let mut lines = text
-            .split(['\n', '\r'])
-            .map(|line| line.trim_start_matches(BLANKS))
-            .zip(1..);
-        let mut values = BTreeMap::new();
-        while let Some((first, number)) = lines.next() {
-            if first.is_empty() || first.starts_with(['#', '!']) {
-                continue;
+        let invalid = |why: properties::SyntaxError| PropertyError(why.to_string());
+        let mut parsed = Self::default();
+        for property in properties::parse(&properties::decode(bytes)).map_err(invalid)? {
+            check_name(&property)?;
+            let value = if is_literal(&property) {
+                property.escaped_value.clone()
+            } else {
+                property.value().map_err(invalid)?
+            };
+            parsed.escaped.remove(&property.name);
+            if property.is_continued || value != property.escaped_value {
+                parsed.escaped.insert(property.name.clone());
             }
-            let (mut line, mut part) = (String::new(), first);
-            while let Some(start) = without_continuation(part) {
-                line.push_str(start);
-                part = lines.next().map_or("", |(next, _)| next);
-            }
-            line.push_str(part);
-            let (name, value) = split(&line);
-            let (name, value) = unescape(name).zip(unescape(value)).ok_or_else(|| {
-                PropertyError(format!(
-                    "line {number}: \\u is not followed by the four hexadecimal digits of a character; write a backslash as \\\\"
-                ))
-            })?;
-            values.insert(name, value);
+            parsed.values.insert(property.name, value);
         }
-        Ok(Self(values))
+        Ok(parsed)
     }
 
     /// The value without blanks around it, as Kafka takes it. `None` if it is missing or empty.
@@ -54,7 +57,7 @@ impl Properties {
     }
 
     pub(super) fn get_even_if_empty(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(|value| value.trim())
+        self.values.get(name).map(|value| value.trim())
     }
 
     /// The first of these names that has a value, and its value.
@@ -63,7 +66,15 @@ impl Properties {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (&**name, &**value))
+        self.values.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    /// The end of an error about one of these passwords. Empty unless it has lost a backslash.
+    pub(super) fn note_on_escapes(&self, names: &[&str]) -> String {
+        let escaped = names.iter().find(|name| self.escaped.contains(**name));
+        escaped.map_or_else(String::new, |name| {
+            format!("; a backslash in {name} was read as an escape, as in Java: write each as \\\\")
+        })
     }
 
     /// Refuses values that Java's clients get from a config provider, such as `${env:PASSWORD}`.
@@ -86,127 +97,68 @@ impl Properties {
 
 impl FromIterator<(String, String)> for Properties {
     fn from_iter<T: IntoIterator<Item = (String, String)>>(values: T) -> Self {
-        Self(values.into_iter().collect())
+        Self {
+            values: values.into_iter().collect(),
+            escaped: BTreeSet::new(),
+        }
     }
 }
 
-/// The line without its last backslash, if that continues it on the next line.
-fn without_continuation(line: &str) -> Option<&str> {
-    let backslashes = line.bytes().rev().take_while(|byte| *byte == b'\\').count();
-    line.strip_suffix('\\').filter(|_| backslashes % 2 == 1)
+/// Whether a value is librdkafka's, with a backslash that stands for itself. It does not if all of them
+/// are escapes that people and Java write, because such files are in use too.
+fn is_literal(property: &Property) -> bool {
+    let without_pairs = property.escaped_value.replace("\\\\", "");
+    let mut after_backslashes = without_pairs.split('\\').skip(1);
+    OF_LIBRDKAFKA.contains(&property.name.as_str())
+        && (property.value().is_err()
+            || after_backslashes.any(|it| !it.starts_with(['=', ':', '#', '!', ' ', 'u'])))
 }
 
-/// Splits a line at the first `=`, `:` or blank that is not escaped.
-fn split(line: &str) -> (&str, &str) {
-    let mut is_escaped = false;
-    let end = line.find(|character: char| {
-        let ends = !is_escaped && (['=', ':'].contains(&character) || BLANKS.contains(&character));
-        is_escaped = !is_escaped && character == '\\';
-        ends
-    });
-    let (name, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start_matches(BLANKS);
-    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest);
-    (name, value.trim_start_matches(BLANKS))
-}
-
-/// `None` if a `\u` is malformed. It stands for a UTF-16 unit, so a character may need two.
-fn unescape(text: &str) -> Option<String> {
-    let mut units = Vec::with_capacity(text.len());
-    let mut characters = text.chars();
-    while let Some(character) = characters.next() {
-        let character = match character {
-            '\\' => match characters.next()? {
-                'u' => {
-                    units.push(hexadecimal_unit(&mut characters)?);
-                    continue;
-                }
-                escaped => unescaped(escaped),
-            },
-            other => other,
-        };
-        units.extend_from_slice(character.encode_utf16(&mut [0; 2]));
+/// Unknown properties are ignored. But one with quotes or an invisible character in its name would
+/// leave the client without its TLS or its login.
+fn check_name(property: &Property) -> Result<(), PropertyError> {
+    let is_visible = |it: &char| it.is_ascii_alphanumeric() || *it == '.';
+    let name: String = property.name.chars().filter(is_visible).collect();
+    if property.has_plain_name() || !IMPORTANT.iter().any(|it| name.starts_with(it)) {
+        return Ok(());
     }
-    String::from_utf16(&units).ok()
-}
-
-fn hexadecimal_unit(characters: &mut Chars<'_>) -> Option<u16> {
-    (0..4).try_fold(0, |unit, _| {
-        Some((unit << 4) | characters.next()?.to_digit(16)? as u16)
-    })
+    Err(PropertyError(format!(
+        "line {} is not NAME=VALUE: its name has quotes, or another character that no name has, which may be \
+         invisible",
+        property.line
+    )))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fmt::Write as _;
-
-    use proptest::prelude::*;
-
     use super::*;
 
-    fn parse(bytes: &[u8]) -> Vec<(String, String)> {
-        Properties::parse(bytes).unwrap().0.into_iter().collect()
-    }
-
     #[test]
-    fn a_line_is_read_as_java_reads_it() {
-        for (text, name, value) in [
-            ("a=b=c", "a", "b=c"),
-            ("  a : b", "a", "b"),
-            ("a\tb c", "a", "b c"),
-            ("a", "a", ""),
-            ("a = = b", "a", "= b"),
-            ("a\\=\\ b=c", "a= b", "c"),
-            ("a=1\na=2\n\n", "a", "2"),
-            ("# x=y \\\n! z\r\na=b # c", "a", "b # c"),
-            ("a=b \\\r\n    c\\\r  #d", "a", "b c#d"),
-            ("a=b\\\\\n", "a", "b\\"),
-            ("a=b\\", "a", "b"),
-            ("a=\\t\\n\\q\\u00e4\\uD83D\\uDE00", "a", "\t\nqä😀"),
+    fn a_backslash_stays_in_the_values_of_librdkafka() {
+        for (name, written, value) in [
+            ("sasl.password", r"a\b", r"a\b"),
+            ("sasl.password", r"a\t\\b", r"a\t\\b"),
+            ("sasl.username", r"CORP\ursula", r"CORP\ursula"),
+            ("sasl.password", r"a\\b\=\u00e4", r"a\b=ä"),
+            ("ssl.key.password", r"a\b", "ab"),
         ] {
-            assert_eq!(
-                parse(text.as_bytes()),
-                [(name.to_owned(), value.to_owned())],
-                "{text:?}"
-            );
+            let text = format!("{name}=first\\\\\n{name}={written}");
+            let properties = Properties::parse(text.as_bytes()).unwrap();
+            assert_eq!(properties.get(name), Some(value));
+            let note = properties.note_on_escapes(&[name]);
+            assert_eq!(note.contains(name), written != value, "{written}");
         }
     }
 
     #[test]
-    fn the_encoding_does_not_matter() {
-        let utf16: Vec<u8> = "\u{feff}a=ä\r\n"
-            .encode_utf16()
-            .flat_map(u16::to_le_bytes)
-            .collect();
-        for bytes in [
-            "a=ä".as_bytes(),
-            "\u{feff}a=ä\r\n".as_bytes(),
-            b"a=\xe4",
-            &utf16,
+    fn a_damaged_name_is_not_ignored() {
+        for line in [
+            "\u{a0}security.protocol=SSL",
+            "\"ssl.key.location\"=k",
+            "sasl.mechanism\u{200b}=PLAIN",
         ] {
-            assert_eq!(
-                parse(bytes),
-                [("a".to_owned(), "ä".to_owned())],
-                "{bytes:?}"
-            );
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn escaped_text_is_read_back(name in ".+", value in "(?s).*") {
-            let escape = |text: &str| text.encode_utf16().fold(String::new(), |mut out, unit| {
-                write!(out, "\\u{unit:04x}").unwrap();
-                out
-            });
-            let text = format!("{} = \\\r\n  {}", escape(&name), escape(&value));
-            prop_assert_eq!(parse(text.as_bytes()), [(name, value)]);
-        }
-
-        #[test]
-        fn any_text_gives_properties_or_the_number_of_a_line(text in "[a=: \\\\u0ä#\r\n]{0,30}") {
-            let error = Properties::parse(text.as_bytes()).err();
-            prop_assert!(error.is_none_or(|error| error.0.starts_with("line ")));
+            let error = Properties::parse(format!("[section]\n{line}").as_bytes()).err();
+            assert!(error.unwrap().0.starts_with("line 2 "), "{line}");
         }
     }
 }

@@ -17,6 +17,8 @@ const SEPARATOR: char = '\x01';
 pub(crate) struct UserPassword {
     user: String,
     password: String,
+    /// Why the password may differ from what the file seems to say.
+    note: String,
 }
 
 /// A mechanism with its credentials.
@@ -81,7 +83,10 @@ impl SaslConfig {
     pub(crate) fn advice(&self) -> String {
         match self {
             Self::Plain(it) | Self::Scram(_, it) => {
-                format!("check the name and the password of user {}", it.user)
+                format!(
+                    "check the name and the password of user {}{}",
+                    it.user, it.note
+                )
             }
             Self::OAuthBearer { .. } => {
                 "check the token's expiry, issuer and audience; the broker's log has the cause"
@@ -93,10 +98,10 @@ impl SaslConfig {
     /// Begins a login. Returns its first message.
     pub(crate) async fn begin(&self) -> Result<(SaslExchange<'_>, String), TokenError> {
         Ok(match self {
-            Self::Plain(UserPassword { user, password }) => {
+            Self::Plain(UserPassword { user, password, .. }) => {
                 (SaslExchange::Success, format!("\0{user}\0{password}"))
             }
-            Self::Scram(mechanism, UserPassword { user, password }) => {
+            Self::Scram(mechanism, UserPassword { user, password, .. }) => {
                 let login =
                     ScramLogin::new(*mechanism, user, format!("{:032x}", rand::random::<u128>()));
                 let message = login.first_message();
@@ -152,6 +157,7 @@ impl UserPassword {
         Ok(Self {
             user: get("username")?,
             password: get("password")?,
+            note: properties.note_on_escapes(&["sasl.username", "sasl.password"]),
         })
     }
 }

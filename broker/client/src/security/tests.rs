@@ -168,7 +168,7 @@ fn a_wrong_property_is_named_and_no_secret_is_quoted() {
         (format!("{tls}{other_key}"), "its certificate is missing"),
         (
             format!("{tls}{chain}{other_key}"),
-            "not that of the first certificate",
+            "does not belong to the first certificate",
         ),
         (
             format!("{tls}{chain}ssl.key.location=-----BEGIN secret"),

@@ -4,10 +4,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_base::io::net::tls::trust::{ServerVerifier, TrustStore};
+use chronik_base::io::keystore::{StoreError, StoreSource};
+use chronik_base::io::net::tls::trust::{ServerVerifier, TrustStore, describe_refusal};
+use chronik_base::io::net::tls::{CertificateSource, OwnCertificate};
 use chronik_base::io::path;
-use chronik_base::io::pem::{self, PemError};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -36,8 +37,8 @@ const KEY: &[&str] = &[
     "ssl.key.location",
 ];
 const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
-
-type Certificates = Vec<CertificateDer<'static>>;
+const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
+const KEY_PASSWORDS: [&str; 2] = ["ssl.keystore.password", "ssl.key.password"];
 
 pub(crate) struct TlsConfig(pub(super) Arc<ClientConfig>);
 
@@ -52,26 +53,13 @@ impl TlsConfig {
             return Err(PropertyError::new(verification, why));
         }
         let verifier = ServerVerifier {
-            trust: Arc::new(TrustStore::new(trusted(properties)?)),
+            trust: Arc::new(trusted(properties)?),
             checks_host_name: checks_host_name(properties)?,
         };
         let builder = verifier.client_builder(&versions(properties)?);
         let config = match own_certificate(properties)? {
             None => builder.with_no_client_auth(),
-            Some((name, chain, key)) => {
-                builder.with_client_auth_cert(chain, key).map_err(|why| {
-                    let why = match why {
-                        rustls::Error::InconsistentKeys(_) => {
-                            "the key is not that of the first certificate".to_owned()
-                        }
-                        rustls::Error::InvalidCertificate(why) => format!(
-                            "the certificate must be X.509 version 3, which it is with any extension: {why}"
-                        ),
-                        other => format!("the key or its certificate can't be used: {other}"),
-                    };
-                    PropertyError::new(name, why)
-                })?
-            }
+            Some(own) => builder.with_client_cert_resolver(own.for_client()),
         };
         Ok(Self(Arc::new(config)))
     }
@@ -137,35 +125,40 @@ fn checks_host_name(properties: &Properties) -> Result<bool, PropertyError> {
 }
 
 /// The certificates of the trust store, or else those of the system.
-fn trusted(properties: &Properties) -> Result<Certificates, PropertyError> {
+fn trusted(properties: &Properties) -> Result<TrustStore, PropertyError> {
     let found = match properties.first(TRUSTED) {
         None | Some(("ssl.ca.location", "probe")) => rustls_native_certs::load_native_certs(),
         Some(("ssl.ca.location", folder)) if Path::new(folder).is_dir() => {
             rustls_native_certs::load_certs_from_paths(None, Some(Path::new(folder)))
         }
-        Some(property) => return read_pem(property, pem::certificates),
+        Some(property) => {
+            let source = source(property)?.with_password(properties.get(TRUSTSTORE_PASSWORD));
+            let store = TrustStore::load_usable(&source);
+            return store.map_err(|why| store_error(&why, properties, &[TRUSTSTORE_PASSWORD]));
+        }
     };
     if found.certs.is_empty() {
         let cause = found.errors.first().map(|why| format!(" ({why})"));
         return Err(PropertyError(format!(
-            "found no certificate authority to trust{}; set ssl.truststore.location to a PEM file",
+            "found no certificate authority to trust{}; set ssl.truststore.location",
             cause.unwrap_or_default()
         )));
     }
-    Ok(found.certs)
+    Ok(TrustStore::new(found.certs))
 }
 
-/// The name of the property with the key, the certificate chain, and the key.
-fn own_certificate(
-    properties: &Properties,
-) -> Result<Option<(&'static str, Certificates, PrivateKeyDer<'static>)>, PropertyError> {
+fn own_certificate(properties: &Properties) -> Result<Option<OwnCertificate>, PropertyError> {
     match (properties.first(CHAIN), properties.first(KEY)) {
         (None, None) => Ok(None),
-        (Some(chain), Some(key)) => Ok(Some((
-            key.0,
-            read_pem(chain, pem::certificates)?,
-            read_pem(key, pem::private_key)?,
-        ))),
+        (Some(chain), Some(key)) => {
+            let [of_store, of_key] = KEY_PASSWORDS.map(|name| properties.get(name));
+            let source = CertificateSource {
+                chain: source(chain)?.with_key_passwords(of_store, of_key),
+                key: source(key)?.with_key_passwords(of_store, of_key),
+            };
+            let own = source.load().map(Some);
+            own.map_err(|why| store_error(&why, properties, &KEY_PASSWORDS))
+        }
         (Some((name, _)), None) => Err(PropertyError::new(
             name,
             "its key is missing; set ssl.keystore.key or ssl.key.location",
@@ -177,17 +170,19 @@ fn own_certificate(
     }
 }
 
-fn read_pem<T>(
-    (name, value): (&str, &str),
-    parse: fn(&[u8]) -> Result<T, PemError>,
-) -> Result<T, PropertyError> {
+fn source((name, value): (&str, &str)) -> Result<StoreSource, PropertyError> {
     if !name.ends_with(".location") {
-        return parse(value.as_bytes()).map_err(|why| PropertyError::new(name, why));
+        return Ok(StoreSource::text(name, value));
     }
     path::check(value).map_err(|why| PropertyError::new(name, why))?;
-    let error = |why: String| PropertyError::new(name, format!("{value}: {why}"));
-    let bytes = std::fs::read(value).map_err(|why| error(why.to_string()))?;
-    parse(&bytes).map_err(|why| error(why.to_string()))
+    Ok(StoreSource::file(value).named_by(name))
+}
+
+fn store_error(error: &StoreError, properties: &Properties, passwords: &[&str]) -> PropertyError {
+    let mut text = error.to_string();
+    let named = passwords.iter().copied().filter(|name| text.contains(name));
+    text += &properties.note_on_escapes(&named.collect::<Vec<_>>());
+    PropertyError(text)
 }
 
 /// If one side has refused the other, says why and what to do. `None` for errors of the network,
@@ -198,15 +193,17 @@ pub(crate) fn refusal(error: &io::Error) -> Option<String> {
     Some(match error.get_ref()?.downcast_ref::<rustls::Error>()? {
         rustls::Error::InvalidCertificate(why) => match why {
             Certificate::UnknownIssuer | Certificate::BadSignature | Certificate::Other(_) => format!(
-                "the broker's certificate is not trusted ({why}); set ssl.truststore.location to the PEM file of its authority"
+                "the broker's certificate is not trusted: it {}; set ssl.truststore.location to a file with its authority",
+                describe_refusal(why)
             ),
             Certificate::NotValidForName | Certificate::NotValidForNameContext { .. } => format!(
                 "the broker's certificate is for another host ({why}); connect by one of its names, or accept any with {IDENTIFICATION}="
             ),
-            _ => format!("the broker's certificate is not valid: {why}"),
+            _ => format!("the broker's certificate is not valid: it {}", describe_refusal(why)),
         },
+        rustls::Error::General(why) => why.clone(),
         rustls::Error::AlertReceived(Alert::CertificateRequired) => {
-            "the broker requires a client certificate; set ssl.keystore.location to a PEM file with the key and the certificate".to_owned()
+            "the broker requires a client certificate; set ssl.keystore.location to a file with the key and the certificate".to_owned()
         }
         rustls::Error::AlertReceived(
             alert @ (Alert::UnknownCA

@@ -1,4 +1,4 @@
-use chronik_base::io::net::tls::acceptor::PemSource;
+use chronik_base::io::keystore::StoreSource;
 use chronik_core::metadata::ListenerId;
 
 use super::tests::load_from;
@@ -73,7 +73,9 @@ listener.security.protocol.map: A:SSL,A_SSL:SSL
 ssl.certificate.location: /general.crt
 ssl.key.location: /general.key
 listener.name.a.ssl.keystore.location: /overridden.pem
-listener.name.a.ssl.keystore.type: PEM
+listener.name.a.ssl.provider: SunJSSE
+ssl.keystore.password: general
+listener.name.a.ssl.keystore.password: own
 ";
     let environment = [
         ("CHRONIK_LISTENER_NAME_A_SSL_KEYSTORE_LOCATION", "/a.pem"),
@@ -86,10 +88,15 @@ listener.name.a.ssl.keystore.type: PEM
     let keys = config
         .listeners
         .iter()
-        .map(|it| it.tls.clone().unwrap().acceptor.key);
-    let files = ["/a.pem", "/a_ssl.pem", "/general.key"].map(|it| PemSource::File(it.into()));
+        .map(|it| it.tls.clone().unwrap().acceptor.certificate.key);
+    let files = [
+        ("/a.pem", "own"),
+        ("/a_ssl.pem", "general"),
+        ("/general.key", "general"),
+    ];
+    let files = files.map(|(path, password)| StoreSource::file(path).with_password(Some(password)));
     assert_eq!(keys.collect::<Vec<_>>(), files);
-    assert_eq!(config.without_effect, ["listener.name.a.ssl.keystore.type"]);
+    assert_eq!(config.without_effect, ["listener.name.a.ssl.provider"]);
 }
 
 #[test]
@@ -118,7 +125,7 @@ fn a_setting_that_protects_nothing_is_reported() {
 
 #[test]
 fn a_private_key_is_not_in_the_description_of_a_listener() {
-    let yaml = "listeners: SSL://:1\nssl.keystore.key: hunter2\nssl.keystore.certificate.chain: c";
+    let yaml = "listeners: SSL://:1\nssl.keystore.key: hunter2\nssl.key.password: hunter2\nssl.keystore.certificate.chain: c";
     let config = load_from(yaml, &[], &[]).unwrap();
     assert!(!format!("{:?}", config.listeners).contains("hunter2"));
 }

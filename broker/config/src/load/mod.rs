@@ -1,15 +1,15 @@
-//! Reads the static configuration of a node from the YAML file, the environment and the command
-//! line.
+//! Reads the static configuration of a node from its file, the environment and the command line.
 //!
-//! `sources` reads the settings from their sources as text. This file determines the value that
-//! applies for each setting. `parse` converts it to its type. `listeners` builds the listeners,
-//! and `kafka_variables` reads the variables of Kafka's container images.
+//! `sources` and `server_properties` read the settings from their sources as text. This file determines
+//! the value that applies for each setting. `parse` converts it to its type. `listeners` builds the
+//! listeners, and `kafka_variables` reads the variables of Kafka's container images.
 
 mod kafka_variables;
 #[cfg(test)]
 mod listener_tests;
 mod listeners;
 mod parse;
+mod server_properties;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::text::read_text_file;
+use chronik_base::io::properties;
+use chronik_base::io::text::decode_text;
 use chronik_base::security::authorizer::AuthorizerConfig;
 pub use sources::canonical_name;
 use sources::{RawSetting, read_environment, read_yaml, similar_name};
@@ -44,30 +45,50 @@ pub fn load(
     load_on(&BlankMachine, file, environment, command_line)
 }
 
-/// Reads the configuration of a node on `machine` from the YAML file, the `CHRONIK_*` and `KAFKA_*`
-/// variables among `environment`, and the settings on the command line.
+/// Reads the configuration of a node on `machine` from its file, the `CHRONIK_*` and `KAFKA_*`
+/// variables among `environment`, and the settings on the command line. The file is YAML, or Kafka's
+/// `server.properties`.
 pub fn load_on(
     machine: &dyn Machine,
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
     command_line: impl IntoIterator<Item = (String, String)>,
 ) -> Result<NodeConfig, ConfigError> {
-    let mut settings = Vec::new();
-    if let Some(path) = file {
-        let text = read_text_file(path).map_err(|source| ConfigError::Read {
-            path: path.into(),
-            source,
-        })?;
-        read_yaml(path, &text, &mut settings)?;
-    }
     let environment: Vec<(String, String)> = environment.into_iter().collect();
-    read_environment(environment.iter().cloned(), &mut settings)?;
-    settings.extend(command_line.into_iter().map(|(name, value)| RawSetting {
+    let mut overrides = Vec::new();
+    read_environment(environment.iter().cloned(), &mut overrides)?;
+    overrides.extend(command_line.into_iter().map(|(name, value)| RawSetting {
         name,
         value,
         origin: ConfigOrigin::CommandLine,
     }));
-    kafka_variables::configure(&environment, &settings, machine)
+    let Some(path) = file else {
+        return kafka_variables::configure(&environment, &overrides, machine);
+    };
+    let unreadable = |source| ConfigError::Read {
+        path: path.into(),
+        source,
+    };
+    let bytes = std::fs::read(path).map_err(unreadable)?;
+    let text = properties::decode(&bytes);
+    if !server_properties::is_properties(path, &text) {
+        let mut settings = Vec::new();
+        read_yaml(
+            path,
+            &decode_text(&bytes).map_err(unreadable)?,
+            &mut settings,
+        )?;
+        settings.extend(overrides);
+        return kafka_variables::configure(&environment, &settings, machine);
+    }
+    let file = server_properties::read(path, &text, &overrides)?;
+    let (mut settings, mut warnings) = ([file.settings, overrides].concat(), Vec::new());
+    let has_quorum = kafka_variables::derive_quorum_of_file(&mut settings, machine, &mut warnings)?;
+    let mut config = kafka_variables::configure(&environment, &settings, machine)?;
+    config.has_quorum_variables |= has_quorum;
+    config.warnings.extend(warnings);
+    config.without_effect.extend(file.unknown);
+    Ok(config)
 }
 
 /// Checks whether a node with this environment could start with a configuration file. `text` is the

@@ -90,7 +90,7 @@ pub(super) fn read_yaml(
         serde_yaml::Value::Mapping(map) => map,
         _ => {
             return Err(invalid(
-                "it has no names at the top level; it must be YAML, with lines such as `name: value`".to_owned(),
+                "it has no names at the top level; it must be YAML, with lines such as `name: value`, or properties, with lines such as `name=value`".to_owned(),
             ));
         }
     };
@@ -258,20 +258,27 @@ pub fn canonical_name(name: &str) -> Option<&'static str> {
         .or_else(|| broker_definition(name).map(|definition| definition.name))
 }
 
+/// Whether a setting was given under any of the names of `canonical`.
+pub(super) fn is_named(raw: &RawSetting, canonical: &str) -> bool {
+    canonical_name(&raw.name).unwrap_or(&raw.name) == canonical
+}
+
 /// Returns the name of the setting that was probably meant, if there is a similar one.
 pub(super) fn similar_name(unknown: &str) -> Option<&'static str> {
     // Users forget the prefix, and mix up `_` and `.`.
     let comparable = |name: &str| {
-        let name = name.replace('_', ".");
+        let name = name.replace('_', ".").to_ascii_lowercase();
         name.trim_start_matches(OWN_PREFIX).to_owned()
     };
     let unknown = comparable(unknown);
     let node = NODE_SETTINGS.iter().map(|setting| setting.name);
+    let synonyms = NODE_SETTINGS.iter().flat_map(|it| it.synonyms).copied();
     let broker = broker_definitions()
         .iter()
         .filter(|it| it.has_effect())
         .map(|it| it.name);
-    node.chain(broker)
+    node.chain(synonyms)
+        .chain(broker)
         .filter_map(|name| {
             let known = comparable(name);
             let distance = edit_distance(&known, &unknown);

@@ -6,10 +6,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use chronik_base::io::blocking;
 use chronik_base::io::net::tls::acceptor::{AcceptorError, ReloadingAcceptor, TlsStream};
+use chronik_base::io::net::tls::trust::TrustStore;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::security::principal_mapper::SslPrincipalMapper;
 use chronik_base::security::{Principal, distinguished_name};
-use chronik_config::{ListenerConfig, SaslConfig};
+use chronik_config::{JwksEndpoint, JwksTrust, ListenerConfig, SaslConfig};
 use chronik_core::metadata::ListenerId;
 use tokio::net::TcpStream;
 
@@ -21,6 +24,8 @@ use crate::session::Session;
 
 /// How often the metric of a certificate's expiry is updated.
 const EXPIRY_METRIC_INTERVAL: Duration = Duration::from_secs(1);
+
+static ANONYMOUS_CLIENTS: RateLimitedLog = RateLimitedLog::new("clients without a certificate");
 
 /// The connection of a client that has authenticated.
 pub(crate) enum ClientStream {
@@ -50,6 +55,16 @@ struct Tls {
 impl Handshake {
     /// Reads the listener's certificates.
     pub async fn open(config: &ListenerConfig) -> Result<Self, AcceptorError> {
+        // With a trust store that can't be used, the node would be ready and never accept a token.
+        let jwks = config.sasl.as_ref().and_then(|it| it.jwks.as_ref());
+        if let Some(JwksEndpoint::Http {
+            url,
+            trust: JwksTrust::Store(source),
+        }) = jwks.map(|it| it.endpoint.clone())
+            && url.scheme_str() == Some("https")
+        {
+            blocking(move || TrustStore::load(&source)).await?;
+        }
         let tls = match &config.tls {
             Some(tls) => Some(Tls {
                 acceptor: ReloadingAcceptor::open(tls.acceptor.clone()).await?,
@@ -147,7 +162,7 @@ impl Handshake {
         // With SASL, a client certificate does not decide who the client is.
         let session = match self.sasl_acceptor() {
             Some(sasl) => sasl.login(&mut stream, listener, peer).await?,
-            None => Session::new(listener, peer, tls.principal(&stream)?),
+            None => Session::new(listener, peer, tls.principal(&stream, &self.name, peer)?),
         };
         Ok((ClientStream::Tls(stream), session))
     }
@@ -155,9 +170,24 @@ impl Handshake {
 
 impl Tls {
     /// The principal of the client's certificate. A client without one is anonymous.
-    fn principal(&self, stream: &TlsStream) -> Result<Principal, CloseReason> {
+    fn principal(
+        &self,
+        stream: &TlsStream,
+        listener: &str,
+        peer: SocketAddr,
+    ) -> Result<Principal, CloseReason> {
         let chain = stream.get_ref().1.peer_certificates();
         let Some(certificate) = chain.and_then(<[_]>::first) else {
+            if self.acceptor.asks_for_certificates()
+                && let Some(line) = ANONYMOUS_CLIENTS.line()
+            {
+                tracing::info!(
+                    listener,
+                    %peer,
+                    left_out = line.left_out(),
+                    "a client is User:ANONYMOUS, because it sent no certificate; a Java client also sends none if its issuer is not in the trust store"
+                );
+            }
             return Ok(Principal::anonymous());
         };
         let subject = distinguished_name::subject(certificate);

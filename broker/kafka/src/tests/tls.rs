@@ -335,3 +335,29 @@ async fn a_damaged_trust_store_is_not_taken_but_a_new_certificate_is() {
     let accept = async |stream, _| acceptor.accept(stream).await.is_ok();
     assert!(exchange(&new, Some(&alice), accept).await.0);
 }
+
+#[tokio::test]
+async fn a_listener_is_not_opened_without_the_trust_store_for_its_key_set() {
+    let fixture = Fixture::new();
+    for (file, is_opened) in [("ca.pem", true), ("missing.pem", false)] {
+        let jaas = format!(
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location=\"{}\";",
+            fixture.dir.path().join(file).display()
+        );
+        let config = fixture.config(&[
+            ("listeners", "SASL_SSL://:0"),
+            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+            (
+                "sasl.oauthbearer.jwks.endpoint.url",
+                "https://127.0.0.1:1/keys",
+            ),
+            ("sasl.oauthbearer.expected.issuer", "issuer"),
+            ("sasl.oauthbearer.expected.audience", "kafka"),
+            ("sasl.jaas.config", &jaas),
+        ]);
+        match Handshake::open(&config).await {
+            Ok(_) => assert!(is_opened),
+            Err(error) => assert!(!is_opened && error.to_string().contains(file), "{error}"),
+        }
+    }
+}

@@ -23,7 +23,7 @@ pub(super) const STOP_WITH_STDIN: &str = "stop-with-stdin";
 /// later source overrides an earlier one.
 #[derive(Debug, Args)]
 pub(super) struct StartArgs {
-    /// YAML file with settings
+    /// File with settings: YAML, or Kafka's server.properties
     #[arg(long, value_name = "FILE", env = "CHRONIK_CONFIG")]
     config: Option<PathBuf>,
     /// Address to listen on for Kafka clients (default: 0.0.0.0:9092)

@@ -34,6 +34,8 @@ const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
 const UNFLUSHED_FILE: &str = "unflushed";
 /// This file exists if the node found its cluster by the quorum variables of Kafka's images.
 const QUORUM_MARK_FILE: &str = "kafka-quorum";
+/// Apache Kafka writes this file into each of its data directories.
+pub(crate) const KAFKA_IDENTITY_FILE: &str = "meta.properties";
 const WAL_DIR: &str = "wal";
 /// Name of the metadata log's directory, which is among those of the topics.
 pub(crate) const META: &str = "__meta";
@@ -64,6 +66,11 @@ pub enum DataDirError {
         "the data directory {0} holds data but no node.json: the file was lost, or this is not a data directory"
     )]
     NoIdentity(PathBuf),
+    #[error(
+        "the data directory {0} holds data of Apache Kafka, which Chronik cannot read and leaves as it is: name an empty \
+         directory in log.dirs, or with --data-dir"
+    )]
+    OfKafka(PathBuf),
     /// The node was part of a cluster, but the directory contains no metadata.
     #[error(
         "the data directory {0} holds no metadata, but its node was part of a cluster: the data was lost or is not mounted"
@@ -466,6 +473,14 @@ fn create_and_lock(
     path: &Path,
 ) -> Result<(Box<dyn Send + Sync>, IdentityState), DataDirError> {
     let exists = disk.exists(path).map_err(io_error("look for", path))?;
+    let has = |name| {
+        disk.exists(&path.join(name))
+            .map_err(io_error("look in", path))
+    };
+    // Earlier releases started beside Kafka's files, and such a node keeps its data.
+    if exists && has(KAFKA_IDENTITY_FILE)? && !has(IDENTITY_FILE)? {
+        return Err(DataDirError::OfKafka(path.to_owned()));
+    }
     create_dir_durably(disk, path).map_err(io_error("create", path))?;
     let lock_path = path.join(LOCK_FILE);
     let lock = disk.lock(&lock_path).map_err(|error| match error.kind() {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::net::listen::{ListenOptions, listen};
-use chronik_base::io::net::tls::acceptor::{AcceptorConfig, PemSource, ReloadingAcceptor};
+use chronik_base::io::net::tls::CertificateSource;
+use chronik_base::io::net::tls::acceptor::{AcceptorConfig, ReloadingAcceptor};
 use chronik_config::{ConfigLayers, HostPort, ListenerConfig, NodeConfig};
 use chronik_core::metadata::ListenerEndpoints;
 use chronik_kafka::network::handshake::Handshake;
@@ -50,8 +51,7 @@ pub(super) async fn http_tls(
     let Some(dir) = &config.http_tls_dir else {
         return Ok(None);
     };
-    let file = |name| PemSource::File(dir.join(name));
-    let acceptor = ReloadingAcceptor::open(AcceptorConfig::new(file("tls.crt"), file("tls.key")));
+    let acceptor = ReloadingAcceptor::open(AcceptorConfig::new(CertificateSource::in_dir(dir)));
     let acceptor = acceptor
         .await
         .map_err(|error| refused(format!("http_tls_dir: {error}")))?;

@@ -6,13 +6,11 @@ use std::path::Path;
 
 use chronik_base::io::disk::real::RealDisk;
 use chronik_base::io::memory::memory_limit_bytes;
+use chronik_base::io::text::read_text_file;
 use chronik_config::{DirContent, Machine};
 use rustix::fs::{Access, access};
 
-use crate::datadir::{self, FoundNode};
-
-/// Apache Kafka writes this file into each of its data directories.
-const KAFKA_IDENTITY_FILE: &str = "meta.properties";
+use crate::datadir::{self, FoundNode, KAFKA_IDENTITY_FILE};
 
 /// The machine or container of this process. Its methods block.
 pub struct ThisMachine;
@@ -68,6 +66,10 @@ impl Machine for ThisMachine {
 
     fn works_in_root(&self) -> bool {
         self.is_same_dir(Path::new("."), Path::new("/"))
+    }
+
+    fn read_text(&self, file: &Path) -> std::io::Result<String> {
+        read_text_file(file)
     }
 
     fn is_own_host(&self, host: &str) -> Option<bool> {

@@ -7,14 +7,15 @@
 mod data_dir;
 mod protection;
 mod quorum;
+mod secrets;
 #[cfg(test)]
 mod tests;
 
 use super::listeners::PREFIX;
-use super::sources::{RawSetting, canonical_name, similar_name};
-use super::{build_config, parse};
+use super::sources::{RawSetting, canonical_name, is_named, similar_name};
+use super::{build_config, default_value, parse};
 use crate::origin::ConfigOrigin;
-use crate::{ConfigError, Machine, NamedAddress, NodeConfig};
+use crate::{ConfigError, Machine, NamedAddress, NodeConfig, broker_definition};
 
 const AUTHORIZER: &str = "authorizer.class.name";
 const ADDRESSES: [&str; 2] = ["kafka_addr", "advertised_addr"];
@@ -29,6 +30,7 @@ pub(super) fn configure(
     let mut variables = Variables::new(environment, own);
     variables.derive_listeners();
     let mut warnings = Vec::new();
+    secrets::derive(&mut variables, machine, &mut warnings);
     let given = variables.effective("data_dir");
     // An invalid value is reported when the configuration is built.
     let given = given.map(|raw| parse::data_dirs(&raw.name, &raw.value).unwrap_or_default());
@@ -50,10 +52,49 @@ pub(super) fn configure(
     Ok(config)
 }
 
+/// Replaces the controllers among the settings of a `server.properties` with the settings that connect the
+/// node to them, as for the variables. Returns whether there are any.
+pub(super) fn derive_quorum_of_file(
+    settings: &mut Vec<RawSetting>,
+    machine: &dyn Machine,
+    warnings: &mut Vec<String>,
+) -> Result<bool, ConfigError> {
+    let is_own = |raw: &&RawSetting| broker_definition(&raw.name).is_none();
+    let own: Vec<RawSetting> = settings.iter().filter(is_own).cloned().collect();
+    let mut variables = Variables {
+        mode: Mode::File,
+        // The first of a name counts.
+        given: settings.iter().rev().cloned().collect(),
+        derived: Vec::new(),
+        interpreted: Vec::new(),
+        own: &own,
+    };
+    let given = variables.get("data_dir");
+    let data_dir = given.and_then(|raw| {
+        parse::data_dirs(&raw.name, &raw.value)
+            .ok()?
+            .into_iter()
+            .next()
+    });
+    let data_dir = data_dir.unwrap_or_else(|| default_value("data_dir", parse::folder));
+    let has_quorum = quorum::derive(&mut variables, &data_dir, machine, warnings)?;
+    if let Some(seeds) = variables.derived.iter().find(|raw| raw.name == "seeds") {
+        warnings.push(format!(
+            "this node waits until it can join the controllers at {}, which must be nodes of Chronik",
+            seeds.value
+        ));
+    }
+    settings.retain(|raw| !variables.is_interpreted(raw));
+    settings.extend(variables.derived);
+    Ok(has_quorum)
+}
+
 /// Whether the variables are read.
 #[derive(Debug, Clone, Copy)]
 enum Mode<'a> {
     Read,
+    /// They are no variables, but the settings of a `server.properties`.
+    File,
     /// They have no listeners, so they may be meant for a client.
     NoListeners,
     /// This setting of Chronik gives an address.
@@ -90,7 +131,11 @@ impl<'a> Variables<'a> {
     }
 
     fn is_read(&self) -> bool {
-        matches!(self.mode, Mode::Read)
+        matches!(self.mode, Mode::Read | Mode::File)
+    }
+
+    fn is_file(&self) -> bool {
+        matches!(self.mode, Mode::File)
     }
 
     /// Whether they are certainly meant for a broker.
@@ -101,7 +146,7 @@ impl<'a> Variables<'a> {
     /// Why a variable has no effect.
     fn why_unused(&self) -> String {
         match self.mode {
-            Mode::Read => {
+            Mode::Read | Mode::File => {
                 "Chronik does not know it, or one of Chronik's own settings overrides it".to_owned()
             }
             Mode::NoListeners => {
@@ -197,10 +242,6 @@ impl<'a> Variables<'a> {
             .filter(|raw| self.has_listeners() || canonical_name(&raw.name).is_some_and(protects))
             .map(|raw| variable_name(raw).to_owned())
     }
-}
-
-fn is_named(raw: &RawSetting, name: &str) -> bool {
-    canonical_name(&raw.name).unwrap_or(&raw.name) == name
 }
 
 fn protects(setting: &str) -> bool {

@@ -50,7 +50,8 @@ pub(super) fn derive(
     let controllers = controllers(&list.value);
     let has_ids = controllers.iter().all(|it| it.id.is_some());
     // Every release that reads the variables has derived the cluster from such a list.
-    let is_static = variables.is_read() && list.name == STATIC_VOTERS && has_ids;
+    let is_static =
+        variables.is_read() && !variables.is_file() && list.name == STATIC_VOTERS && has_ids;
     if !is_static
         && variables
             .own("initial_voters")
@@ -80,19 +81,27 @@ pub(super) fn derive(
                     has_other_cluster: true,
                 }
     };
+    let [voters, own] = if variables.is_file() {
+        [STATIC_VOTERS, "initial_voters or seeds"]
+    } else {
+        [
+            "KAFKA_CONTROLLER_QUORUM_VOTERS",
+            "CHRONIK_INITIAL_VOTERS or CHRONIK_SEEDS",
+        ]
+    };
     match plan {
         Plan::Alone => Ok(false),
         _ if keeps_its_cluster() => {
             warnings.push(format!(
                 "{variable} names other nodes, but this node does not join them, because its data directory belongs \
-                 to a cluster that was formed without this variable; to form one cluster, start all nodes with empty \
+                 to a cluster that was formed without it; to form one cluster, start all nodes with empty \
                  data directories"
             ));
             Ok(false)
         }
         Plan::Impossible(why) => Err(ConfigError::Variables(format!(
             "{variable} names other nodes, but each would form a cluster by itself: {why}. List 3 or 5 controllers \
-             as ID@HOST:PORT in KAFKA_CONTROLLER_QUORUM_VOTERS, or set CHRONIK_INITIAL_VOTERS or CHRONIK_SEEDS"
+             as ID@HOST:PORT in {voters}, or set {own}"
         ))),
         Plan::Voter | Plan::Join => {
             derive_links(variables, &list);
@@ -155,6 +164,7 @@ fn plan_by_addresses(
             "{:?} is not this node's controller listener, and {ONE_CONTROLLER}",
             only.address
         )),
+        _ if variables.is_file() => Plan::Impossible("the list has no node ids".to_owned()),
         _ => Plan::Impossible(
             "the list has no node ids, and KAFKA_INITIAL_CONTROLLERS is not set".to_owned(),
         ),

@@ -1,5 +1,6 @@
 use std::path::{Path, PathBuf};
 
+use chronik_base::io::keystore::StoreSource;
 use proptest::prelude::*;
 
 use crate::{DirContent, LinkSecurity, Machine, NodeConfig, load_on};
@@ -33,6 +34,13 @@ impl Machine for Container {
 
     fn works_in_root(&self) -> bool {
         self.works_in_root
+    }
+
+    fn read_text(&self, file: &Path) -> std::io::Result<String> {
+        let is_there = file == Path::new("/etc/kafka/secrets/password");
+        is_there
+            .then(|| "a\n".to_owned())
+            .ok_or(std::io::ErrorKind::NotFound.into())
     }
 
     fn is_own_host(&self, host: &str) -> Option<bool> {
@@ -349,4 +357,27 @@ fn links_are_not_in_plaintext_if_the_listener_between_brokers_is_not() {
         assert!(error.contains("tls_dir"), "{error}");
         load(&format!("{cluster} {variable} CHRONIK_INSECURE_LINKS=true")).unwrap();
     }
+}
+
+#[test]
+fn stores_and_their_passwords_are_taken_from_the_secrets_of_the_image() {
+    let variables = "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_FILENAME=k.jks KAFKA_SSL_KEYSTORE_CREDENTIALS=password \
+        KAFKA_SSL_KEY_CREDENTIALS=hunter2 KAFKA_SSL_TRUSTSTORE_FILENAME=t.jks KAFKA_SSL_TRUSTSTORE_LOCATION=/t.pem \
+        KAFKA_SSL_CLIENT_AUTH=required";
+    let config = Container::default().load(variables).unwrap();
+    let acceptor = config.listeners[0].tls.clone().unwrap().acceptor;
+    let expected = StoreSource::file("/etc/kafka/secrets/k.jks").with_password(Some("a"));
+    assert_eq!(acceptor.certificate.key, expected);
+    assert_eq!(
+        acceptor.client_auth.unwrap().truststore.to_string(),
+        "/t.pem"
+    );
+    assert_eq!(
+        config.without_effect,
+        ["KAFKA_SSL_KEY_CREDENTIALS", "KAFKA_SSL_TRUSTSTORE_FILENAME"]
+    );
+    let warning = &config.warnings[0];
+    assert!(
+        warning.starts_with("KAFKA_SSL_KEY_CREDENTIALS must name") && !warning.contains("hunter2")
+    );
 }

@@ -1,6 +1,5 @@
 //! Reads a key set from a file, or over HTTP or HTTPS, within a limited time and size.
 
-use std::error::Error;
 use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use chronik_base::io::blocking;
 use chronik_base::io::http::{HttpClient, HttpError};
 use chronik_base::io::net::tls::trust::{ServerVerifier, TrustStore};
+use chronik_base::io::text::decode_text;
 use chronik_base::security::jwt::{InvalidKeySet, KeySet};
 use chronik_config::{JwksEndpoint, JwksTrust};
 use hyper::header::{ACCEPT, USER_AGENT};
@@ -17,7 +17,7 @@ use hyper::{Request, StatusCode, Uri};
 use rustls::ClientConfig;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest document or file of certificates.
+/// The longest document.
 const MAX_BYTES: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -52,8 +52,11 @@ pub(in crate::authentication) async fn download(
         }
     };
     let document = tokio::time::timeout(TIMEOUT, document).await;
+    let document = document.map_err(|_| DownloadError::TimedOut)??;
+    // If it is no text, the parser says what is wrong with it.
+    let text = decode_text(&document);
     Ok(KeySet::parse(
-        &document.map_err(|_| DownloadError::TimedOut)??,
+        text.as_ref().map_or(&document, |it| it.as_bytes()),
     )?)
 }
 
@@ -71,14 +74,12 @@ fn read_file(path: &Path) -> Result<Bytes, DownloadError> {
 /// Reads the certificates for each download, so that they can be replaced. `trust` is `None` for
 /// HTTP, which must also work on a system without certificates.
 fn tls_config(trust: Option<&JwksTrust>) -> Result<ClientConfig, DownloadError> {
-    fn invalid(error: impl Error) -> DownloadError {
-        DownloadError::Trust(error.to_string())
-    }
     let trust = match trust {
         None => TrustStore::default(),
         Some(JwksTrust::System) => system_trust()?,
-        Some(JwksTrust::File(path)) => TrustStore::from_pem(&read_file(path)?).map_err(invalid)?,
-        Some(JwksTrust::Pem(text)) => TrustStore::from_pem(text.as_bytes()).map_err(invalid)?,
+        Some(JwksTrust::Store(source)) => {
+            TrustStore::load(source).map_err(|why| DownloadError::Trust(why.to_string()))?
+        }
     };
     let verifier = ServerVerifier {
         trust: Arc::new(trust),
@@ -124,6 +125,7 @@ impl From<HttpError> for DownloadError {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::io::keystore::StoreSource;
     use chronik_base::io::net::tls::testing::Authority;
     use chronik_base::io::pem;
     use chronik_base::security::jwt::testing::TestIssuer;
@@ -134,6 +136,7 @@ mod tests {
 
     use super::*;
 
+    /// With TLS, it ends the connection without `close_notify`, as many servers do.
     async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, response: String) {
         let mut stream = BufReader::new(stream);
         let mut request = String::new();
@@ -144,7 +147,7 @@ mod tests {
         );
         // The client stops reading a response that is too long.
         let _ = stream.write_all(response.as_bytes()).await;
-        let _ = stream.shutdown().await;
+        let _ = stream.flush().await;
     }
 
     /// Downloads from a server that answers one request.
@@ -181,8 +184,20 @@ mod tests {
         let issuer = TestIssuer::new("k");
         let keys = download_from(None, "200 OK", &issuer.jwks()).await;
         assert_eq!(keys.unwrap(), issuer.key_set());
+        let with_mark = download_from(None, "200 OK", &format!("\u{feff}{}", issuer.jwks())).await;
+        assert_eq!(with_mark.unwrap(), issuer.key_set());
         for (status, body, error) in [
             ("302 Found", issuer.jwks(), "the server answered 302 Found"),
+            (
+                "200 OK",
+                issuer.jwks()[..30].to_owned(),
+                "not a JSON Web Key Set",
+            ),
+            (
+                "200 OK\r\nContent-Length: 9999",
+                issuer.jwks(),
+                "end of file",
+            ),
             ("200 OK", "<html>".to_owned(), "not a JSON Web Key Set"),
             (
                 "200 OK",
@@ -204,8 +219,12 @@ mod tests {
         let (right, other_key, other_host) =
             (certify("127.0.0.1"), certify("127.0.0.1"), certify("a"));
         let authority = Authority::new();
+        let mut of_openssl = params("127.0.0.1");
+        of_openssl.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let of_openssl = Authority::self_signed(of_openssl);
         for ((served, key), trusted, is_accepted) in [
             (own(&right), &right, true),
+            (own(&of_openssl), &of_openssl, true),
             (authority.sign(&params("127.0.0.1")), &authority, true),
             (own(&other_key), &right, false),
             (own(&other_host), &other_host, false),
@@ -220,7 +239,10 @@ mod tests {
                 .with_no_client_auth()
                 .with_single_cert(pem::certificates(served.as_bytes()).unwrap(), key)
                 .unwrap();
-            let tls = Some((server, JwksTrust::Pem(trusted.pem())));
+            let tls = Some((
+                server,
+                JwksTrust::Store(StoreSource::text("a", &trusted.pem())),
+            ));
             match download_from(tls, "200 OK", &issuer.jwks()).await {
                 Ok(keys) => assert!(is_accepted && keys == issuer.key_set()),
                 Err(error) => {

@@ -1,27 +1,30 @@
 //! The server side of TLS for clients: those of a Kafka listener, and those of the HTTP port.
 
-use std::fmt;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::crypto::ring;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::UnixTime;
 use rustls::server::NoServerSessionStorage;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::version::TLS12;
+use rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use super::algorithms::KeyKind;
 use super::read_ahead::ReadAhead;
-use super::trust::{ClientVerifier, TrustStore};
-use super::{HANDSHAKE_TIMEOUT, ReloadError};
-use crate::io::pem;
+use super::trust::{ClientVerifier, TrustStore, describe_refusal};
+use super::{CertificateSource, OwnCertificate, ReloadError};
+use crate::io::blocking;
+use crate::io::keystore::{StoreError, StoreSource};
 
+/// As long as Kafka's clients wait for a connection. A JVM that has just started needs several seconds
+/// on a busy machine.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte that a TLS client sends.
 const HANDSHAKE_RECORD: u8 = 0x16;
 /// Interval between two checks for changed files.
@@ -33,51 +36,11 @@ const MAX_LINGER_BYTES: u64 = 64 << 10;
 /// An encrypted connection with a client.
 pub type TlsStream = tokio_rustls::server::TlsStream<ReadAhead<TcpStream>>;
 
-/// Where certificates or a key are.
-#[derive(Clone, PartialEq, Eq)]
-pub enum PemSource {
-    File(PathBuf),
-    /// The value of a setting.
-    Text {
-        setting: &'static str,
-        pem: String,
-    },
-}
-
-impl fmt::Display for PemSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => path.display().fmt(f),
-            Self::Text { setting, .. } => f.write_str(setting),
-        }
-    }
-}
-
-/// The text may be a private key, so it is left out.
-impl fmt::Debug for PemSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-impl PemSource {
-    async fn read(&self) -> Result<Vec<u8>, AcceptorError> {
-        match self {
-            Self::File(path) => tokio::fs::read(path).await.map_err(|why| self.error(why)),
-            Self::Text { pem, .. } => Ok(pem.clone().into_bytes()),
-        }
-    }
-
-    fn error(&self, why: impl fmt::Display) -> AcceptorError {
-        AcceptorError(format!("{self}: {why}"))
-    }
-}
-
 /// How a server checks the certificates of clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientAuth {
     /// The CAs that sign them, or the certificates themselves.
-    pub truststore: PemSource,
+    pub truststore: StoreSource,
     /// Whether a client without a certificate is refused. One with a bad certificate always is.
     pub required: bool,
 }
@@ -85,9 +48,7 @@ pub struct ClientAuth {
 /// The TLS settings of a server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AcceptorConfig {
-    /// The server's certificate, followed by the intermediate ones.
-    pub certificate_chain: PemSource,
-    pub key: PemSource,
+    pub certificate: CertificateSource,
     /// `None` if clients are not asked for certificates.
     pub client_auth: Option<ClientAuth>,
     pub protocols: Vec<&'static SupportedProtocolVersion>,
@@ -96,10 +57,9 @@ pub struct AcceptorConfig {
 
 impl AcceptorConfig {
     /// All protocols and cipher suites, and no certificates of clients.
-    pub fn new(certificate_chain: PemSource, key: PemSource) -> Self {
+    pub fn new(certificate: CertificateSource) -> Self {
         Self {
-            certificate_chain,
-            key,
+            certificate,
             client_auth: None,
             protocols: rustls::ALL_VERSIONS.to_vec(),
             cipher_suites: ring::DEFAULT_CIPHER_SUITES.to_vec(),
@@ -111,6 +71,12 @@ impl AcceptorConfig {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct AcceptorError(String);
+
+impl From<StoreError> for AcceptorError {
+    fn from(error: StoreError) -> Self {
+        Self(error.to_string())
+    }
+}
 
 /// Why a client got no TLS connection.
 #[derive(Debug, thiserror::Error)]
@@ -129,27 +95,11 @@ pub enum HandshakeError {
 /// Puts the common errors into words that say what to change.
 fn explain(error: &io::Error) -> String {
     use rustls::Error::{AlertReceived, InvalidCertificate, NoCertificatesPresented};
-    let of_certificate = |why: &str| format!("the client's certificate {why}");
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(NoCertificatesPresented) => "the client sent no certificate".to_owned(),
-        Some(InvalidCertificate(
-            CertificateError::Expired | CertificateError::ExpiredContext { .. },
-        )) => of_certificate("has expired"),
-        Some(InvalidCertificate(
-            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
-        )) => of_certificate("is not valid yet"),
-        Some(InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        )) => of_certificate("is not signed by a trusted authority"),
-        Some(InvalidCertificate(other)) if format!("{other:?}").contains("CertVersion") => {
-            of_certificate(
-                "is X.509 version 1; issue it with an extension, which makes it version 3",
-            )
+        Some(InvalidCertificate(why)) => {
+            format!("the client's certificate {}", describe_refusal(why))
         }
-        Some(InvalidCertificate(other)) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            of_certificate("is that of an authority; issue it with basicConstraints=CA:FALSE")
-        }
-        Some(InvalidCertificate(other)) => of_certificate(&format!("is invalid: {other}")),
         Some(AlertReceived(alert)) => {
             format!(
                 "the client sent the alert {alert:?}; it may not trust this server's certificate"
@@ -159,17 +109,8 @@ fn explain(error: &io::Error) -> String {
     }
 }
 
-/// The server's own certificate and key.
-struct ServerCertificate {
-    /// The content of the sources, to detect changes.
-    pem: [Vec<u8>; 2],
-    key: Arc<SingleCertAndKey>,
-    /// When it expires, in seconds since 1970.
-    not_after: i64,
-}
-
 struct Loaded {
-    certificate: Arc<ServerCertificate>,
+    certificate: Arc<OwnCertificate>,
     /// Empty if clients are not asked for certificates.
     trust: Arc<TrustStore>,
     server: Arc<ServerConfig>,
@@ -185,21 +126,17 @@ impl ReloadingAcceptor {
     /// An expired certificate is only a warning here. The node may have other listeners, and the
     /// certificate can be replaced while it runs.
     pub async fn open(config: AcceptorConfig) -> Result<Self, AcceptorError> {
-        let certificate = ServerCertificate::new(&config, read_own(&config).await?)?;
-        if let Err(why) = certificate.check_expiry(&config) {
-            tracing::warn!("clients will refuse the TLS certificate: {why}");
-        }
-        let mut trust = TrustStore::default();
-        if let Some(ClientAuth { truststore, .. }) = &config.client_auth {
-            let pem = truststore.read().await?;
-            trust = TrustStore::from_pem(&pem).map_err(|why| truststore.error(why))?;
-            trust.log(truststore);
-        }
-        let loaded = Loaded::new(&config, Arc::new(certificate), Arc::new(trust))?;
+        let read = config.clone();
+        let loaded = blocking(move || Loaded::read(&read)).await?;
         Ok(Self {
             config,
             loaded: ArcSwap::from_pointee(loaded),
         })
+    }
+
+    /// Whether clients are asked for a certificate.
+    pub fn asks_for_certificates(&self) -> bool {
+        self.config.client_auth.is_some()
     }
 
     /// When the certificate in use expires, in seconds since 1970.
@@ -212,8 +149,11 @@ impl ReloadingAcceptor {
     pub async fn reload(&self) -> Result<bool, ReloadError> {
         let old = self.loaded.load_full();
         let mut error = ReloadError::default();
-        let certificate = error.keep_old_if_invalid(self.new_certificate(&old.certificate).await);
-        let trust = error.keep_old_if_invalid(self.new_trust(&old.trust).await);
+        let (config, current) = (self.config.clone(), Arc::clone(&old));
+        let read = move || (current.new_certificate(&config), current.new_trust(&config));
+        let (certificate, trust) = blocking(read).await;
+        let certificate = error.keep_old_if_invalid(certificate);
+        let trust = error.keep_old_if_invalid(trust);
         let has_changed = certificate.is_some() || trust.is_some();
         let trust = trust.map_or_else(|| Arc::clone(&old.trust), Arc::new);
         if let Some(ClientAuth { truststore, .. }) = &self.config.client_auth {
@@ -226,29 +166,6 @@ impl ReloadingAcceptor {
             self.loaded.store(Arc::new(loaded));
         }
         error.or(has_changed)
-    }
-
-    async fn new_certificate(
-        &self,
-        old: &ServerCertificate,
-    ) -> Result<Option<ServerCertificate>, AcceptorError> {
-        let pem = read_own(&self.config).await?;
-        if pem == old.pem {
-            return Ok(None);
-        }
-        let new = ServerCertificate::new(&self.config, pem)?;
-        if new.not_after < old.not_after {
-            new.check_expiry(&self.config)?;
-        }
-        Ok(Some(new))
-    }
-
-    async fn new_trust(&self, old: &TrustStore) -> Result<Option<TrustStore>, AcceptorError> {
-        let Some(ClientAuth { truststore, .. }) = &self.config.client_auth else {
-            return Ok(None);
-        };
-        let new = old.renew(&truststore.read().await?, truststore);
-        new.map_err(|why| truststore.error(why))
     }
 
     /// Reloads changed files until it is dropped. `port` names the port in the log.
@@ -309,51 +226,69 @@ async fn linger(mut stream: ReadAhead<TcpStream>) {
     drop(timeout(LINGER_TIMEOUT, drained).await);
 }
 
-async fn read_own(config: &AcceptorConfig) -> Result<[Vec<u8>; 2], AcceptorError> {
-    Ok([
-        config.certificate_chain.read().await?,
-        config.key.read().await?,
-    ])
+fn check_expiry(certificate: &OwnCertificate, config: &AcceptorConfig) -> Result<(), StoreError> {
+    if certificate.not_after < UnixTime::now().as_secs() as i64 {
+        return Err(config
+            .certificate
+            .chain
+            .error("the certificate has expired"));
+    }
+    Ok(())
 }
 
-impl ServerCertificate {
-    fn new(config: &AcceptorConfig, pem: [Vec<u8>; 2]) -> Result<Self, AcceptorError> {
-        let (chain_source, key_source) = (&config.certificate_chain, &config.key);
-        let [chain, key] = &pem;
-        let key = pem::private_key(key).map_err(|why| key_source.error(why))?;
-        let chain = pem::certificates(chain).map_err(|why| chain_source.error(why))?;
-        let not_after = not_after(&chain[0]).map_err(|why| chain_source.error(why))?;
-        let key = CertifiedKey::from_der(chain, key, &ring::default_provider());
-        let key = key.map_err(|why| match why {
-            rustls::Error::InconsistentKeys(_) => key_source.error(format!(
-                "the key does not belong to the first certificate in {chain_source}"
-            )),
-            rustls::Error::InvalidCertificate(why) => chain_source.error(format!(
-                "it must be a valid X.509 version 3 certificate: {why}"
-            )),
-            other => key_source.error(other),
-        })?;
-        Ok(Self {
-            pem,
-            key: Arc::new(key.into()),
-            not_after,
-        })
+/// rustls can't serve TLS 1.2 with a key that is only for RSA-PSS.
+fn check_protocols(
+    certificate: &OwnCertificate,
+    config: &AcceptorConfig,
+) -> Result<(), StoreError> {
+    if matches!(certificate.kind, KeyKind::RsaPss { .. }) && config.protocols.contains(&&TLS12) {
+        return Err(config.certificate.chain.error(
+            "its key is RSA-PSS, which works only on a listener with ssl.enabled.protocols=TLSv1.3",
+        ));
     }
-
-    fn check_expiry(&self, config: &AcceptorConfig) -> Result<(), AcceptorError> {
-        if self.not_after < UnixTime::now().as_secs() as i64 {
-            return Err(config
-                .certificate_chain
-                .error("the certificate has expired"));
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
+/// The methods that read files block.
 impl Loaded {
+    fn read(config: &AcceptorConfig) -> Result<Self, AcceptorError> {
+        let certificate = config.certificate.load()?;
+        check_protocols(&certificate, config)?;
+        if let Err(why) = check_expiry(&certificate, config) {
+            tracing::warn!("clients will refuse the TLS certificate: {why}");
+        }
+        let mut trust = TrustStore::default();
+        if let Some(ClientAuth { truststore, .. }) = &config.client_auth {
+            trust = TrustStore::load(truststore)?;
+            trust.log(truststore);
+        }
+        Self::new(config, Arc::new(certificate), Arc::new(trust))
+    }
+
+    fn new_certificate(
+        &self,
+        config: &AcceptorConfig,
+    ) -> Result<Option<OwnCertificate>, StoreError> {
+        let Some(new) = config.certificate.load_if_changed(&self.certificate)? else {
+            return Ok(None);
+        };
+        check_protocols(&new, config)?;
+        if new.not_after < self.certificate.not_after {
+            check_expiry(&new, config)?;
+        }
+        Ok(Some(new))
+    }
+
+    fn new_trust(&self, config: &AcceptorConfig) -> Result<Option<TrustStore>, StoreError> {
+        match &config.client_auth {
+            Some(ClientAuth { truststore, .. }) => self.trust.load_if_changed(truststore),
+            None => Ok(None),
+        }
+    }
+
     fn new(
         config: &AcceptorConfig,
-        certificate: Arc<ServerCertificate>,
+        certificate: Arc<OwnCertificate>,
         trust: Arc<TrustStore>,
     ) -> Result<Self, AcceptorError> {
         let mut provider = ring::default_provider();
@@ -368,7 +303,7 @@ impl Loaded {
                 required: client_auth.required,
             })),
         };
-        let mut server = builder.with_cert_resolver(certificate.key.clone());
+        let mut server = builder.with_cert_resolver(certificate.for_server());
         if config.client_auth.is_some() {
             // A resumed session is not checked again, so it would outlast the client's certificate.
             server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -380,10 +315,4 @@ impl Loaded {
             server: Arc::new(server),
         })
     }
-}
-
-fn not_after(certificate: &CertificateDer<'_>) -> Result<i64, String> {
-    let (_, parsed) =
-        x509_parser::parse_x509_certificate(certificate).map_err(|why| why.to_string())?;
-    Ok(parsed.validity().not_after.timestamp())
 }

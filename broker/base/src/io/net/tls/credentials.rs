@@ -1,40 +1,34 @@
 //! A node's TLS credentials: its certificate, its key and the trusted CAs, in three files
 //! of a directory, as Kubernetes mounts a TLS secret.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::crypto::ring;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 
-use super::ReloadError;
 use super::identity::{IdentityError, identity};
 use super::trust::{ClientVerifier, ServerVerifier, TrustStore};
+use super::{CertificateSource, OwnCertificate, ReloadError};
+use crate::io::blocking;
+use crate::io::keystore::{StoreError, StoreSource};
 use crate::io::net::PeerIdentity;
-use crate::io::pem::{certificates, private_key};
 
 /// The CAs that sign the certificates of nodes and operators. There are two
 /// while one replaces the other.
 const CA: &str = "ca.crt";
 /// This node's certificate, followed by the intermediate ones.
 const CERTIFICATE: &str = "tls.crt";
-/// This node's private key.
-const KEY: &str = "tls.key";
 /// The protocol name for gRPC in ALPN (RFC 7301).
 const ALPN: &[u8] = b"h2";
 
 /// Why the credentials in a directory can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    #[error("read {}: {source}", path.display())]
-    Read { path: PathBuf, source: io::Error },
-    /// The contents of a file are invalid.
-    #[error("{}: {why}", path.display())]
-    Content { path: PathBuf, why: String },
+    #[error(transparent)]
+    Store(#[from] StoreError),
     /// A process keeps its identity, because its peers know it by that.
     #[error("{} is the certificate of {new}, but this process is {own}", path.display())]
     OtherIdentity {
@@ -51,38 +45,31 @@ pub enum CredentialsError {
 }
 
 /// This process's own certificate and key.
-struct OwnCertificate {
-    /// The contents of the files, to detect changes.
-    pem: [Vec<u8>; 2],
+struct NodeCertificate {
+    certificate: OwnCertificate,
     identity: PeerIdentity,
-    key: Arc<SingleCertAndKey>,
 }
 
-impl OwnCertificate {
-    fn new(dir: &Path, pem: [Vec<u8>; 2]) -> Result<Self, CredentialsError> {
-        let [chain, key] = &pem;
-        let chain = certificates(chain).map_err(|why| invalid(dir, CERTIFICATE, &why))?;
-        let identity = identity(&chain[0]).map_err(|source| CredentialsError::Identity {
+impl NodeCertificate {
+    fn new(dir: &Path, certificate: OwnCertificate) -> Result<Self, CredentialsError> {
+        let identity = identity(certificate.certificate());
+        let identity = identity.map_err(|source| CredentialsError::Identity {
             path: dir.join(CERTIFICATE),
             source,
         })?;
-        let key = private_key(key).map_err(|why| invalid(dir, KEY, &why))?;
-        let key = CertifiedKey::from_der(chain, key, &ring::default_provider())
-            .map_err(|why| invalid(dir, KEY, &why))?;
         Ok(Self {
-            pem,
+            certificate,
             identity,
-            key: Arc::new(key.into()),
         })
     }
 
-    /// Returns a newer certificate of the same process, or `None` if the files have not changed.
-    async fn renew(&self, dir: &Path) -> Result<Option<Self>, CredentialsError> {
-        let pem = read_own(dir).await?;
-        if pem == self.pem {
+    /// Returns a newer certificate of the same process, or `None` if the files have not changed. Blocks.
+    fn renew(&self, dir: &Path) -> Result<Option<Self>, CredentialsError> {
+        let source = CertificateSource::in_dir(dir);
+        let Some(renewed) = source.load_if_changed(&self.certificate)? else {
             return Ok(None);
-        }
-        let renewed = Self::new(dir, pem)?;
+        };
+        let renewed = Self::new(dir, renewed)?;
         if renewed.identity == self.identity {
             return Ok(Some(renewed));
         }
@@ -94,27 +81,9 @@ impl OwnCertificate {
     }
 }
 
-async fn read_own(dir: &Path) -> Result<[Vec<u8>; 2], CredentialsError> {
-    let (chain, key) = tokio::try_join!(read(dir.join(CERTIFICATE)), read(dir.join(KEY)))?;
-    Ok([chain, key])
-}
-
-async fn read(path: PathBuf) -> Result<Vec<u8>, CredentialsError> {
-    tokio::fs::read(&path)
-        .await
-        .map_err(|source| CredentialsError::Read { path, source })
-}
-
-fn invalid(dir: &Path, name: &str, why: &dyn ToString) -> CredentialsError {
-    CredentialsError::Content {
-        path: dir.join(name),
-        why: why.to_string(),
-    }
-}
-
 /// The TLS configuration for clients and servers.
 pub(super) struct Credentials {
-    own: Arc<OwnCertificate>,
+    own: Arc<NodeCertificate>,
     trust: Arc<TrustStore>,
     pub(super) client: Arc<ClientConfig>,
     pub(super) server: Arc<ServerConfig>,
@@ -122,15 +91,19 @@ pub(super) struct Credentials {
 
 impl Credentials {
     pub(super) async fn read(dir: &Path) -> Result<Self, CredentialsError> {
-        let trust = read(dir.join(CA)).await?;
-        let own = OwnCertificate::new(dir, read_own(dir).await?)?;
-        let trust = TrustStore::from_pem(&trust).map_err(|why| invalid(dir, CA, &why))?;
-        trust.log(&dir.join(CA).display());
-        Ok(Self::new(Arc::new(own), Arc::new(trust)))
+        let dir = dir.to_owned();
+        blocking(move || {
+            let ca = StoreSource::file(dir.join(CA));
+            let trust = TrustStore::load(&ca)?;
+            let own = NodeCertificate::new(&dir, CertificateSource::in_dir(&dir).load()?)?;
+            trust.log(&ca);
+            Ok(Self::new(Arc::new(own), Arc::new(trust)))
+        })
+        .await
     }
 
     /// TLS sessions are never resumed, because the trusted CAs may have changed since.
-    fn new(own: Arc<OwnCertificate>, trust: Arc<TrustStore>) -> Self {
+    fn new(own: Arc<NodeCertificate>, trust: Arc<TrustStore>) -> Self {
         let mut server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
@@ -138,7 +111,7 @@ impl Credentials {
                 trust: Arc::clone(&trust),
                 required: true,
             }))
-            .with_cert_resolver(own.key.clone());
+            .with_cert_resolver(own.certificate.for_server());
         server.alpn_protocols = vec![ALPN.to_vec()];
         server.send_tls13_tickets = 0;
 
@@ -149,7 +122,7 @@ impl Credentials {
         };
         let mut client = verifier
             .client_builder(&[&TLS13])
-            .with_client_cert_resolver(own.key.clone());
+            .with_client_cert_resolver(own.certificate.for_client());
         client.enable_sni = false;
         client.resumption = Resumption::disabled();
         Self {
@@ -167,14 +140,14 @@ impl Credentials {
     /// Returns new credentials if files have changed. The certificate and the CAs are taken
     /// independently, so that no fault of the one keeps a removed CA trusted.
     pub(super) async fn renew(&self, dir: &Path, error: &mut ReloadError) -> Option<Self> {
-        let own = error.keep_old_if_invalid(self.own.renew(dir).await);
-        let ca = dir.join(CA);
-        let trust = read(ca.clone()).await.and_then(|pem| {
-            let renewed = self.trust.renew(&pem, &ca.display());
-            renewed.map_err(|why| invalid(dir, CA, &why))
-        });
+        let (own, trust) = (Arc::clone(&self.own), Arc::clone(&self.trust));
+        let (dir, ca) = (dir.to_owned(), StoreSource::file(dir.join(CA)));
+        let source = ca.clone();
+        let (own, trust) =
+            blocking(move || (own.renew(&dir), trust.load_if_changed(&source))).await;
+        let own = error.keep_old_if_invalid(own);
         let trust = error.keep_old_if_invalid(trust);
-        error.check_not_empty(trust.as_ref().unwrap_or(&self.trust), &ca.display());
+        error.check_not_empty(trust.as_ref().unwrap_or(&self.trust), &ca);
         (own.is_some() || trust.is_some()).then(|| {
             Self::new(
                 own.map_or_else(|| Arc::clone(&self.own), Arc::new),

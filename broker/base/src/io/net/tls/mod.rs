@@ -5,10 +5,15 @@
 //! connections which certificates are trusted.
 
 pub mod acceptor;
+mod algorithms;
 mod credentials;
 mod identity;
+#[cfg(test)]
+mod openssl_tests;
+mod own_certificate;
 mod read_ahead;
 mod reload;
+mod signing_key;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod trust;
@@ -26,6 +31,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 pub use identity::IdentityError;
+pub use own_certificate::{CertificateSource, OwnCertificate};
 pub use reload::ReloadError;
 use rustls::CommonState;
 use rustls::pki_types::ServerName;

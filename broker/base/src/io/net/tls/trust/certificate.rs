@@ -2,10 +2,15 @@
 
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
+use webpki::{
+    ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, KeyUsage, RequiredEkuNotFoundContext,
+};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::x509::X509Version;
 
-use super::algorithms;
+use super::normalized::Normalized;
+use super::refusal::because;
+use crate::io::net::tls::algorithms::{KeyKind, SUPPORTED_KEYS};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
@@ -61,13 +66,9 @@ fn is_self_signed(certificate: &X509Certificate<'_>) -> bool {
         return false;
     }
     let key = &certificate.public_key().subject_public_key.data;
-    let signed = certificate.tbs_certificate.as_ref();
-    // The parser does not keep the encoding of the signature's algorithm.
-    let names = |id: &[u8]| signed.windows(id.len()).any(|it| it == id);
-    let known = algorithms().all.iter();
-    let mut known = known.filter(|it| names(&it.signature_alg_id())).peekable();
     let signature = &certificate.signature_value.data;
-    known.peek().is_none() || known.any(|it| it.verify_signature(key, signed, signature).is_ok())
+    Normalized::new(certificate.as_raw())
+        .is_some_and(|it| it.is_signed_by(key, signature).unwrap_or(true))
 }
 
 pub(super) fn check_dates(
@@ -84,13 +85,62 @@ pub(super) fn check_dates(
     }
 }
 
-/// A store that brokers and clients share also has certificates that are only for servers.
+pub(super) fn check_key(certificate: &X509Certificate<'_>) -> Result<(), CertificateError> {
+    let kind = KeyKind::of(certificate.public_key());
+    if kind.is_supported() {
+        return Ok(());
+    }
+    Err(because(format!(
+        "has a key that is {kind}, which is not supported; it must be {SUPPORTED_KEYS}"
+    )))
+}
+
+/// A store that brokers and clients share also has certificates that are only for servers, or only for
+/// signing others.
 pub(super) fn check_client_usage(
     certificate: &X509Certificate<'_>,
 ) -> Result<(), CertificateError> {
-    match certificate.extended_key_usage() {
-        Ok(None) => Ok(()),
-        Ok(Some(usage)) if usage.value.client_auth => Ok(()),
-        _ => Err(CertificateError::InvalidPurpose),
+    let is_for_clients = certificate
+        .extended_key_usage()
+        .is_ok_and(|usage| usage.is_none_or(|it| it.value.client_auth || it.value.any));
+    let may_sign = Role::of(certificate) == Role::EndEntity
+        || certificate
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|it| it.value.digital_signature()));
+    (is_for_clients && may_sign)
+        .then_some(())
+        .ok_or(CertificateError::InvalidPurpose)
+}
+
+/// Whether the subject's common name is this host. As in Java and OpenSSL, that counts only in a
+/// certificate without alternative names.
+pub(super) fn has_only_common_name(certificate: &X509Certificate<'_>, host: &str) -> bool {
+    let name = certificate.subject().iter_common_name().last();
+    matches!(certificate.subject_alternative_name(), Ok(None))
+        && name.is_some_and(|it| it.as_str().is_ok_and(|it| it.eq_ignore_ascii_case(host)))
+}
+
+/// The side of a connection that a certificate is presented for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Purpose {
+    Client,
+    Server,
+}
+
+/// Unlike webpki's own check, and as in Java, `anyExtendedKeyUsage` allows each purpose.
+impl ExtendedKeyUsageValidator for Purpose {
+    fn validate(&self, usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        const ANY: KeyPurposeId<'_> = KeyPurposeId::new(&[0x55, 0x1d, 0x25, 0]);
+        let (id, required) = match self {
+            Self::Client => (&[0x2b, 6, 1, 5, 5, 7, 3, 2], KeyUsage::client_auth()),
+            Self::Server => (&[0x2b, 6, 1, 5, 5, 7, 3, 1], KeyUsage::server_auth()),
+        };
+        let usages: Vec<KeyPurposeId<'_>> = usages.collect::<Result<_, _>>()?;
+        if usages.is_empty() || usages.contains(&KeyPurposeId::new(id)) || usages.contains(&ANY) {
+            return Ok(());
+        }
+        let present = usages.iter().map(KeyPurposeId::to_decoded_oid).collect();
+        let context = RequiredEkuNotFoundContext { required, present };
+        Err(webpki::Error::RequiredEkuNotFoundContext(context))
     }
 }

@@ -5,24 +5,34 @@
 //! vouches only for itself.
 
 mod certificate;
+mod normalized;
+mod refusal;
 #[cfg(test)]
 mod tests;
 mod verifiers;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
-use std::sync::Arc;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DistinguishedName, Error, RootCertStore};
+use webpki::EndEntityCert;
 
-use self::certificate::{Role, check_client_usage, check_dates, parse};
+use self::certificate::{
+    Purpose, Role, check_client_usage, check_dates, check_key, has_only_common_name, parse,
+};
+use self::normalized::{ForOriginals, Normalized};
+pub use self::refusal::describe_refusal;
+use self::refusal::from_webpki;
 pub use self::verifiers::{ClientVerifier, ServerVerifier};
-use crate::io::pem::{self, PemError};
+use super::algorithms::{ALGORITHMS, KeyKind, SUPPORTED_KEYS};
+use crate::io::keystore::{self, Certificates, FormatError, StoreError, StoreSource};
+use crate::io::pem::PemError;
+use crate::io::rate_limited_log::RateLimitedLog;
+
+static CLIENTS_THAT_ARE_CAS: RateLimitedLog =
+    RateLimitedLog::new("clients whose certificate is a CA");
 
 /// Java refuses a handshake message of more than 32 KiB.
 const MAX_HINT_BYTES: usize = 30 << 10;
@@ -31,17 +41,12 @@ const MAX_HINT_BYTES: usize = 30 << 10;
 #[derive(Debug, Default)]
 pub struct TrustStore {
     certificates: HashSet<CertificateDer<'static>>,
-    authorities: Vec<Authorities>,
+    /// The CAs by the number of intermediate CAs that they allow. webpki ignores this limit in a root.
+    authorities: BTreeMap<usize, RootCertStore>,
     /// The issuers by which a client chooses its certificate.
     hints: Vec<DistinguishedName>,
-}
-
-/// The CAs that allow the same number of intermediate CAs. rustls ignores this limit in a root.
-#[derive(Debug)]
-struct Authorities {
-    max_intermediates: usize,
-    roots: Arc<RootCertStore>,
-    clients: Arc<dyn ClientCertVerifier>,
+    /// Of the file that it was read from, to detect changes. The file itself may have keys.
+    digest: Vec<u8>,
 }
 
 impl TrustStore {
@@ -68,35 +73,59 @@ impl TrustStore {
         }
         Self {
             certificates: certificates.into_iter().collect(),
-            authorities: by_limit.into_iter().map(Authorities::new).collect(),
+            authorities: by_limit,
+            digest: Vec::new(),
             hints: hints.into_iter().map(DistinguishedName::from).collect(),
         }
     }
 
-    /// Reads at least one certificate. All must be valid X.509.
-    pub fn from_pem(pem: &[u8]) -> Result<Self, PemError> {
-        let certificates = pem::certificates(pem)?;
-        match certificates.iter().position(|it| !is_readable(it)) {
-            Some(index) => Err(PemError::NotX509(index + 1)),
-            None => Ok(Self::new(certificates)),
+    /// Reads a store in which at least one certificate can vouch for a peer. All must be valid X.509. Blocks.
+    pub fn load(source: &StoreSource) -> Result<Self, StoreError> {
+        let store = Self::parse(&source.read()?, source).map_err(|why| source.format_error(why))?;
+        let parsed = store.certificates.iter().filter_map(|it| parse(it).ok());
+        let kinds: Vec<KeyKind> = parsed.map(|it| KeyKind::of(it.public_key())).collect();
+        match kinds.first() {
+            Some(kind) if !kinds.iter().any(KeyKind::is_supported) => Err(source.error(format!(
+                "it can vouch for no one, because its certificate's key is {kind}, which is not supported. It must \
+                 be {SUPPORTED_KEYS}"
+            ))),
+            _ => Ok(store),
         }
     }
 
-    /// Returns the store that replaces this one, or `None` if `pem` has the same certificates. A file
-    /// without certificates is not an error here: that is how the last CA is removed.
-    pub(super) fn renew(
-        &self,
-        pem: &[u8],
-        source: &dyn fmt::Display,
-    ) -> Result<Option<Self>, PemError> {
-        let certificates = match pem::certificates(pem) {
-            Err(PemError::NoCertificate) => return Ok((!self.is_empty()).then(Self::default)),
-            other => other?,
-        };
-        if certificates.into_iter().collect::<HashSet<_>>() == self.certificates {
+    /// Like [`Self::load`], but leaves out the certificates that can't be used, as for those of a system.
+    pub fn load_usable(source: &StoreSource) -> Result<Self, StoreError> {
+        let certificates = trusted_certificates(&source.read()?, source);
+        Ok(Self::new(
+            certificates.map_err(|why| source.format_error(why))?,
+        ))
+    }
+
+    fn parse(content: &[u8], source: &StoreSource) -> Result<Self, FormatError> {
+        let certificates = trusted_certificates(content, source)?;
+        if let Some(index) = certificates.iter().position(|it| !is_readable(it)) {
+            return Err(PemError::NotX509(index + 1).into());
+        }
+        Ok(Self {
+            digest: digest(content),
+            ..Self::new(certificates)
+        })
+    }
+
+    /// Returns the store that replaces this one, or `None` if the file has not changed. A file without
+    /// certificates is not an error here: that is how the last CA is removed. Blocks.
+    pub(super) fn load_if_changed(&self, source: &StoreSource) -> Result<Option<Self>, StoreError> {
+        let content = source.read()?;
+        if digest(&content) == self.digest {
             return Ok(None);
         }
-        let new = Self::from_pem(pem)?;
+        let new = match Self::parse(&content, source) {
+            Err(FormatError::Pem(PemError::NoCertificate)) => Self {
+                digest: digest(&content),
+                ..Self::default()
+            },
+            other => other.map_err(|why| source.format_error(why))?,
+        };
         tracing::info!(source = source.to_string(), "reloaded a trust store");
         new.log(source);
         Ok(Some(new))
@@ -111,7 +140,13 @@ impl TrustStore {
         let source = source.to_string();
         let mut end_entities = 0;
         for certificate in self.certificates.iter().filter_map(|it| parse(it).ok()) {
+            let kind = KeyKind::of(certificate.public_key());
             match Role::of(&certificate) {
+                _ if !kind.is_supported() => tracing::warn!(
+                    source,
+                    subject = certificate.subject().to_string(),
+                    "a certificate in the trust store vouches for no one, because its key is {kind}, which is not supported"
+                ),
                 Role::Authority { .. } => {}
                 Role::Version1Root => tracing::warn!(
                     source,
@@ -130,79 +165,113 @@ impl TrustStore {
         }
     }
 
-    /// A CA's own certificate is refused, so that no one puts a client that can issue any name into
-    /// the store and finds that it works.
+    /// A client's own certificate in the store may be a CA, which is what `openssl req -x509` makes. Its
+    /// key can issue any name whether it is accepted or not, so the log warns of it.
     fn verify_client(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), Error> {
-        ParsedCertificate::try_from(end_entity)?;
+    ) -> Result<(), CertificateError> {
+        self.verify(end_entity, intermediates, now, Purpose::Client)?;
         if self.contains(end_entity) {
             let certificate = parse(end_entity)?;
-            if Role::of(&certificate) == Role::EndEntity {
-                check_dates(&certificate, now)?;
-                return Ok(check_client_usage(&certificate)?);
+            check_client_usage(&certificate)?;
+            if Role::of(&certificate) != Role::EndEntity
+                && let Some(line) = CLIENTS_THAT_ARE_CAS.line()
+            {
+                tracing::warn!(
+                    subject = certificate.subject().to_string(),
+                    left_out = line.left_out(),
+                    "a client's certificate is a trusted CA, so its key can issue any name; replace it with one that has basicConstraints=CA:FALSE"
+                );
             }
         }
-        self.verify_chain(intermediates, |authorities, intermediates| {
-            let verifier = &authorities.clients;
-            let verified = verifier.verify_client_cert(end_entity, intermediates, now);
-            verified.map(drop)
-        })
+        Ok(())
     }
 
-    /// A server's own certificate may be a CA, which is what `openssl req -x509` makes.
     fn verify_server(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), Error> {
-        let parsed = ParsedCertificate::try_from(end_entity)?;
-        if self.contains(end_entity) {
-            return Ok(check_dates(&parse(end_entity)?, now)?);
-        }
-        self.verify_chain(intermediates, |authorities, intermediates| {
-            let (roots, algorithms) = (&authorities.roots, algorithms().all);
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                roots,
-                intermediates,
-                now,
-                algorithms,
-            )
-        })
+    ) -> Result<(), CertificateError> {
+        self.verify(end_entity, intermediates, now, Purpose::Server)
     }
 
-    /// Succeeds if `verify` does for some CAs, with no more intermediate ones than those allow.
-    fn verify_chain(
+    fn verify(
         &self,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        verify: impl Fn(&Authorities, &[CertificateDer<'_>]) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        // Peers often send the root too, which must not use up the limit. And rustls does not check
+        now: UnixTime,
+        purpose: Purpose,
+    ) -> Result<(), CertificateError> {
+        let certificate = parse(end_entity)?;
+        check_key(&certificate)?;
+        let mut chain = vec![normalize(end_entity)?];
+        if self.contains(end_entity) {
+            EndEntityCert::try_from(&chain[0].der).map_err(from_webpki)?;
+            return check_dates(&certificate, now);
+        }
+        // Peers often send the root too, which must not use up the limit. And webpki does not check
         // whether an intermediate CA's key may sign certificates.
         let is_intermediate = |der: &&CertificateDer<'_>| {
             !self.contains(der)
                 && parse(der).is_ok_and(|it| matches!(Role::of(&it), Role::Authority { .. }))
         };
-        let intermediates: Vec<_> = intermediates
-            .iter()
-            .filter(is_intermediate)
-            .cloned()
-            .collect();
-        let mut error = Error::from(CertificateError::UnknownIssuer);
-        for authorities in &self.authorities {
-            let count = intermediates.len().min(authorities.max_intermediates);
-            match verify(authorities, &intermediates[..count]) {
-                Ok(()) => return Ok(()),
-                Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {}
+        let intermediates = intermediates.iter().filter(is_intermediate);
+        chain.extend(intermediates.filter_map(|it| Normalized::new(it)));
+        self.verify_chain(&chain, now, purpose)
+    }
+
+    /// Succeeds if some CAs vouch for the first certificate, through no more of the others than they allow.
+    fn verify_chain(
+        &self,
+        chain: &[Normalized],
+        now: UnixTime,
+        purpose: Purpose,
+    ) -> Result<(), CertificateError> {
+        let own = EndEntityCert::try_from(&chain[0].der).map_err(from_webpki)?;
+        let intermediates: Vec<_> = chain[1..].iter().map(|it| it.der.clone()).collect();
+        let for_originals = |&algorithm| ForOriginals {
+            algorithm,
+            certificates: chain,
+        };
+        let algorithms: Vec<_> = ALGORITHMS.all.iter().map(for_originals).collect();
+        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
+            algorithms.iter().map(|it| it as _).collect();
+        let mut error = webpki::Error::UnknownIssuer;
+        for (max_intermediates, RootCertStore { roots }) in &self.authorities {
+            let allowed = &intermediates[..intermediates.len().min(*max_intermediates)];
+            match own.verify_for_usage(&algorithms, roots, allowed, now, purpose, None, None) {
+                Ok(_) => return Ok(()),
+                Err(webpki::Error::UnknownIssuer) => {}
                 Err(other) => error = other,
             }
         }
-        Err(error)
+        Err(from_webpki(error))
+    }
+
+    /// Checks that a trusted certificate is for this host.
+    fn verify_host(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+    ) -> Result<(), Error> {
+        // webpki applies name constraints only to alternative names.
+        let has_name_constraints = |der: &CertificateDer<'_>| {
+            parse(der).is_ok_and(|it| !matches!(it.name_constraints(), Ok(None)))
+        };
+        if let ServerName::DnsName(host) = host
+            && has_only_common_name(&parse(end_entity)?, host.as_ref())
+            && !intermediates.iter().any(has_name_constraints)
+            && !self.certificates.iter().any(has_name_constraints)
+        {
+            return Ok(());
+        }
+        let normalized = normalize(end_entity)?;
+        rustls::client::verify_server_name(&ParsedCertificate::try_from(&normalized.der)?, host)
     }
 
     fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
@@ -211,24 +280,19 @@ impl TrustStore {
     }
 }
 
-impl Authorities {
-    fn new((max_intermediates, roots): (usize, RootCertStore)) -> Self {
-        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider);
-        Self {
-            max_intermediates,
-            roots,
-            clients: clients
-                .build()
-                .expect("there is a root, and no revocation list"),
-        }
-    }
+fn trusted_certificates(content: &[u8], source: &StoreSource) -> Result<Certificates, FormatError> {
+    keystore::trusted_certificates(content, source.passwords().store.as_deref())
+}
+
+fn digest(content: &[u8]) -> Vec<u8> {
+    let digest = ring::digest::digest(&ring::digest::SHA256, content);
+    digest.as_ref().to_vec()
+}
+
+fn normalize(certificate: &[u8]) -> Result<Normalized, CertificateError> {
+    Normalized::new(certificate).ok_or(CertificateError::BadEncoding)
 }
 
 fn is_readable(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_ok() && RootCertStore::empty().add(certificate.clone()).is_ok()
-}
-
-fn algorithms() -> WebPkiSupportedAlgorithms {
-    ring::default_provider().signature_verification_algorithms
 }

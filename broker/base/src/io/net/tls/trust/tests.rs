@@ -1,13 +1,17 @@
+use std::sync::Arc;
+
 use proptest::prelude::*;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SigningKey as _, date_time_ymd,
 };
+use rustls::crypto::ring;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use super::normalized::{items, sequence};
 use super::*;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,7 +169,12 @@ fn a_certificate_in_the_store_must_be_valid_now_and_for_its_use() {
     );
     assert_eq!(
         verdict(|it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)),
-        (false, true)
+        BOTH
+    );
+    assert_eq!(
+        verdict(|it| *it = params("ca", Kind::CaWithPathLength(0))),
+        (false, true),
+        "its key is only for signing certificates"
     );
 }
 
@@ -186,8 +195,50 @@ fn clients_are_told_the_issuers_unless_they_are_too_many() {
 
 #[test]
 fn a_file_with_a_damaged_certificate_is_refused() {
-    let pem = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
-    assert_eq!(TrustStore::from_pem(pem).unwrap_err(), PemError::NotX509(1));
+    let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+    let error = TrustStore::load(&StoreSource::text("a", pem)).unwrap_err();
+    assert_eq!(error.to_string(), format!("a: {}", PemError::NotX509(1)));
+}
+
+#[test]
+fn a_version_1_certificate_is_trusted_like_any_other() {
+    let (ca, other) = (issue("ca", Kind::Ca, None), issue("ca", Kind::Ca, None));
+    let middle = issue("middle", Kind::Ca, Some(&ca));
+    let alice = issue("alice", Kind::Version1, Some(&middle));
+    assert_eq!(accepts(&store(&[&ca]), &[&alice, &middle]), BOTH);
+    assert_eq!(accepts(&store(&[&alice]), &[&alice]), BOTH);
+    assert_eq!(accepts(&store(&[&other]), &[&alice, &middle]), NEITHER);
+}
+
+/// Both have the same copy for webpki, and the CA has signed only one of them.
+#[test]
+fn a_changed_certificate_does_not_pass_beside_its_original() {
+    let ca = issue("ca", Kind::Ca, None);
+    let alice = issue("alice", Kind::Version1, Some(&ca));
+    let (original, changed) = (
+        normalize(&alice.der).unwrap(),
+        normalize(&alice.der).unwrap().der,
+    );
+    assert_ne!(changed, alice.der);
+    let (store, now) = (store(&[&ca]), UnixTime::now());
+    assert!(store.verify_client(&changed, &[], now).is_err());
+    let chain = [normalize(&changed).unwrap(), original];
+    assert!(store.verify_chain(&chain, now, Purpose::Client).is_err());
+
+    let bob = issue("bob", Kind::NoCa, Some(&ca));
+    let mut policies = params("bob", Kind::NoCa);
+    let mut extension = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 32], sequence(&[]));
+    extension.set_criticality(true);
+    policies.custom_extensions.push(extension);
+    let with_policies = policies.signed_by(bob.issuer.key(), &ca.issuer).unwrap();
+    assert!(store.verify_client(with_policies.der(), &[], now).is_ok());
+    let mut parts = items(with_policies.der()).unwrap();
+    parts[2] = items(&bob.der).unwrap().remove(2);
+    assert!(
+        store
+            .verify_client(&sequence(&parts).into(), &[], now)
+            .is_err()
+    );
 }
 
 /// Whether a handshake succeeds in which both sides show `shown`, and sign with these keys.
@@ -252,6 +303,21 @@ fn any_kind() -> impl Strategy<Value = Kind> {
 }
 
 proptest! {
+    #[test]
+    fn no_change_of_a_certificate_is_accepted(
+        is_version_1 in any::<bool>(),
+        index in any::<prop::sample::Index>(),
+        bits in 1..=u8::MAX,
+    ) {
+        let ca = issue("ca", Kind::Ca, None);
+        let kind = if is_version_1 { Kind::Version1 } else { Kind::NoCa };
+        let mut alice = issue("alice", kind, Some(&ca));
+        let mut der = alice.der.to_vec();
+        *index.get_mut(&mut der) ^= bits;
+        alice.der = der.into();
+        prop_assert_eq!(accepts(&store(&[&ca]), &[&alice]), NEITHER);
+    }
+
     /// Each certificate signs the next one, and the last one signs the peer's.
     #[test]
     fn a_chain_is_accepted_exactly_if_all_its_issuers_may_issue(

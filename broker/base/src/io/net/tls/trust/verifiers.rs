@@ -3,18 +3,22 @@
 
 use std::sync::Arc;
 
+use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WantsClientCert, verify_server_name};
 use rustls::crypto::{ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     SupportedProtocolVersion,
 };
 
-use super::{TrustStore, algorithms};
+use super::{TrustStore, normalize};
+use crate::io::net::tls::algorithms::ALGORITHMS;
+
+/// Ed448, the Brainpool curves and ML-DSA. A client sends no certificate if the server offers no scheme for
+/// its key, and may then be served as an anonymous one. So these are offered, and refused by name.
+const UNSUPPORTED_SCHEMES: [u16; 7] = [0x0808, 0x081a, 0x081b, 0x081c, 0x0904, 0x0905, 0x0906];
 
 /// The methods that the traits of both verifiers have.
 macro_rules! handshake_signatures {
@@ -25,7 +29,12 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls12_signature(message, certificate, signature, &algorithms())
+            verify_tls12_signature(
+                message,
+                &normalize(certificate)?.der,
+                signature,
+                &ALGORITHMS,
+            )
         }
 
         fn verify_tls13_signature(
@@ -34,11 +43,12 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls13_signature(message, certificate, signature, &algorithms())
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            algorithms().supported_schemes()
+            verify_tls13_signature(
+                message,
+                &normalize(certificate)?.der,
+                signature,
+                &ALGORITHMS,
+            )
         }
     };
 }
@@ -68,6 +78,12 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         self.trust.verify_client(end_entity, intermediates, now)?;
         Ok(ClientCertVerified::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = ALGORITHMS.supported_schemes();
+        schemes.extend(UNSUPPORTED_SCHEMES.map(SignatureScheme::from));
+        schemes
     }
 
     handshake_signatures!();
@@ -105,9 +121,14 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         self.trust.verify_server(end_entity, intermediates, now)?;
         if self.checks_host_name {
-            verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+            self.trust
+                .verify_host(end_entity, intermediates, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ALGORITHMS.supported_schemes()
     }
 
     handshake_signatures!();
