@@ -201,13 +201,13 @@ impl TopicPlanner {
     fn new_partitions(&self, topic: &Topic) -> Result<Option<Command>, Status> {
         let existing = topic.partitions.len();
         let wanted = self.request.partitions.map_or(existing, |it| it as usize);
-        if wanted < existing {
+        if wanted < existing && !self.request.keep_surplus_partitions {
             let why = format!(
                 "it has {existing} partitions, and partitions can't be removed; ask for {existing} or more"
             );
             return Err(invalid(&self.attempt, why));
         }
-        if wanted == existing {
+        if wanted <= existing {
             return Ok(None);
         }
         let replicas = self.request.replication_factor;

@@ -221,3 +221,20 @@ async fn a_topic_is_deleted_once_and_only_with_its_own_id_and_the_current_lease(
     assert!(!delete(&cluster, "t", Some(&id), current).await.unwrap());
     assert!(cluster.image().topic("t").is_none());
 }
+
+#[tokio::test]
+async fn a_topic_with_surplus_partitions_can_get_its_other_changes() {
+    let cluster = Cluster::of(2).await;
+    apply(&cluster, topic(4, 1, &[])).await.unwrap();
+    let request = ApplyTopicRequest {
+        keep_surplus_partitions: true,
+        ..topic(2, 2, &[("retention.ms", "5")])
+    };
+    let applied = apply(&cluster, request.clone()).await.unwrap();
+    assert_eq!((applied.partitions, applied.replication_factor), (4, 2));
+    assert!(targets(&cluster).iter().all(|it| it.len() == 2));
+    let (image, resource) = (cluster.image(), ConfigResource::Topic("t".into()));
+    let configs: Vec<_> = image.configs(&resource).collect();
+    assert_eq!(configs, [("retention.ms", "5")]);
+    assert!(!apply(&cluster, request).await.unwrap().changed);
+}
