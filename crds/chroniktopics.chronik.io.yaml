@@ -44,14 +44,11 @@ spec:
             description: Desired state of the topic.
             properties:
               cluster:
-                description: Name of the `ChronikCluster`, in the same namespace.
+                description: Name of the `ChronikCluster`, in the same namespace. It is fixed once the resource was applied.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                 type: string
-                x-kubernetes-validations:
-                - message: cluster can't change. Create another ChronikTopic.
-                  rule: self == oldSelf
               config:
                 additionalProperties:
                   x-kubernetes-preserve-unknown-fields: true
@@ -185,6 +182,8 @@ spec:
           rule: has(self.spec.topicName) || size(self.metadata.name) <= 249
         - message: The number of partitions can only grow. For fewer partitions, create another topic.
           rule: '!has(self.spec.partitions) || !has(oldSelf.status) || !has(oldSelf.status.partitions) || self.spec.partitions >= oldSelf.status.partitions || (has(oldSelf.spec.partitions) && self.spec.partitions >= oldSelf.spec.partitions)'
+        - message: cluster can't change once the resource was applied. Create another ChronikTopic.
+          rule: self.spec.cluster == oldSelf.spec.cluster || !has(oldSelf.status) || !has(oldSelf.status.topicId)
     served: true
     storage: true
     subresources:

@@ -42,6 +42,9 @@ authorization: null
 # Secret with the authority of client certificates, such as {secretName: clients-ca}. With null the operator creates one.
 clientsCa: null
 
+# Secret with the CA that issues the certificates of listeners, such as {secretName: kafka-ca}. With null the operator creates one.
+listenersCa: null
+
 # Container image of the brokers. Defaults to the operator's default image at the time when the cluster is created.
 image: ""
 

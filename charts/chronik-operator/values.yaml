@@ -18,6 +18,14 @@ imagePullSecrets: []
 # all namespaces and gets a ClusterRole.
 watchNamespaces: []
 
+# With watchNamespaces: the namespaces of applications that get Secrets by a ChronikAccess. There the operator has permissions
+# only for these resources, Secrets and events.
+accessNamespaces: []
+
+# Whether the operator may manage the routes of listeners with the type TLSRoute or Route. Whoever installs the chart must have
+# these permissions, too.
+allowRoutes: true
+
 # Whether the chart creates ClusterRoles. Without them watchNamespaces is needed, and three things are missing: brokers have no
 # rack, because the operator can't read the zones of Kubernetes nodes; it learns only by trying whether volumes can grow, because
 # it can't read storage classes; and somebody else has to apply the custom resource definitions, as with applyCrds: false.

@@ -47,10 +47,10 @@ metadata:
     helm.sh/chart: chronik-operator-0.2.0
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
     verbs: [get, list, watch]
   - apiGroups: [chronik.io]
-    resources: [chronikclusters/status, chroniktopics/status, chronikusers/status]
+    resources: [chronikaccesses/status, chronikclusters/status, chroniktopics/status, chronikusers/status]
     verbs: [get, patch, update]
   # Needed for owner references with blockOwnerDeletion, if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [chronik.io]
@@ -68,6 +68,16 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [ingresses, networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [gateway.networking.k8s.io]
+    resources: [tlsroutes]
+    verbs: [get, list, create, patch, delete]
+  - apiGroups: [route.openshift.io]
+    resources: [routes]
+    verbs: [get, list, create, patch, delete]
+  # OpenShift asks for this if a Route names its host.
+  - apiGroups: [route.openshift.io]
+    resources: [routes/custom-host]
+    verbs: [create]
   # While a pool gets a further volume, the operator creates the pods and claims that the StatefulSet controller skips.
   - apiGroups: [""]
     resources: [pods]

@@ -2,7 +2,7 @@
 //! describes, and keeps the cluster in that state without losing data.
 //!
 //! Reading order:
-//! - [`crd`]: the resources `ChronikCluster`, `ChronikUser` and `ChronikTopic`
+//! - [`crd`]: the resources `ChronikCluster`, `ChronikUser`, `ChronikTopic` and `ChronikAccess`
 //! - [`lifecycle`]: decides the next step, without I/O
 //! - [`build`]: builds the Kubernetes objects of a cluster, without I/O
 //! - [`certificates`]: issues the certificates of the nodes and of the operator, without I/O

@@ -58,6 +58,14 @@ struct RunArguments {
         value_name = "NAMESPACE[,…]"
     )]
     watch: Vec<String>,
+    /// Further namespaces in which only `ChronikAccess` resources are watched
+    #[arg(
+        long,
+        env = "CHRONIK_OPERATOR_ACCESS_NAMESPACES",
+        value_delimiter = ',',
+        value_name = "NAMESPACE[,…]"
+    )]
+    access_namespaces: Vec<String>,
     /// Namespace of the Lease for leader election
     #[arg(long, env = "CHRONIK_OPERATOR_NAMESPACE", default_value = "default")]
     namespace: String,
@@ -112,6 +120,7 @@ fn run_operator(arguments: RunArguments) -> Result<(), String> {
     logging::start_logging(&arguments.log)?;
     let options = Options {
         namespaces: arguments.watch,
+        access_namespaces: arguments.access_namespaces,
         default_image: arguments.image,
         namespace: arguments.namespace,
         lease: arguments.lease,

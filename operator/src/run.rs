@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FusedFuture, join_all, join4};
+use futures::future::{BoxFuture, FusedFuture, join, join_all, join4};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use kube::Client;
 use kube::runtime::Controller;
@@ -25,8 +25,8 @@ use crate::leader::LeaderElector;
 use crate::metrics::Metrics;
 use crate::names;
 use crate::reconcile::{
-    Context, ReconcileError, Scope, Settings, Stores, annotate_scheduled_pods, entity_controllers,
-    error_policy, label_claims, reconcile,
+    Context, ReconcileError, Scope, Settings, Stores, access_controllers, annotate_scheduled_pods,
+    entity_controllers, error_policy, label_claims, reconcile,
 };
 
 /// Changes to a cluster within this time cause one reconciliation.
@@ -39,6 +39,8 @@ const MAX_CONCURRENT_RECONCILES: u16 = 8;
 pub struct Options {
     /// The namespaces to watch; all if empty.
     pub namespaces: Vec<String>,
+    /// Further namespaces to which the Secrets of `ChronikAccess` resources are delivered.
+    pub access_namespaces: Vec<String>,
     /// The image for clusters without `spec.image`.
     pub default_image: String,
     /// The namespace of the Lease for leader election.
@@ -185,7 +187,7 @@ pub(crate) async fn run_controllers(
             .map(Scope::Namespace)
             .collect(),
     };
-    join_all(scopes.iter().map(|scope| {
+    let controllers = |scope| {
         let (stores, triggers) = Stores::watch(client, scope);
         let reporter = Reporter {
             controller: names::MANAGER.into(),
@@ -230,6 +232,7 @@ pub(crate) async fn run_controllers(
             let trigger = trigger.inspect(move |cluster| entities.notify(cluster));
             controller = controller.reconcile_on(trigger);
         }
+        let shared = context.clone();
         let controller_task = controller
             .graceful_shutdown_on(stop.clone().cancelled_owned())
             .run(reconcile, error_policy, context.clone())
@@ -237,9 +240,15 @@ pub(crate) async fn run_controllers(
                 handle_result(result, &context);
                 std::future::ready(())
             });
-        join4(controller_task, label_task, rack_task, entity_task)
-    }))
-    .await;
+        (
+            shared,
+            join4(controller_task, label_task, rack_task, entity_task),
+        )
+    };
+    let (contexts, tasks): (Vec<_>, Vec<_>) = scopes.iter().map(controllers).unzip();
+    let further = options.access_namespaces.clone();
+    let access_task = access_controllers(contexts[0].clone(), scopes.clone(), further);
+    join(join_all(tasks), stop.run_until_cancelled(access_task)).await;
 }
 
 /// Logs the result of a reconciliation, and drops the cached state of clusters that were deleted.

@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::admin::proto::{ApplyTopicRequest, DeleteTopicRequest};
 use crate::crd::{ChronikTopic, ChronikTopicSpec, TopicDeletionPolicy, setting_text};
 
+/// Settings for old record formats. Kafka 4 has removed them, but many manifests still have them.
+pub const OBSOLETE_SETTINGS: [&str; 2] =
+    ["message.format.version", "message.downconversion.enable"];
+
 /// The topic's name in the cluster.
 pub fn name(topic: &ChronikTopic) -> String {
     let name = topic.spec.topic_name.clone();
@@ -50,7 +54,9 @@ impl TopicRecord {
     /// The request without the operator epoch. The error says which setting has no valid value.
     pub fn apply_request(&self, topic: &ChronikTopic) -> Result<ApplyTopicRequest, String> {
         let spec = &topic.spec;
-        let configs = spec.config.iter().map(|(name, value)| {
+        let configs = spec.config.iter();
+        let configs = configs.filter(|(name, _)| !OBSOLETE_SETTINGS.contains(&name.as_str()));
+        let configs = configs.map(|(name, value)| {
             let text = setting_text(value).ok_or_else(|| {
                 format!(
                     "The value of {name} in spec.config must be a string, a number, a boolean, or a list of these."
@@ -67,6 +73,8 @@ impl TopicRecord {
             replication_factor: spec.replicas.map(i32::unsigned_abs),
             configs: configs.collect::<Result<_, String>>()?,
             reset: removed.cloned().collect(),
+            // A new resource with fewer partitions may name an existing topic by mistake.
+            keep_surplus_partitions: self.id.is_some(),
         })
     }
 

@@ -38,6 +38,10 @@ spec:
   authorization:
     {{- toYaml .Values.authorization | nindent 4 }}
   {{- end }}
+  {{- with .Values.listenersCa }}
+  listenersCa:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.clientsCa }}
   clientsCa:
     {{- toYaml . | nindent 4 }}

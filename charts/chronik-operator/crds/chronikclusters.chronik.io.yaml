@@ -245,6 +245,31 @@ spec:
                 items:
                   description: Listener for Kafka clients.
                   properties:
+                    advertisedHost:
+                      description: |-
+                        One host name or IP address for all nodes, such as that of a TCP proxy. Each node then needs its
+                        own port.
+                      maxLength: 253
+                      minLength: 1
+                      nullable: true
+                      pattern: ^[a-z0-9:]([-a-z0-9.:]*[a-z0-9:])?$
+                      type: string
+                    advertisedPort:
+                      description: Port that clients connect to, if a proxy or a Gateway has another one than the type's default.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    advertisedPortBase:
+                      description: |-
+                        Clients connect to each node at this port plus the node's id. `advertisedPort` is then only that
+                        of the bootstrap address.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
                     allowedPeers:
                       description: |-
                         Peers that may connect to the listener, as in a NetworkPolicy. Defaults to all. Nodes of the
@@ -354,8 +379,8 @@ spec:
                       additionalProperties:
                         type: string
                       description: |-
-                        Annotations of the listener's Services, or of its Ingress. In the values for Services,
-                        `{nodeId}` stands for the node's id, or for `bootstrap`.
+                        Annotations of the listener's Services, or instead of its Ingress or routes. In the values for
+                        Services and routes, `{nodeId}` stands for the node's id, or for `bootstrap`.
                       maxProperties: 50
                       type: object
                       x-kubernetes-validations:
@@ -433,6 +458,37 @@ spec:
                         rule: self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.userNameClaim))
                       - message: maxSessionSeconds is for authentication of type ScramSha512 or OAuthBearer.
                         rule: self.type != 'Tls' || !has(self.maxSessionSeconds)
+                    bootstrap:
+                      description: Values for the bootstrap Service or route alone.
+                      nullable: true
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Further annotations.
+                          maxProperties: 20
+                          type: object
+                          x-kubernetes-validations:
+                          - message: Annotations that start with chronik.io/ are reserved for the operator. Use other names.
+                            rule: self.all(key, !key.startsWith('chronik.io/'))
+                        labels:
+                          additionalProperties:
+                            maxLength: 63
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                            type: string
+                          description: Further labels.
+                          maxProperties: 20
+                          type: object
+                          x-kubernetes-validations:
+                          - message: Labels that start with chronik.io/, app.kubernetes.io/ or apps.kubernetes.io/ are reserved for the operator. Use other names.
+                            rule: self.all(key, !key.startsWith('chronik.io/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('apps.kubernetes.io/'))
+                        loadBalancerIP:
+                          description: The `loadBalancerIP` of the Service.
+                          maxLength: 45
+                          minLength: 2
+                          nullable: true
+                          type: string
+                      type: object
                     bootstrapHost:
                       description: |-
                         Host name that clients connect to first. Defaults to `hostTemplate` with `bootstrap` for
@@ -468,14 +524,58 @@ spec:
                       minLength: 1
                       nullable: true
                       type: string
+                    externalTrafficPolicy:
+                      description: |-
+                        The `externalTrafficPolicy` of the Services. `Local` keeps the clients' addresses, and saves a hop.
+                        Defaults to `Local` with `allowedPeers`, and otherwise to `Cluster`.
+                      enum:
+                      - Cluster
+                      - Local
+                      - null
+                      nullable: true
+                      type: string
                     hostTemplate:
                       description: |-
                         Host name of each node, such as `kafka-{nodeId}.example.com`. Defaults to the address of the
-                        node's load balancer, or of its Kubernetes node. Required for `Ingress`.
+                        node's load balancer, Kubernetes node or Service. Required for `Ingress`, `TLSRoute` and `Route`.
                       maxLength: 240
                       nullable: true
                       pattern: ^([a-z0-9][-a-z0-9.]*)?\{nodeId\}([-a-z0-9.]*[a-z0-9])?$
                       type: string
+                    ipFamilies:
+                      description: The `ipFamilies` of the Services. Kubernetes can't change the first one of a Service that exists.
+                      items:
+                        description: A version of IP.
+                        enum:
+                        - IPv4
+                        - IPv6
+                        type: string
+                      maxItems: 2
+                      type: array
+                    ipFamilyPolicy:
+                      description: The `ipFamilyPolicy` of the Services.
+                      enum:
+                      - SingleStack
+                      - PreferDualStack
+                      - RequireDualStack
+                      - null
+                      nullable: true
+                      type: string
+                    labels:
+                      additionalProperties:
+                        maxLength: 63
+                        pattern: ^(([A-Za-z0-9]|\{nodeId\})(([-A-Za-z0-9_.]|\{nodeId\})*([A-Za-z0-9]|\{nodeId\}))?)?$
+                        type: string
+                      description: |-
+                        Labels of the listener's Services, and of its Ingress or routes. In the values, `{nodeId}` stands
+                        for the node's id, or for `bootstrap`.
+                      maxProperties: 50
+                      type: object
+                      x-kubernetes-validations:
+                      - message: Labels that start with chronik.io/, app.kubernetes.io/ or apps.kubernetes.io/ are reserved for the operator. Use other names.
+                        rule: self.all(key, !key.startsWith('chronik.io/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('apps.kubernetes.io/'))
+                      - message: A key may have letters, digits, '-', '_' and '.', at most 63 characters, and a domain with '/' before it.
+                        rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                     name:
                       description: Name of the listener, and of its port in the pods and Services.
                       maxLength: 15
@@ -492,11 +592,123 @@ spec:
                       minimum: 1.0
                       nullable: true
                       type: integer
+                    nodes:
+                      description: Values for single nodes, which replace those of the listener.
+                      items:
+                        description: Values for one node.
+                        properties:
+                          advertisedHost:
+                            description: Host name or IP address that clients connect to.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9:]([-a-z0-9.:]*[a-z0-9:])?$
+                            type: string
+                          advertisedPort:
+                            description: Port that clients connect to.
+                            format: int32
+                            maximum: 65535.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Further annotations of the node's Service, or instead of its route.
+                            maxProperties: 20
+                            type: object
+                            x-kubernetes-validations:
+                            - message: Annotations that start with chronik.io/ are reserved for the operator. Use other names.
+                              rule: self.all(key, !key.startsWith('chronik.io/'))
+                          id:
+                            description: Node id. It may be that of a node that is added later.
+                            format: int32
+                            maximum: 2147483647.0
+                            minimum: 0.0
+                            type: integer
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                              type: string
+                            description: Further labels of the node's Service and route.
+                            maxProperties: 20
+                            type: object
+                            x-kubernetes-validations:
+                            - message: Labels that start with chronik.io/, app.kubernetes.io/ or apps.kubernetes.io/ are reserved for the operator. Use other names.
+                              rule: self.all(key, !key.startsWith('chronik.io/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('apps.kubernetes.io/'))
+                          loadBalancerIP:
+                            description: The `loadBalancerIP` of the node's Service.
+                            maxLength: 45
+                            minLength: 2
+                            nullable: true
+                            type: string
+                          nodePort:
+                            description: Node port of the node's Service.
+                            format: int32
+                            maximum: 65535.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                        required:
+                        - id
+                        type: object
+                      maxItems: 200
+                      type: array
+                      x-kubernetes-list-map-keys:
+                      - id
+                      x-kubernetes-list-type: map
+                    parentRefs:
+                      description: The Gateways that the routes of a `TLSRoute` listener attach to.
+                      items:
+                        description: A Gateway, or one of its listeners.
+                        properties:
+                          group:
+                            description: API group of a parent that is no Gateway.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                          kind:
+                            description: Kind of a parent that is no Gateway, such as `ListenerSet`.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          name:
+                            description: Name of the Gateway.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          namespace:
+                            description: Its namespace. Defaults to that of the cluster.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          port:
+                            description: Port of the Gateway's listener. That of the first Gateway is the default of `advertisedPort`.
+                            format: int32
+                            maximum: 65535.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                          sectionName:
+                            description: Name of the Gateway's listener, which has the protocol `TLS` and the mode `Passthrough`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      maxItems: 8
+                      minItems: 1
+                      type: array
                     port:
                       default: 9092
                       description: |-
                         Port of the listener in the pods and Services. Defaults to 9092. Clients of a `NodePort`
-                        listener connect to node ports instead, and those of an `Ingress` listener to port 443.
+                        listener connect to node ports instead, and those of an Ingress or a route to port 443.
                       format: int32
                       maximum: 65535.0
                       minimum: 1024.0
@@ -504,6 +716,29 @@ spec:
                       x-kubernetes-validations:
                       - message: 'The ports 9291, 9391 and 9491 are taken: nodes use them for replication, metadata and health checks.'
                         rule: '!(self in [9291, 9391, 9491])'
+                    preferredAddressType:
+                      description: |-
+                        Which address of its Kubernetes node a node of a `NodePort` listener advertises, if there is one
+                        of this type. Defaults to `ExternalDNS`, else `ExternalIP`, else `InternalIP`.
+                      enum:
+                      - ExternalDNS
+                      - ExternalIP
+                      - InternalDNS
+                      - InternalIP
+                      - Hostname
+                      - null
+                      nullable: true
+                      type: string
+                    sourceRanges:
+                      description: |-
+                        The `loadBalancerSourceRanges` of the Services, such as `192.0.2.0/24`. Defaults to the `ipBlock`s
+                        in `allowedPeers`.
+                      items:
+                        maxLength: 49
+                        pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                        type: string
+                      maxItems: 200
+                      type: array
                     tls:
                       description: Whether connections are encrypted with TLS.
                       type: boolean
@@ -511,27 +746,46 @@ spec:
                       default: Internal
                       description: |-
                         From where the listener can be reached. `Internal`, the default, is reachable from inside
-                        the Kubernetes cluster. `LoadBalancer` and `NodePort` create a Service of that type for each
-                        node, and one for the bootstrap address. `Ingress` creates an Ingress that passes TLS
-                        through to the nodes.
+                        the Kubernetes cluster. `LoadBalancer`, `NodePort` and `ClusterIP` create a Service of that type
+                        for each node, and one for the bootstrap address. `Ingress`, `TLSRoute` (Gateway API) and
+                        `Route` (OpenShift) also create objects of that kind, which pass TLS through to the nodes.
                       enum:
                       - Internal
                       - LoadBalancer
                       - NodePort
                       - Ingress
+                      - ClusterIP
+                      - TLSRoute
+                      - Route
                       type: string
                   required:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: 'A listener of type Ingress needs tls: true and a hostTemplate, because the Ingress controller finds the node by the host name in the TLS handshake.'
-                    rule: self.type != 'Ingress' || (self.?tls.orValue(false) && has(self.hostTemplate))
+                  - message: 'A listener of type Ingress, TLSRoute or Route needs tls: true and a hostTemplate, because the proxy finds the node by the host name in the TLS handshake.'
+                    rule: '!(self.type in [''Ingress'', ''TLSRoute'', ''Route'']) || (self.?tls.orValue(false) && has(self.hostTemplate))'
+                  - message: A listener of type TLSRoute needs parentRefs, which name its Gateway. Other types have none.
+                    rule: (self.type == 'TLSRoute') == has(self.parentRefs)
                   - message: 'Authentication of type Tls needs tls: true.'
                     rule: self.?tls.orValue(false) || !has(self.authentication) || self.authentication.type != 'Tls'
                   - message: 'A certificate is only used with tls: true.'
                     rule: self.?tls.orValue(false) || !has(self.certificate)
-                  - message: hostTemplate, bootstrapHost and annotations are for listeners of type LoadBalancer, NodePort or Ingress.
-                    rule: self.type != 'Internal' || !(has(self.hostTemplate) || has(self.bootstrapHost) || has(self.annotations))
+                  - message: hostTemplate, bootstrapHost, advertisedPort, annotations, labels, ipFamilyPolicy, ipFamilies, bootstrap and nodes are for listeners of other types than Internal.
+                    rule: self.type != 'Internal' || !(has(self.hostTemplate) || has(self.bootstrapHost) || has(self.annotations) || has(self.labels) || has(self.advertisedPort) || has(self.ipFamilyPolicy) || has(self.ipFamilies) || has(self.bootstrap) || has(self.nodes))
+                  - message: advertisedHost and advertisedPortBase are for listeners of type ClusterIP, LoadBalancer or NodePort.
+                    rule: self.type in ['ClusterIP', 'LoadBalancer', 'NodePort'] || !(has(self.advertisedHost) || has(self.advertisedPortBase))
+                  - message: Set either advertisedHost, which is one host for all nodes, or hostTemplate, which gives each node its own.
+                    rule: '!has(self.advertisedHost) || !has(self.hostTemplate)'
+                  - message: externalTrafficPolicy is for listeners of type LoadBalancer or NodePort.
+                    rule: self.type in ['LoadBalancer', 'NodePort'] || !has(self.externalTrafficPolicy)
+                  - message: sourceRanges and loadBalancerIP are for listeners of type LoadBalancer.
+                    rule: self.type == 'LoadBalancer' || !(has(self.sourceRanges) || self.?bootstrap.?loadBalancerIP.hasValue() || (has(self.nodes) && self.nodes.exists(n, has(n.loadBalancerIP))))
+                  - message: preferredAddressType and nodePort are for listeners of type NodePort.
+                    rule: self.type == 'NodePort' || !(has(self.preferredAddressType) || (has(self.nodes) && self.nodes.exists(n, has(n.nodePort))))
+                  - message: The nodes of a listener of type Ingress have no annotations of their own, because they share one Ingress.
+                    rule: self.type != 'Ingress' || !(has(self.nodes) && self.nodes.exists(n, has(n.annotations)))
+                  - message: Two ipFamilies need the ipFamilyPolicy PreferDualStack or RequireDualStack.
+                    rule: '!has(self.ipFamilies) || size(self.ipFamilies) < 2 || self.?ipFamilyPolicy.orValue(''SingleStack'') != ''SingleStack'''
                   - message: class is for listeners of type LoadBalancer or Ingress.
                     rule: self.type in ['LoadBalancer', 'Ingress'] || !has(self.class)
                   - message: bootstrapNodePort and nodePortBase are for listeners of type NodePort.
@@ -547,6 +801,21 @@ spec:
                   rule: self.exists(l, l.type == 'Internal')
                 - message: 'Two listeners have the same port. The default is 9092: give each listener its own.'
                   rule: self.all(a, self.exists_one(b, a.port == b.port))
+              listenersCa:
+                description: |-
+                  Secret with the CA that issues the certificates of listeners: its certificate in `tls.crt`
+                  and its private key, as PKCS#8, in `tls.key`, or both in `ca.crt` and `ca.key`. Clients trust the
+                  certificates in `ca.crt`. Defaults to a CA that the operator creates and rotates.
+                nullable: true
+                properties:
+                  secretName:
+                    description: Name of the Secret, which is in the cluster's namespace.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                required:
+                - secretName
+                type: object
               metadataVoters:
                 default: 3
                 description: |-

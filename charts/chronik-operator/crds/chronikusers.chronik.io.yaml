@@ -40,6 +40,17 @@ spec:
           spec:
             description: Desired state of the user.
             properties:
+              allowedNamespaces:
+                description: |-
+                  Other namespaces in which a `ChronikAccess` may get the user's credentials. Whoever can read
+                  Secrets there can then log in as this user.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 100
+                type: array
               authentication:
                 description: |-
                   How the user logs in. Without it the operator creates no credentials, and the ACLs and
@@ -84,6 +95,13 @@ spec:
                       Whether the Secret also has the certificate and its key as a PKCS#12 file, `user.p12`, and
                       the password of that file, `user.password`.
                     type: boolean
+                  renewalDays:
+                    description: Days before its expiry at which a certificate is renewed. Defaults to a third of its lifetime.
+                    format: int32
+                    maximum: 3650.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   type:
                     description: |-
                       `scram-sha-512`: with a password, as `User:NAME`. `tls`: with a certificate that the operator
@@ -94,6 +112,13 @@ spec:
                     - tls
                     - tls-external
                     type: string
+                  validityDays:
+                    description: Days for which a certificate is valid. Defaults to 365. A change issues a new certificate.
+                    format: int32
+                    maximum: 3650.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                 required:
                 - type
                 type: object
@@ -102,6 +127,10 @@ spec:
                   rule: '!has(self.password) || self.type == ''scram-sha-512'''
                 - message: Only the type tls has a PKCS#12 file.
                   rule: '!self.?pkcs12.orValue(false) || self.type == ''tls'''
+                - message: Only the type tls has validityDays and renewalDays.
+                  rule: '!(has(self.validityDays) || has(self.renewalDays)) || self.type == ''tls'''
+                - message: renewalDays must be less than validityDays, which defaults to 365.
+                  rule: '!has(self.renewalDays) || self.renewalDays < self.?validityDays.orValue(365)'
               authorization:
                 description: What the user may do. All other ACLs of this user are deleted.
                 nullable: true
@@ -197,14 +226,11 @@ spec:
                 - acls
                 type: object
               cluster:
-                description: Name of the `ChronikCluster`, in the same namespace.
+                description: Name of the `ChronikCluster`, in the same namespace. It is fixed once the resource was applied.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                 type: string
-                x-kubernetes-validations:
-                - message: cluster can't change. Create another ChronikUser.
-                  rule: self == oldSelf
               quotas:
                 description: |-
                   Limits for all clients of the user together, on each broker. All other quotas of this user
@@ -358,6 +384,8 @@ spec:
         x-kubernetes-validations:
         - message: The name of a user with a certificate may have at most 64 letters, digits, '-', '_', '.' and '@', because it is the certificate's common name.
           rule: '!has(self.spec.authentication) || self.spec.authentication.type == ''scram-sha-512'' || (has(self.spec.userName) ? self.spec.userName : self.metadata.name).matches(''^[-A-Za-z0-9_.@]{1,64}$'')'
+        - message: cluster can't change once the resource was applied. Create another ChronikUser.
+          rule: self.spec.cluster == oldSelf.spec.cluster || !has(oldSelf.status) || !has(oldSelf.status.username)
     served: true
     storage: true
     subresources:

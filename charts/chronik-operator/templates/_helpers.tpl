@@ -49,13 +49,29 @@ capabilities:
   drop: [ALL]
 {{- end -}}
 
+{{/* The permissions that the operator needs in a namespace to which it only delivers Secrets. It can't list them. */}}
+{{- define "chronik-operator.accessRules" -}}
+- apiGroups: [chronik.io]
+  resources: [chronikaccesses]
+  verbs: [list, watch]
+- apiGroups: [chronik.io]
+  resources: [chronikaccesses/status]
+  verbs: [patch]
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [get, create, patch, delete]
+- apiGroups: [events.k8s.io]
+  resources: [events]
+  verbs: [create, patch]
+{{- end -}}
+
 {{/* The permissions that the operator needs in each watched namespace. */}}
 {{- define "chronik-operator.rules" -}}
 - apiGroups: [chronik.io]
-  resources: [chronikclusters, chroniktopics, chronikusers]
+  resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
   verbs: [get, list, watch]
 - apiGroups: [chronik.io]
-  resources: [chronikclusters/status, chroniktopics/status, chronikusers/status]
+  resources: [chronikaccesses/status, chronikclusters/status, chroniktopics/status, chronikusers/status]
   verbs: [get, patch, update]
 # Needed for owner references with blockOwnerDeletion, if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
 - apiGroups: [chronik.io]
@@ -73,6 +89,18 @@ capabilities:
 - apiGroups: [networking.k8s.io]
   resources: [ingresses, networkpolicies]
   verbs: [get, list, watch, create, patch, delete]
+{{- if ne (toString .Values.allowRoutes) "false" }}
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [tlsroutes]
+  verbs: [get, list, create, patch, delete]
+- apiGroups: [route.openshift.io]
+  resources: [routes]
+  verbs: [get, list, create, patch, delete]
+# OpenShift asks for this if a Route names its host.
+- apiGroups: [route.openshift.io]
+  resources: [routes/custom-host]
+  verbs: [create]
+{{- end }}
 # While a pool gets a further volume, the operator creates the pods and claims that the StatefulSet controller skips.
 - apiGroups: [""]
   resources: [pods]

@@ -49,6 +49,10 @@ spec:
             - name: CHRONIK_OPERATOR_WATCH
               value: {{ join "," . }}
             {{- end }}
+            {{- with .Values.accessNamespaces }}
+            - name: CHRONIK_OPERATOR_ACCESS_NAMESPACES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- if include "chronik-operator.applyCrds" . }}
             - name: CHRONIK_OPERATOR_APPLY_CRDS
               value: "true"

@@ -1,35 +1,24 @@
-//! The Services and Ingresses through which clients outside of Kubernetes reach the nodes.
+//! The Services through which clients outside of Kubernetes reach the nodes.
 
 use std::collections::BTreeMap;
-use std::iter;
 
 use serde_json::{Value, json};
 
 use super::layout::profile;
 use super::source_ranges::source_ranges;
 use super::{DesiredCluster, Kind, Object};
-use crate::crd::{Listener, ListenerType};
+use crate::crd::{Endpoint, Listener, ListenerType, TrafficPolicy};
 use crate::names;
 
 /// The label with a pod's name, which the StatefulSet controller sets.
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
-/// Ask ingress-nginx and the HAProxy controllers to pass TLS through instead of ending it.
-const PASSTHROUGH: [&str; 3] = [
-    "nginx.ingress.kubernetes.io/ssl-passthrough",
-    "haproxy.org/ssl-passthrough",
-    "haproxy-ingress.github.io/ssl-passthrough",
-];
-
-pub(super) fn objects(desired: &DesiredCluster) -> Vec<Object> {
+pub(super) fn services(desired: &DesiredCluster) -> Vec<Object> {
     let nodes = desired.nodes();
     let mut objects = Vec::new();
     for listener in desired.listeners().external() {
         objects.push(service(desired, listener, None));
         objects.extend(nodes.iter().map(|it| service(desired, listener, Some(it))));
-        if listener.kind == ListenerType::Ingress {
-            objects.push(ingress(desired, listener, &nodes));
-        }
     }
     objects
 }
@@ -37,6 +26,7 @@ pub(super) fn objects(desired: &DesiredCluster) -> Vec<Object> {
 /// The Service of a node, or with `None` the bootstrap Service.
 fn service(desired: &DesiredCluster, listener: &Listener, node: Option<&(i32, String)>) -> Object {
     let id = node.map(|(id, _)| *id);
+    let mut endpoint = listener.endpoint(id);
     let mut selector = names::selector(&desired.name);
     // During a roll, a pod may still serve this port without TLS or authentication.
     selector.insert(names::listener_label(&listener.name), profile(listener));
@@ -46,7 +36,7 @@ fn service(desired: &DesiredCluster, listener: &Listener, node: Option<&(i32, St
         "type": match listener.kind {
             ListenerType::LoadBalancer => "LoadBalancer",
             ListenerType::NodePort => "NodePort",
-            ListenerType::Ingress | ListenerType::Internal => "ClusterIP",
+            _ => "ClusterIP",
         },
         "selector": selector,
         // A node leads partitions as soon as it has joined, which is before its pod is ready.
@@ -59,68 +49,55 @@ fn service(desired: &DesiredCluster, listener: &Listener, node: Option<&(i32, St
             "appProtocol": "tcp",
         }],
     });
-    let node_port = match id {
-        Some(id) => listener.node_port_base.map(|base| base.saturating_add(id)),
-        None => listener.bootstrap_node_port,
-    };
-    if let Some(port) = node_port {
+    if let Some(port) = endpoint.node_port {
         spec["ports"][0]["nodePort"] = json!(port);
     }
-    let mut annotations = BTreeMap::new();
-    if listener.kind != ListenerType::Ingress {
-        annotations = listener.service_annotations(id);
-        if let Some(class) = &listener.class {
-            spec["loadBalancerClass"] = json!(class);
-        }
-        // Otherwise the NetworkPolicy would see the address of a Kubernetes node, not the client's.
-        if !listener.allowed_peers.is_empty() {
-            spec["externalTrafficPolicy"] = json!("Local");
+    for (field, value) in options(listener, &endpoint) {
+        if !value.is_null() {
+            spec[field] = value;
         }
     }
-    // Not every network enforces the NetworkPolicy.
-    if listener.kind == ListenerType::LoadBalancer
-        && let Some(ranges) = source_ranges(listener)
-    {
-        spec["loadBalancerSourceRanges"] = json!(ranges);
+    if listener.kind.routes_by_host_name() {
+        // They are for the Ingress or the routes.
+        endpoint.annotations = BTreeMap::new();
     }
     let name = names::listener_service(&desired.name, &listener.name, id);
     let value = json!({
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": desired.metadata_with(&name, names::labels(&desired.name), annotations),
+        "metadata": metadata(desired, &name, endpoint),
         "spec": spec,
     });
     Object::new(Kind::Service, value)
 }
 
-/// One rule for the bootstrap address, and one for each node.
-fn ingress(desired: &DesiredCluster, listener: &Listener, nodes: &[(i32, String)]) -> Object {
-    let targets = iter::once(None).chain(nodes.iter().map(|(id, _)| Some(*id)));
-    let rule = |node: Option<i32>| {
-        let service = names::listener_service(&desired.name, &listener.name, node);
-        json!({
-            "host": listener.host(node),
-            "http": { "paths": [{
-                "path": "/",
-                "pathType": "Prefix",
-                "backend": { "service": { "name": service, "port": { "number": listener.port } } },
-            }] },
-        })
-    };
-    let rules: Vec<Value> = targets.map(rule).collect();
-    let hosts: Vec<&Value> = rules.iter().map(|rule| &rule["host"]).collect();
-    let mut spec = json!({ "tls": [{ "hosts": hosts }], "rules": rules });
-    if let Some(class) = &listener.class {
-        spec["ingressClassName"] = json!(class);
+/// The optional fields of a Service's spec. Those that are `null` are left to Kubernetes.
+fn options(listener: &Listener, endpoint: &Endpoint) -> Vec<(&'static str, Value)> {
+    let families = Some(&listener.ip_families).filter(|it| !it.is_empty());
+    let mut options = vec![
+        ("ipFamilyPolicy", json!(listener.ip_family_policy)),
+        ("ipFamilies", json!(families)),
+    ];
+    if let ListenerType::LoadBalancer | ListenerType::NodePort = listener.kind {
+        // Otherwise the NetworkPolicy would see the address of a Kubernetes node, not the client's.
+        let for_peers = (!listener.allowed_peers.is_empty()).then_some(TrafficPolicy::Local);
+        let policy = listener.external_traffic_policy.or(for_peers);
+        options.push(("externalTrafficPolicy", json!(policy)));
     }
-    let mut annotations = BTreeMap::from(PASSTHROUGH.map(|it| (it.to_owned(), "true".to_owned())));
-    annotations.extend(listener.annotations.clone());
-    let name = names::ingress(&desired.name, &listener.name);
-    let value = json!({
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "Ingress",
-        "metadata": desired.metadata_with(&name, names::labels(&desired.name), annotations),
-        "spec": spec,
-    });
-    Object::new(Kind::Ingress, value)
+    if listener.kind == ListenerType::LoadBalancer {
+        options.extend([
+            ("loadBalancerClass", json!(listener.class)),
+            ("loadBalancerIP", json!(endpoint.load_balancer_ip)),
+            // Not every network enforces the NetworkPolicy.
+            ("loadBalancerSourceRanges", json!(source_ranges(listener))),
+        ]);
+    }
+    options
+}
+
+/// The metadata of an endpoint's object.
+pub(super) fn metadata(desired: &DesiredCluster, name: &str, endpoint: Endpoint) -> Value {
+    let mut labels = endpoint.labels;
+    labels.extend(names::labels(&desired.name));
+    desired.metadata_with(name, labels, endpoint.annotations)
 }

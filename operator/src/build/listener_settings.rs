@@ -55,7 +55,7 @@ pub(super) fn variables(
     };
     let bound = list(&|it| Some(format!("//{any_address}:{}", it.port)));
     let advertised = list(&|it| (!it.is_external()).then(|| format!("//{host}:{}", it.port)));
-    let protocols = list(&|it| Some(security_protocol(it).to_owned()));
+    let protocols = list(&|it| Some(it.security_protocol().to_owned()));
     let mut variables = vec![
         variable(LISTENERS_VARIABLE, bound),
         variable("CHRONIK_ADVERTISED_LISTENERS", advertised),
@@ -74,17 +74,6 @@ pub(super) fn variables(
     }
     variables.extend(listeners.authorization.iter().flat_map(authorizer));
     variables
-}
-
-fn security_protocol(listener: &Listener) -> &'static str {
-    let authentication = listener.authentication_type();
-    let has_sasl = authentication.is_some_and(|it| it != AuthenticationType::Tls);
-    match (has_sasl, listener.tls) {
-        (false, false) => "PLAINTEXT",
-        (false, true) => "SSL",
-        (true, false) => "SASL_PLAINTEXT",
-        (true, true) => "SASL_SSL",
-    }
 }
 
 /// The settings of one listener, without its prefix.

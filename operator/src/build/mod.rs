@@ -13,6 +13,7 @@ mod listener_settings;
 mod objects;
 mod pod;
 mod policy;
+mod routes;
 mod services;
 mod source_ranges;
 mod stateful_set;
@@ -36,6 +37,7 @@ pub use layout::{DesiredListeners, SECURITY_VERSION, is_external_profile, profil
 pub use listener_settings::broker_name;
 pub use objects::{Kind, Object};
 pub use policy::disruption_budgets;
+pub use routes::route_kind;
 pub use stateful_set::pool_spec;
 
 /// The desired state of a cluster, after all decisions were made.
@@ -195,7 +197,8 @@ pub fn build(desired: &DesiredCluster) -> Vec<Object> {
             .map(|pool| stateful_set::stateful_set(desired, pool)),
     );
     // These come last, because the nodes can run even if a quota or a webhook refuses one.
-    objects.extend(external::objects(desired));
+    objects.extend(external::services(desired));
+    objects.extend(routes::objects(desired));
     objects
 }
 
@@ -228,9 +231,10 @@ pub fn lasting_secret(
     desired: &DesiredCluster,
     name: &str,
     owners: &[OwnerReference],
+    annotations: BTreeMap<String, String>,
     data: &BTreeMap<String, Vec<u8>>,
 ) -> Object {
-    let mut metadata = desired.metadata(name);
+    let mut metadata = desired.metadata_with(name, names::labels(&desired.name), annotations);
     let all = metadata["ownerReferences"].as_array_mut();
     let all = all.expect("every object is built with an owner");
     all.extend(owners.iter().map(|it| serde_json::json!(it)));

@@ -14,12 +14,18 @@ pub enum Kind {
     Secret,
     Service,
     Ingress,
+    TlsRoute,
+    Route,
     PodDisruptionBudget,
     StatefulSet,
 }
 
 impl Kind {
-    pub const ALL: [Self; 8] = [
+    /// The kinds that only some Kubernetes clusters have. They are in no cache.
+    pub const ROUTES: [Self; 2] = [Self::TlsRoute, Self::Route];
+
+    /// All other kinds.
+    pub const WATCHED: [Self; 8] = [
         Self::ServiceAccount,
         Self::NetworkPolicy,
         Self::ConfigMap,
@@ -49,6 +55,8 @@ impl Kind {
             Self::Secret => ("", "v1", "Secret", "secrets"),
             Self::Service => ("", "v1", "Service", "services"),
             Self::Ingress => ("networking.k8s.io", "v1", "Ingress", "ingresses"),
+            Self::TlsRoute => ("gateway.networking.k8s.io", "v1", "TLSRoute", "tlsroutes"),
+            Self::Route => ("route.openshift.io", "v1", "Route", "routes"),
             Self::PodDisruptionBudget => (
                 "policy",
                 "v1",

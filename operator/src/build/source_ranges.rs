@@ -11,8 +11,12 @@ const ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges
 /// A range that no client is in. An empty list would allow all.
 const NOBODY: &str = "0.0.0.0/32";
 
-/// The ranges of the listener's `ipBlock`s. `None` without any, or if an annotation sets the ranges.
+/// The listener's `sourceRanges`, or else the ranges of its `ipBlock`s. `None` without any, or if an
+/// annotation sets the ranges.
 pub(super) fn source_ranges(listener: &Listener) -> Option<Vec<String>> {
+    if !listener.source_ranges.is_empty() {
+        return Some(listener.source_ranges.clone());
+    }
     let peers = listener.allowed_peers.iter();
     let blocks: Vec<&IPBlock> = peers.filter_map(|it| it.ip_block.as_ref()).collect();
     if blocks.is_empty() || listener.annotations.contains_key(ANNOTATION) {

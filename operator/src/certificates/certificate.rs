@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -20,8 +22,37 @@ use super::SecretData;
 /// them.
 const CLOCK_SKEW_SECONDS: i64 = 300;
 
-/// Certificates are valid for one year, except those of CAs.
-const LIFETIME_SECONDS: i64 = 365 * 24 * 3600;
+const DAY_SECONDS: i64 = 24 * 3600;
+
+/// The length of a line of base64 in PEM (RFC 7468).
+const PEM_LINE_BYTES: usize = 64;
+
+/// How long a certificate is valid, unless it is that of a CA.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Lifetime {
+    /// One year by default.
+    pub validity_days: Option<i32>,
+    /// The days before its expiry at which it is renewed. A third of the lifetime by default.
+    pub renewal_days: Option<i32>,
+}
+
+impl Lifetime {
+    fn seconds(self) -> i64 {
+        i64::from(self.validity_days.unwrap_or(365)) * DAY_SECONDS
+    }
+
+    /// Whether a certificate was issued with this lifetime, and is not due for renewal.
+    pub(super) fn allows(self, certificate: &CertificateInfo, now: Timestamp) -> bool {
+        let valid = certificate.not_after - certificate.not_before - CLOCK_SKEW_SECONDS;
+        let renewal = self.renewal_days.map(|days| i64::from(days) * DAY_SECONDS);
+        // With an earlier renewal, each new certificate would be due at once.
+        let is_due = match renewal.filter(|it| *it < valid) {
+            Some(renewal) => certificate.not_after - now.as_second() < renewal,
+            None => certificate.is_due_for_renewal(now),
+        };
+        valid == self.seconds() && !is_due
+    }
+}
 
 /// A certificate could not be issued.
 #[derive(Debug, thiserror::Error)]
@@ -50,10 +81,14 @@ impl CertifiedKey {
     /// The parsed certificate, if `ca` has issued it, its key belongs to it, and it is not due for
     /// renewal.
     pub(super) fn if_current(&self, ca: &Self, now: Timestamp) -> Option<CertificateInfo> {
+        self.if_issued_by(ca)
+            .filter(|it| !it.is_due_for_renewal(now))
+    }
+
+    /// The parsed certificate, if `ca` has issued it, and its key belongs to it.
+    pub(super) fn if_issued_by(&self, ca: &Self) -> Option<CertificateInfo> {
         let (own, ca) = (parse(&self.certificate)?, parse(&ca.certificate)?);
-        let is_current =
-            own.is_issued_by(&ca) && !own.is_due_for_renewal(now) && self.has_matching_key();
-        is_current.then_some(own)
+        (own.is_issued_by(&ca) && self.has_matching_key()).then_some(own)
     }
 
     /// Whether the private key belongs to the certificate.
@@ -138,7 +173,7 @@ pub(super) enum Subject<'a> {
     /// A listener, with the host names and IP addresses that clients connect to.
     Listener(&'a BTreeSet<String>),
     /// A Kafka client with this user name.
-    User(&'a str),
+    User(&'a str, Lifetime),
 }
 
 impl Subject<'_> {
@@ -158,9 +193,13 @@ impl Subject<'_> {
                 let names: Result<_, _> = hosts.iter().map(|it| host(it)).collect();
                 ("chronik", names?, vec![ServerAuth])
             }
-            Self::User(name) => (name, Vec::new(), vec![ClientAuth]),
+            Self::User(name, _) => (name, Vec::new(), vec![ClientAuth]),
         };
-        let mut params = params(common_name, now, LIFETIME_SECONDS);
+        let lifetime = match *self {
+            Self::User(_, lifetime) => lifetime,
+            Self::Peer { .. } | Self::Listener(_) => Lifetime::default(),
+        };
+        let mut params = params(common_name, now, lifetime.seconds());
         params.subject_alt_names = names;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
@@ -172,7 +211,7 @@ impl Subject<'_> {
         match *self {
             Self::Peer { uri, .. } => uri.to_owned(),
             Self::Listener(_) => "a listener".to_owned(),
-            Self::User(name) => format!("user {name}"),
+            Self::User(name, _) => format!("user {name}"),
         }
     }
 }
@@ -250,6 +289,29 @@ pub(super) fn parse_all(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let is_valid = |der: &CertificateDer<'_>| x509_parser::parse_x509_certificate(der).is_ok();
     all.ok().filter(|all| all.iter().all(is_valid))
+}
+
+/// A certificate as PEM.
+pub(super) fn pem(der: &[u8]) -> Vec<u8> {
+    let text = STANDARD.encode(der);
+    let lines: Vec<&[u8]> = text.as_bytes().chunks(PEM_LINE_BYTES).collect();
+    let (begin, end) = (
+        "-----BEGIN CERTIFICATE-----\n",
+        "\n-----END CERTIFICATE-----\n",
+    );
+    [begin.as_bytes(), &lines.join(&b'\n')[..], end.as_bytes()].concat()
+}
+
+/// Whether the first certificate in `pem` is that of a CA.
+pub(super) fn is_ca(pem: &[u8]) -> bool {
+    parse(pem).is_some_and(|it| it.is_ca)
+}
+
+/// The certificates in a person's file as PEM, without whatever else it has. `None` if there are none, or
+/// if one is damaged.
+pub fn only_certificates(file: &[u8]) -> Option<Vec<u8>> {
+    let all = parse_all(file).filter(|it| !it.is_empty())?;
+    Some(all.iter().flat_map(|it| pem(it)).collect())
 }
 
 impl CertificateInfo {

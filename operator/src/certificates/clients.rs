@@ -1,13 +1,13 @@
 //! The clients CA of a cluster, and the certificates that it issues to users. It is the
 //! operator's own CA, or the one in the Secret that `spec.clientsCa` names.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 
 use super::authority::{CA_KEY, NEXT_CA, PREVIOUS_CA};
-use super::certificate::{self, CertificateError, CertifiedKey, Subject};
-use super::{CA, CERTIFICATE, KEY, ProvidedSecret, SecretData};
+use super::certificate::{self, CertificateError, CertifiedKey, Lifetime, Subject, is_ca, pem};
+use super::keystore::KeystoreError;
+use super::provided::provided_issuer;
+use super::{CA, CERTIFICATE, ProvidedSecret, SecretData};
 use crate::crd::ChronikClusterSpec;
 use crate::names;
 
@@ -19,9 +19,6 @@ pub const USER_KEY: &str = "user.key";
 /// Annotation of the Secret with a clients CA, set by a person: listeners trust `all` its
 /// certificates, or only the `issuer`, which is the first one in `tls.crt`.
 pub const TRUST_ANNOTATION: &str = "chronik.io/trust";
-
-/// The length of a line of base64 in PEM (RFC 7468).
-const PEM_LINE_BYTES: usize = 64;
 
 /// The longest common name of a certificate (RFC 5280, `ub-common-name`).
 const MAX_NAME_LENGTH: usize = 64;
@@ -45,6 +42,8 @@ pub enum ClientsCaError {
     NameTooLong,
     #[error(transparent)]
     Certificate(#[from] CertificateError),
+    #[error(transparent)]
+    Keystore(#[from] KeystoreError),
 }
 
 /// The name of the Secret with a cluster's clients CA. The operator creates its own once a
@@ -103,20 +102,6 @@ pub(super) fn trust(secret: &ProvidedSecret, current: &[u8]) -> Result<Trust, Cl
     Ok(Trust { bundle, undecided })
 }
 
-fn pem(der: &[u8]) -> Vec<u8> {
-    let text = STANDARD.encode(der);
-    let lines: Vec<&[u8]> = text.as_bytes().chunks(PEM_LINE_BYTES).collect();
-    let (begin, end) = (
-        "-----BEGIN CERTIFICATE-----\n",
-        "\n-----END CERTIFICATE-----\n",
-    );
-    [begin.as_bytes(), &lines.join(&b'\n')[..], end.as_bytes()].concat()
-}
-
-fn is_ca(pem: &[u8]) -> bool {
-    certificate::parse(pem).is_some_and(|it| it.is_ca)
-}
-
 /// The CA of client certificates.
 pub struct ClientsCa {
     /// The certificates of all CAs in its Secret, as PEM.
@@ -138,25 +123,22 @@ impl ClientsCa {
         }
         let mut certificates = certificates.join(&b'\n');
         certificates.push(b'\n');
-        let issuer = [(CA, CA_KEY), (CERTIFICATE, KEY)]
-            .into_iter()
-            .filter_map(|(certificate, key)| CertifiedKey::read(secret, certificate, key))
-            .find(|it| is_ca(&it.certificate));
         Ok(Self {
             certificates,
-            issuer,
+            issuer: provided_issuer(secret),
         })
     }
 
     /// The entries `ca.crt`, `user.crt` and `user.key` that a user's Secret should have. `secret`
     /// has its current data. The certificate has the subject `CN=NAME`.
     ///
-    /// The current certificate is kept until a third of its lifetime is left, or another CA issues
+    /// The current certificate is kept until it is due, `lifetime` changes, or another CA issues
     /// the certificates. So the result differs from `secret` exactly when it must be written. Call
     /// this at least once a minute: a rotation on request drops the previous CA after three.
     pub fn user_certificate(
         &self,
         name: &str,
+        lifetime: Lifetime,
         secret: Option<&SecretData>,
         now: Timestamp,
     ) -> Result<SecretData, ClientsCaError> {
@@ -165,14 +147,14 @@ impl ClientsCa {
         }
         let issuer = self.issuer.as_ref().ok_or(ClientsCaError::NoKey)?;
         let is_usable = |current: &CertifiedKey| {
-            let parsed = current.if_current(issuer, now);
-            parsed.is_some_and(|it| it.subject == format!("CN={name}"))
+            let parsed = current.if_issued_by(issuer);
+            parsed.is_some_and(|it| it.subject == format!("CN={name}") && lifetime.allows(&it, now))
         };
         let current = secret.and_then(|it| CertifiedKey::read(it, USER_CERTIFICATE, USER_KEY));
         let issued = match current.filter(is_usable) {
             Some(current) => current,
             None if !issuer.has_matching_key() => return Err(ClientsCaError::UnusableKey),
-            None => certificate::issue(issuer, &Subject::User(name), now)?,
+            None => certificate::issue(issuer, &Subject::User(name, lifetime), now)?,
         };
         Ok(SecretData::from([
             (CA.to_owned(), self.certificates.clone()),

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use super::SecretData;
-use super::authority::ClusterCa;
 use super::certificate::{self, CertificateError, CertifiedKey, Subject};
 use super::clients::{self, ClientsCaError};
+use super::listeners_ca::{ListenersCa, ListenersCaError};
 use super::provided::{CertificateProblem, ProvidedSecret, missing_names};
 
 /// Takes the place of a listener's name in the entries for the clients CA. Names of listeners
@@ -48,6 +48,8 @@ pub enum CopyError {
     Certificate(#[from] CertificateProblem),
     #[error(transparent)]
     ClientsCa(#[from] ClientsCaError),
+    #[error(transparent)]
+    ListenersCa(#[from] ListenersCaError),
 }
 
 /// The entry with a listener's certificate.
@@ -63,6 +65,11 @@ pub fn key_entry(listener: &str) -> String {
 /// The entry with the name of the Secret that a certificate was copied from.
 fn source_entry(listener: &str) -> String {
     format!("{listener}.source")
+}
+
+/// The entry with the name of the person's Secret whose CA has issued a certificate.
+fn issuer_entry(listener: &str) -> String {
+    format!("{listener}.issuer")
 }
 
 /// The data of the Secret, by listener.
@@ -103,6 +110,13 @@ impl ListenerFiles {
         })
     }
 
+    /// The name of the person's Secret whose CA has issued the certificates.
+    pub fn issuer_secret(&self) -> Option<String> {
+        let mut entries = self.data.iter();
+        let name = entries.find_map(|(entry, name)| entry.strip_suffix(".issuer").map(|_| name))?;
+        Some(String::from_utf8_lossy(name).into_owned())
+    }
+
     /// Removes the entries of all other listeners.
     pub fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
         self.data
@@ -113,20 +127,26 @@ impl ListenerFiles {
     pub fn issue(
         &mut self,
         listener: &str,
-        ca: &ClusterCa,
+        ca: &ListenersCa,
         hosts: &BTreeSet<String>,
         now: Timestamp,
     ) -> Result<(), CertificateError> {
-        let issuer = ca.issuer();
         let (certificate, key) = (certificate_entry(listener), key_entry(listener));
         let current = CertifiedKey::read(&self.data, &certificate, &key);
-        let current = current.and_then(|it| it.if_current(&issuer, now));
+        // A CA may be renewed with the same key, and clients need its current certificate.
+        let current = current.filter(|it| it.certificate.ends_with(&ca.chain));
+        let current = current.and_then(|it| it.if_current(&ca.issuer, now));
         if !current.is_some_and(|it| it.hosts.is_superset(hosts)) {
-            let issued = certificate::issue(&issuer, &Subject::Listener(hosts), now)?;
-            self.data.insert(certificate, issued.certificate);
+            let issued = certificate::issue(&ca.issuer, &Subject::Listener(hosts), now)?;
+            let chain = [issued.certificate, ca.chain.clone()].concat();
+            self.data.insert(certificate, chain);
             self.data.insert(key, issued.key);
         }
         self.data.remove(&source_entry(listener));
+        self.data.remove(&issuer_entry(listener));
+        let secret = ca.secret.clone();
+        self.data
+            .extend(secret.map(|it| (issuer_entry(listener), it.into_bytes())));
         Ok(())
     }
 
@@ -154,6 +174,7 @@ impl ListenerFiles {
             self.data.insert(certificate, provided.certificate);
             self.data.insert(key, provided.key);
             self.data.insert(source_entry(listener), name.into());
+            self.data.remove(&issuer_entry(listener));
         }
         if missing.is_empty() {
             return Ok(());

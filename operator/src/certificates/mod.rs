@@ -8,19 +8,22 @@
 //!
 //! Reading order: [`certificate`] (issue and parse one certificate), [`authority`] (the CA and its
 //! rotation), [`nodes`] (the certificates of nodes and of the operator), [`provided`] (the checks
-//! of a person's certificate), [`listeners`], [`clients`].
+//! of a person's certificate), [`listeners_ca`], [`listeners`], [`clients`], [`keystore`] (PKCS#12).
 
 mod authority;
 mod certificate;
 pub mod clients;
+pub mod keystore;
 pub mod listeners;
+mod listeners_ca;
 mod nodes;
 mod provided;
 #[cfg(test)]
 mod tests;
 
 pub use authority::{CaPurpose, ClusterCa, ROTATE_ANNOTATION};
-pub use certificate::{CertificateError, expiry, tls_server_name};
+pub use certificate::{CertificateError, Lifetime, expiry, only_certificates, tls_server_name};
+pub use listeners_ca::{ListenersCa, ListenersCaError};
 pub use nodes::{node_certificates, operator_certificate};
 pub use provided::{CHECK_NAMES_ANNOTATION, CertificateProblem, ProvidedSecret};
 

@@ -7,8 +7,9 @@ use jiff::Timestamp;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::certificate::{self, CertificateInfo, CertifiedKey};
-use super::{CERTIFICATE, KEY, SecretData};
+use super::authority::CA_KEY;
+use super::certificate::{self, CertificateInfo, CertifiedKey, is_ca};
+use super::{CA, CERTIFICATE, KEY, SecretData};
 use crate::text::first_names;
 
 /// Annotation of a Secret, set by a person to `false`: clients don't verify host names, or use others.
@@ -105,4 +106,12 @@ pub(super) fn missing_names(
     }
     let missing = hosts.iter().filter(|it| !certificate.has_name(it));
     missing.cloned().collect()
+}
+
+/// The CA in a Secret that also has its private key.
+pub(super) fn provided_issuer(secret: &SecretData) -> Option<CertifiedKey> {
+    [(CA, CA_KEY), (CERTIFICATE, KEY)]
+        .into_iter()
+        .filter_map(|(certificate, key)| CertifiedKey::read(secret, certificate, key))
+        .find(|it| is_ca(&it.certificate))
 }

@@ -2,6 +2,7 @@
 //! of a CA's rotation.
 
 use jiff::{SignedDuration, Timestamp};
+use proptest::prelude::*;
 
 use super::authority::{APPLICATION_SECONDS, PROPAGATION_SECONDS, RotationPhase};
 use super::certificate::parse;
@@ -213,7 +214,9 @@ fn only_a_requested_rotation_does_not_wait_for_applications() {
 fn a_user_certificate_has_only_the_name_and_is_kept_until_it_is_due() {
     let own = ca_for(CaPurpose::Clients, None, start(), false);
     let authority = ClientsCa::read(own.data()).expect("a CA");
-    let issue = |name, current, days| authority.user_certificate(name, current, after(days * DAY));
+    let issue = |name, current, days| {
+        authority.user_certificate(name, Lifetime::default(), current, after(days * DAY))
+    };
     let first = issue("orders", None, 0).expect("a certificate");
     assert_eq!(
         parse(&first[USER_CERTIFICATE]).expect("PEM").subject,
@@ -239,7 +242,7 @@ fn a_user_certificate_has_only_the_name_and_is_kept_until_it_is_due() {
 
     let same_name = ca_for(CaPurpose::Clients, None, start(), false);
     let renewed = ClientsCa::read(same_name.data()).expect("a CA");
-    let second = renewed.user_certificate("orders", Some(&first), start());
+    let second = renewed.user_certificate("orders", Lifetime::default(), Some(&first), start());
     assert_ne!(
         second.expect("a certificate")[USER_CERTIFICATE],
         first[USER_CERTIFICATE],
@@ -255,7 +258,12 @@ fn a_clients_authority_is_read_as_cert_manager_writes_it() {
         let data = entries
             .iter()
             .map(|(name, value)| ((*name).to_owned(), value.to_vec()));
-        ClientsCa::read(&data.collect())?.user_certificate("orders", None, start())
+        ClientsCa::read(&data.collect())?.user_certificate(
+            "orders",
+            Lifetime::default(),
+            None,
+            start(),
+        )
     };
     let issued =
         read(&[(CA, certificate), (CERTIFICATE, certificate), (KEY, key)]).expect("a certificate");
@@ -283,7 +291,12 @@ fn a_listeners_certificate_is_issued_again_for_a_new_name_or_when_it_is_due() {
             hosts.iter().map(|it| (*it).to_owned()).collect(),
         );
         files
-            .issue("tls", &authority, &hosts, after(days * DAY))
+            .issue(
+                "tls",
+                &ListenersCa::own(&authority),
+                &hosts,
+                after(days * DAY),
+            )
             .expect("a certificate");
         files
     };
@@ -298,4 +311,36 @@ fn a_listeners_certificate_is_issued_again_for_a_new_name_or_when_it_is_due() {
     assert!(!first.is_valid_for("tls", "2001:db8::1", after(9)));
     assert!(first.is_valid_for("tls", "2001:db8::1", after(10)));
     assert!(!first.is_valid_for("tls", "192.0.2.1", after(10)));
+}
+
+proptest! {
+    #![proptest_config(crate::cases::cases(32, 1000))]
+
+    #[test]
+    fn a_user_certificate_has_its_lifetime_and_is_kept_exactly_until_its_renewal(
+        validity in 1..=3650_i32,
+        renewal in prop::option::of(1..=1000_i32),
+    ) {
+        let authority = ClientsCa::read(ca_for(CaPurpose::Clients, None, start(), false).data()).expect("a CA");
+        let lifetime = Lifetime { validity_days: Some(validity), renewal_days: renewal };
+        let issue = |lifetime, current, seconds| {
+            authority.user_certificate("orders", lifetime, current, after(seconds)).expect("a certificate")
+        };
+        let first = issue(lifetime, None, 0);
+        let valid = i64::from(validity) * DAY;
+        prop_assert_eq!(parse(&first[USER_CERTIFICATE]).expect("PEM").not_after, after(valid).as_second());
+        let left = renewal.filter(|it| *it < validity).map_or(valid / 3, |it| i64::from(it) * DAY);
+        prop_assert!(issue(lifetime, Some(&first), valid - left - 600) == first);
+        prop_assert!(issue(lifetime, Some(&first), valid - left + 1) != first);
+        let longer = Lifetime { validity_days: Some(validity + 1), ..lifetime };
+        prop_assert!(issue(longer, Some(&first), 0) != first);
+    }
+}
+
+#[test]
+fn a_listeners_ca_that_has_expired_is_not_used() {
+    let ca = ca_for(CaPurpose::Listeners, None, start(), false);
+    let read = |days| ListenersCa::provided("own", ca.data(), after(days * DAY));
+    assert_eq!(read(1).expect("a CA").trust_bundle(), ca.trust_bundle());
+    assert!(matches!(read(6 * 365), Err(ListenersCaError::NotValid)));
 }

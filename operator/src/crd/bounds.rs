@@ -21,6 +21,9 @@ const MAX_RESOURCES: i64 = 16;
 
 /// The value of a label.
 const LABEL_VALUE: &str = "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$";
+/// The same in a listener, where `{nodeId}` stands for digits or letters.
+const LISTENER_LABEL_VALUE: &str =
+    r"^(([A-Za-z0-9]|\{nodeId\})(([-A-Za-z0-9_.]|\{nodeId\})*([A-Za-z0-9]|\{nodeId\}))?)?$";
 
 /// The lowest and the highest value of an `int32`.
 pub(super) const INT32_RANGE: (f64, f64) = (-2_147_483_648.0, 2_147_483_647.0);
@@ -86,7 +89,11 @@ fn add_bounds_at(path: &str, schema: &mut JSONSchemaProps) {
     if LABEL_MAPS.iter().any(|end| path.ends_with(end))
         && let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut schema.additional_properties
     {
-        value.pattern = Some(LABEL_VALUE.to_owned());
+        let pattern = match path {
+            ".spec.listeners.labels" => LISTENER_LABEL_VALUE,
+            _ => LABEL_VALUE,
+        };
+        value.pattern = Some(pattern.to_owned());
         value.max_length = Some(MAX_LABEL_LENGTH);
     }
     bound_resources(schema);

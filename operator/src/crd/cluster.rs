@@ -148,6 +148,12 @@ pub struct ChronikClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients_ca: Option<SecretRef>,
 
+    /// Secret with the CA that issues the certificates of listeners: its certificate in `tls.crt`
+    /// and its private key, as PKCS#8, in `tls.key`, or both in `ca.crt` and `ca.key`. Clients trust the
+    /// certificates in `ca.crt`. Defaults to a CA that the operator creates and rotates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listeners_ca: Option<SecretRef>,
+
     /// Container image of the brokers. A change replaces the nodes one after the other. Defaults to
     /// the operator's default image at the time when the cluster is created. That image is kept in
     /// `status.image`, so that an upgrade of the operator does not upgrade the cluster.

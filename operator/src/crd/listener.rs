@@ -9,23 +9,42 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::metadata::{reserved_annotations, valid_keys};
-
-/// Stands for a node's id in host names and annotations.
-const NODE_ID: &str = "{nodeId}";
+use super::external::{
+    AddressType, BootstrapOverride, IpFamily, IpFamilyPolicy, NodeOverride, ParentRef,
+    TrafficPolicy,
+};
+use super::metadata::{reserved_annotations, reserved_labels, valid_keys};
 
 /// Listener for Kafka clients.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
-    validation = Rule::new("self.type != 'Ingress' || (self.?tls.orValue(false) && has(self.hostTemplate))")
-        .message("A listener of type Ingress needs tls: true and a hostTemplate, because the Ingress controller finds the node by the host name in the TLS handshake."),
+    validation = Rule::new("!(self.type in ['Ingress', 'TLSRoute', 'Route']) || (self.?tls.orValue(false) && has(self.hostTemplate))")
+        .message("A listener of type Ingress, TLSRoute or Route needs tls: true and a hostTemplate, because the proxy finds the node by the host name in the TLS handshake."),
+    validation = Rule::new("(self.type == 'TLSRoute') == has(self.parentRefs)")
+        .message("A listener of type TLSRoute needs parentRefs, which name its Gateway. Other types have none."),
     validation = Rule::new("self.?tls.orValue(false) || !has(self.authentication) || self.authentication.type != 'Tls'")
         .message("Authentication of type Tls needs tls: true."),
     validation = Rule::new("self.?tls.orValue(false) || !has(self.certificate)")
         .message("A certificate is only used with tls: true."),
-    validation = Rule::new("self.type != 'Internal' || !(has(self.hostTemplate) || has(self.bootstrapHost) || has(self.annotations))")
-        .message("hostTemplate, bootstrapHost and annotations are for listeners of type LoadBalancer, NodePort or Ingress."),
+    validation = Rule::new(
+        "self.type != 'Internal' || !(has(self.hostTemplate) || has(self.bootstrapHost) || has(self.annotations) || has(self.labels) \
+         || has(self.advertisedPort) || has(self.ipFamilyPolicy) || has(self.ipFamilies) || has(self.bootstrap) || has(self.nodes))"
+    ).message("hostTemplate, bootstrapHost, advertisedPort, annotations, labels, ipFamilyPolicy, ipFamilies, bootstrap and nodes are for listeners of other types than Internal."),
+    validation = Rule::new("self.type in ['ClusterIP', 'LoadBalancer', 'NodePort'] || !(has(self.advertisedHost) || has(self.advertisedPortBase))")
+        .message("advertisedHost and advertisedPortBase are for listeners of type ClusterIP, LoadBalancer or NodePort."),
+    validation = Rule::new("!has(self.advertisedHost) || !has(self.hostTemplate)")
+        .message("Set either advertisedHost, which is one host for all nodes, or hostTemplate, which gives each node its own."),
+    validation = Rule::new("self.type in ['LoadBalancer', 'NodePort'] || !has(self.externalTrafficPolicy)")
+        .message("externalTrafficPolicy is for listeners of type LoadBalancer or NodePort."),
+    validation = Rule::new("self.type == 'LoadBalancer' || !(has(self.sourceRanges) || self.?bootstrap.?loadBalancerIP.hasValue() || (has(self.nodes) && self.nodes.exists(n, has(n.loadBalancerIP))))")
+        .message("sourceRanges and loadBalancerIP are for listeners of type LoadBalancer."),
+    validation = Rule::new("self.type == 'NodePort' || !(has(self.preferredAddressType) || (has(self.nodes) && self.nodes.exists(n, has(n.nodePort))))")
+        .message("preferredAddressType and nodePort are for listeners of type NodePort."),
+    validation = Rule::new("self.type != 'Ingress' || !(has(self.nodes) && self.nodes.exists(n, has(n.annotations)))")
+        .message("The nodes of a listener of type Ingress have no annotations of their own, because they share one Ingress."),
+    validation = Rule::new("!has(self.ipFamilies) || size(self.ipFamilies) < 2 || self.?ipFamilyPolicy.orValue('SingleStack') != 'SingleStack'")
+        .message("Two ipFamilies need the ipFamilyPolicy PreferDualStack or RequireDualStack."),
     validation = Rule::new("self.type in ['LoadBalancer', 'Ingress'] || !has(self.class)")
         .message("class is for listeners of type LoadBalancer or Ingress."),
     validation = Rule::new("self.type == 'NodePort' || !(has(self.bootstrapNodePort) || has(self.nodePortBase))")
@@ -40,13 +59,13 @@ pub struct Listener {
     #[x_kube(validation = Rule::new("!(self in ['wal', 'grpc', 'http'])").message("A listener can't be called wal, grpc or http, because the nodes have other ports of these names."))]
     pub name: String,
     /// From where the listener can be reached. `Internal`, the default, is reachable from inside
-    /// the Kubernetes cluster. `LoadBalancer` and `NodePort` create a Service of that type for each
-    /// node, and one for the bootstrap address. `Ingress` creates an Ingress that passes TLS
-    /// through to the nodes.
+    /// the Kubernetes cluster. `LoadBalancer`, `NodePort` and `ClusterIP` create a Service of that type
+    /// for each node, and one for the bootstrap address. `Ingress`, `TLSRoute` (Gateway API) and
+    /// `Route` (OpenShift) also create objects of that kind, which pass TLS through to the nodes.
     #[serde(rename = "type", default)]
     pub kind: ListenerType,
     /// Port of the listener in the pods and Services. Defaults to 9092. Clients of a `NodePort`
-    /// listener connect to node ports instead, and those of an `Ingress` listener to port 443.
+    /// listener connect to node ports instead, and those of an Ingress or a route to port 443.
     #[serde(default = "default_kafka_port")]
     #[schemars(range(min = 1024, max = 65535))]
     #[x_kube(validation = Rule::new("!(self in [9291, 9391, 9491])").message("The ports 9291, 9391 and 9491 are taken: nodes use them for replication, metadata and health checks."))]
@@ -62,7 +81,7 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<SecretRef>,
     /// Host name of each node, such as `kafka-{nodeId}.example.com`. Defaults to the address of the
-    /// node's load balancer, or of its Kubernetes node. Required for `Ingress`.
+    /// node's load balancer, Kubernetes node or Service. Required for `Ingress`, `TLSRoute` and `Route`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(max = 240),
@@ -74,6 +93,27 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = "^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub bootstrap_host: Option<String>,
+    /// One host name or IP address for all nodes, such as that of a TCP proxy. Each node then needs its
+    /// own port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = "^[a-z0-9:]([-a-z0-9.:]*[a-z0-9:])?$")
+    )]
+    pub advertised_host: Option<String>,
+    /// Port that clients connect to, if a proxy or a Gateway has another one than the type's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub advertised_port: Option<i32>,
+    /// Clients connect to each node at this port plus the node's id. `advertisedPort` is then only that
+    /// of the bootstrap address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub advertised_port_base: Option<i32>,
+    /// The Gateways that the routes of a `TLSRoute` listener attach to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 8))]
+    pub parent_refs: Vec<ParentRef>,
     /// Node port of the bootstrap Service. By default Kubernetes chooses one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
@@ -82,12 +122,49 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port_base: Option<i32>,
-    /// Annotations of the listener's Services, or of its Ingress. In the values for Services,
-    /// `{nodeId}` stands for the node's id, or for `bootstrap`.
+    /// Annotations of the listener's Services, or instead of its Ingress or routes. In the values for
+    /// Services and routes, `{nodeId}` stands for the node's id, or for `bootstrap`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 50))]
     #[x_kube(validation = reserved_annotations(), validation = valid_keys())]
     pub annotations: BTreeMap<String, String>,
+    /// Labels of the listener's Services, and of its Ingress or routes. In the values, `{nodeId}` stands
+    /// for the node's id, or for `bootstrap`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 50))]
+    #[x_kube(validation = reserved_labels(), validation = valid_keys())]
+    pub labels: BTreeMap<String, String>,
+    /// The `loadBalancerSourceRanges` of the Services, such as `192.0.2.0/24`. Defaults to the `ipBlock`s
+    /// in `allowedPeers`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 200),
+        inner(length(max = 49), regex(pattern = "^[0-9a-fA-F.:]+/[0-9]{1,3}$"))
+    )]
+    pub source_ranges: Vec<String>,
+    /// The `externalTrafficPolicy` of the Services. `Local` keeps the clients' addresses, and saves a hop.
+    /// Defaults to `Local` with `allowedPeers`, and otherwise to `Cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<TrafficPolicy>,
+    /// The `ipFamilyPolicy` of the Services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip_family_policy: Option<IpFamilyPolicy>,
+    /// The `ipFamilies` of the Services. Kubernetes can't change the first one of a Service that exists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2))]
+    pub ip_families: Vec<IpFamily>,
+    /// Which address of its Kubernetes node a node of a `NodePort` listener advertises, if there is one
+    /// of this type. Defaults to `ExternalDNS`, else `ExternalIP`, else `InternalIP`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preferred_address_type: Option<AddressType>,
+    /// Values for the bootstrap Service or route alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<BootstrapOverride>,
+    /// Values for single nodes, which replace those of the listener.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 200))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["id".to_owned()]))]
+    pub nodes: Vec<NodeOverride>,
     /// The `loadBalancerClass` of the Services, or the `ingressClassName` of the Ingress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
@@ -112,6 +189,21 @@ pub enum ListenerType {
     NodePort,
     /// Through an Ingress controller that passes TLS through.
     Ingress,
+    /// Through a proxy of one's own in front of a Service for each node.
+    #[serde(rename = "ClusterIP")]
+    ClusterIp,
+    /// Through a Gateway that passes TLS through.
+    #[serde(rename = "TLSRoute")]
+    TlsRoute,
+    /// Through OpenShift's router.
+    Route,
+}
+
+impl ListenerType {
+    /// Whether a proxy finds the node by the host name in the TLS handshake.
+    pub fn routes_by_host_name(self) -> bool {
+        matches!(self, Self::Ingress | Self::TlsRoute | Self::Route)
+    }
 }
 
 /// How clients prove who they are.
@@ -201,9 +293,21 @@ impl Default for Listener {
             certificate: None,
             host_template: None,
             bootstrap_host: None,
+            advertised_host: None,
+            advertised_port: None,
+            advertised_port_base: None,
+            parent_refs: Vec::new(),
             bootstrap_node_port: None,
             node_port_base: None,
             annotations: BTreeMap::new(),
+            labels: BTreeMap::new(),
+            source_ranges: Vec::new(),
+            external_traffic_policy: None,
+            ip_family_policy: None,
+            ip_families: Vec::new(),
+            preferred_address_type: None,
+            bootstrap: None,
+            nodes: Vec::new(),
             class: None,
             allowed_peers: Vec::new(),
         }
@@ -225,24 +329,17 @@ impl Listener {
         self.authentication.as_ref()?.jwks_ca.as_ref()
     }
 
-    /// The host name that the spec gives to a node, or with `None` to the bootstrap address.
-    pub fn host(&self, node: Option<i32>) -> Option<String> {
-        let bootstrap = self.bootstrap_host.clone().filter(|_| node.is_none());
-        bootstrap.or_else(|| Some(fill_in(self.host_template.as_ref()?, node)))
+    /// The value of `security.protocol` for its clients.
+    pub fn security_protocol(&self) -> &'static str {
+        let authentication = self.authentication_type();
+        let has_sasl = authentication.is_some_and(|it| it != AuthenticationType::Tls);
+        match (has_sasl, self.tls) {
+            (false, false) => "PLAINTEXT",
+            (false, true) => "SSL",
+            (true, false) => "SASL_PLAINTEXT",
+            (true, true) => "SASL_SSL",
+        }
     }
-
-    /// The annotations of a node's Service, or with `None` of the bootstrap Service.
-    pub fn service_annotations(&self, node: Option<i32>) -> BTreeMap<String, String> {
-        let annotations = self.annotations.iter();
-        annotations
-            .map(|(key, value)| (key.clone(), fill_in(value, node)))
-            .collect()
-    }
-}
-
-fn fill_in(template: &str, node: Option<i32>) -> String {
-    let id = node.map_or_else(|| "bootstrap".to_owned(), |id| id.to_string());
-    template.replace(NODE_ID, &id)
 }
 
 fn default_kafka_port() -> i32 {

@@ -3,11 +3,14 @@
 //!
 //! `v1alpha1` has only fields for what the broker implements.
 
+mod access;
 mod acl;
 mod balancing;
 mod bounds;
 mod cluster;
 mod config;
+mod endpoint;
+mod external;
 mod listener;
 mod metadata;
 mod object;
@@ -21,6 +24,7 @@ mod topic;
 mod user;
 pub mod yaml;
 
+pub use access::{AccessBinding, ChronikAccess, ChronikAccessSpec, ChronikAccessStatus, UserRef};
 pub use acl::{
     AclOperation, AclPatternType, AclResource, AclResourceType, AclRule, AclRuleType,
     UserAuthorization, UserAuthorizationType,
@@ -28,6 +32,11 @@ pub use acl::{
 pub use balancing::{Balancing, Rebalance, RebalanceStatus};
 pub use cluster::{ChronikCluster, ChronikClusterSpec, DeletionPolicy};
 pub use config::setting_text;
+pub use endpoint::Endpoint;
+pub use external::{
+    AddressType, BootstrapOverride, IpFamily, IpFamilyPolicy, NodeOverride, ParentRef,
+    TrafficPolicy,
+};
 pub use listener::{
     Authentication, AuthenticationType, Authorization, Listener, ListenerType, SecretRef,
 };

@@ -136,8 +136,8 @@ fn one_line(text: &Value) -> String {
 }
 
 fn is_kubernetes_field(path: &str, name: &str) -> bool {
-    // In a user, `secret` is not a volume.
-    KUBERNETES_FIELDS.contains(&name) && !(name == "secret" && path.starts_with("ChronikUser."))
+    // Only in a cluster, whose paths lack the kind, is `secret` a volume.
+    KUBERNETES_FIELDS.contains(&name) && !(name == "secret" && path.starts_with("Chronik"))
 }
 
 fn type_name(path: &str, name: &str, schema: &Value) -> String {

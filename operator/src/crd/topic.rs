@@ -43,6 +43,8 @@ use super::status::READY;
          || self.spec.partitions >= oldSelf.status.partitions \
          || (has(oldSelf.spec.partitions) && self.spec.partitions >= oldSelf.spec.partitions)"
     ).message("The number of partitions can only grow. For fewer partitions, create another topic."),
+    validation = Rule::new("self.spec.cluster == oldSelf.spec.cluster || !has(oldSelf.status) || !has(oldSelf.status.topicId)")
+        .message("cluster can't change once the resource was applied. Create another ChronikTopic."),
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
@@ -50,12 +52,11 @@ use super::status::READY;
         .message("topicName can't change, because a topic can't be renamed. Create another ChronikTopic."),
 )]
 pub struct ChronikTopicSpec {
-    /// Name of the `ChronikCluster`, in the same namespace.
+    /// Name of the `ChronikCluster`, in the same namespace. It is fixed once the resource was applied.
     #[schemars(
         length(min = 1, max = 63),
         regex(pattern = "^[a-z]([-a-z0-9]*[a-z0-9])?$")
     )]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster can't change. Create another ChronikTopic."))]
     pub cluster: String,
 
     /// Name of the topic. Defaults to the name of the resource, which can't have capitals or `_`.

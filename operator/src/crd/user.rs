@@ -38,6 +38,8 @@ use super::status::READY;
         "!has(self.spec.authentication) || self.spec.authentication.type == 'scram-sha-512' \
          || (has(self.spec.userName) ? self.spec.userName : self.metadata.name).matches('^[-A-Za-z0-9_.@]{1,64}$')"
     ).message("The name of a user with a certificate may have at most 64 letters, digits, '-', '_', '.' and '@', because it is the certificate's common name."),
+    validation = Rule::new("self.spec.cluster == oldSelf.spec.cluster || !has(oldSelf.status) || !has(oldSelf.status.username)")
+        .message("cluster can't change once the resource was applied. Create another ChronikUser."),
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
@@ -45,12 +47,11 @@ use super::status::READY;
         .message("userName can't change. Create another ChronikUser."),
 )]
 pub struct ChronikUserSpec {
-    /// Name of the `ChronikCluster`, in the same namespace.
+    /// Name of the `ChronikCluster`, in the same namespace. It is fixed once the resource was applied.
     #[schemars(
         length(min = 1, max = 63),
         regex(pattern = "^[a-z]([-a-z0-9]*[a-z0-9])?$")
     )]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster can't change. Create another ChronikUser."))]
     pub cluster: String,
 
     /// Name of the user in the cluster. Defaults to the name of the resource.
@@ -75,6 +76,18 @@ pub struct ChronikUserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<UserQuotas>,
 
+    /// Other namespaces in which a `ChronikAccess` may get the user's credentials. Whoever can read
+    /// Secrets there can then log in as this user.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 100),
+        inner(
+            length(min = 1, max = 63),
+            regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")
+        )
+    )]
+    pub allowed_namespaces: Vec<String>,
+
     /// Additions to the objects that the operator creates for the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<UserTemplate>,
@@ -88,6 +101,10 @@ pub struct ChronikUserSpec {
         .message("Only the type scram-sha-512 has a password."),
     validation = Rule::new("!self.?pkcs12.orValue(false) || self.type == 'tls'")
         .message("Only the type tls has a PKCS#12 file."),
+    validation = Rule::new("!(has(self.validityDays) || has(self.renewalDays)) || self.type == 'tls'")
+        .message("Only the type tls has validityDays and renewalDays."),
+    validation = Rule::new("!has(self.renewalDays) || self.renewalDays < self.?validityDays.orValue(365)")
+        .message("renewalDays must be less than validityDays, which defaults to 365."),
 )]
 pub struct UserAuthentication {
     /// `scram-sha-512`: with a password, as `User:NAME`. `tls`: with a certificate that the operator
@@ -102,6 +119,14 @@ pub struct UserAuthentication {
     /// the password of that file, `user.password`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pkcs12: bool,
+    /// Days for which a certificate is valid. Defaults to 365. A change issues a new certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3650))]
+    pub validity_days: Option<i32>,
+    /// Days before its expiry at which a certificate is renewed. Defaults to a third of its lifetime.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3650))]
+    pub renewal_days: Option<i32>,
 }
 
 /// The kind of a user's credentials.
@@ -169,7 +194,7 @@ pub struct UserQuotas {
     pub controller_mutation_rate: Option<f64>,
 }
 
-/// Additions to the objects of a user.
+/// Additions to the objects that the operator creates.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct UserTemplate {

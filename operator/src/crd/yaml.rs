@@ -7,7 +7,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::{CustomResourceExt, ResourceExt};
 
 use super::bounds::add_bounds;
-use super::{ChronikCluster, ChronikTopic, ChronikUser};
+use super::{ChronikAccess, ChronikCluster, ChronikTopic, ChronikUser};
 
 /// Annotation of a definition: the version of Chronik that it belongs to.
 pub const VERSION: &str = "chronik.io/version";
@@ -18,6 +18,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         ChronikCluster::crd(),
         ChronikTopic::crd(),
         ChronikUser::crd(),
+        ChronikAccess::crd(),
     ];
     for definition in &mut definitions {
         let version = env!("CARGO_PKG_VERSION").to_owned();

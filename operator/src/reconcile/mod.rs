@@ -41,7 +41,7 @@ pub use apply::rack_watch::annotate_scheduled_pods;
 pub use common::context::{Context, Settings};
 pub use common::error::ReconcileError;
 pub use common::stores::{Scope, Stores};
-pub use entities::{EntityTrigger, entity_controllers};
+pub use entities::{EntityTrigger, access_controllers, entity_controllers};
 
 /// Brings a cluster one step closer to what its resource says. A resource that can't be read is
 /// only reported.

@@ -22,7 +22,7 @@ use super::decide::{cluster_state, settings};
 use super::observe::addresses::{self, Addresses};
 use super::observe::brokers::{ask_brokers, config_error};
 use super::observe::dereference::{ObservedObjects, dereference};
-use super::observe::{claims, machines};
+use super::observe::{claims, machines, routes};
 use super::secrets::internal::{
     ClusterCertificates, cluster_certificates, desired_pods, pool_secrets,
 };
@@ -97,9 +97,10 @@ async fn run_phases(
     memory: &mut ClusterMemory,
 ) -> Result<Action, ReconcileError> {
     let now = Timestamp::now();
-    let observed = dereference(context, cluster).await?;
+    let mut observed = dereference(context, cluster).await?;
     // A broker reads its rack only when it starts, so nothing may delay this.
     let rack_problem = rack_annotations::annotate(context, &observed, memory).await;
+    routes::add_routes(context, &mut observed, memory).await;
     machines::find_lost(context, &observed, memory).await;
     let default_image = present_image(&observed).unwrap_or(&context.settings.default_image);
     let identity = match identity::determine(&observed, default_image) {
@@ -249,6 +250,7 @@ async fn write_objects(
     let mut problems = apply_all(context, observed, to_apply).await?;
     problems.extend(orphans::delete_orphans(context, observed, &objects).await?);
     problems.extend(certificate_problems);
+    problems.extend(observed.route_problems());
     Ok(problems)
 }
 

@@ -5,16 +5,15 @@
 use jiff::Timestamp;
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::{keystore, login_name};
+use super::login_name;
 use crate::certificates::clients::{ClientsCa, ClientsCaError, USER_CERTIFICATE, USER_KEY};
-use crate::certificates::{CA, SecretData};
+use crate::certificates::keystore::{self, KEYSTORE, KEYSTORE_PASSWORD};
+use crate::certificates::{CA, Lifetime, SecretData};
 use crate::crd::ChronikUser;
 
 pub const PASSWORD: &str = "password";
 /// The value of the Java client's setting with this name.
 pub const JAAS_CONFIG: &str = "sasl.jaas.config";
-pub const KEYSTORE: &str = "user.p12";
-pub const KEYSTORE_PASSWORD: &str = "user.password";
 
 /// All entries that the operator writes.
 pub(super) const ENTRIES: [&str; 7] = [
@@ -35,6 +34,23 @@ const PASSWORD_LENGTH: usize = 32;
 pub fn read_password<'a>(secret: &'a SecretData, key: &str) -> Option<&'a str> {
     let password = std::str::from_utf8(secret.get(key)?).ok();
     password.filter(|it| !it.is_empty())
+}
+
+/// Whether an entry has a private key, by its name. Such an entry is never copied as a password.
+pub fn is_private_key(entry: &str) -> bool {
+    let extension = entry.rsplit_once('.').map(|(_, extension)| extension);
+    extension == Some("key")
+}
+
+/// What a password has that its owner probably can't see, and will not type.
+pub fn invisible_part(password: &str) -> Option<&'static str> {
+    if password.ends_with(['\n', '\r']) {
+        Some("ends with a line break")
+    } else if password.starts_with('\u{feff}') {
+        Some("begins with a byte order mark")
+    } else {
+        (password.trim() != password).then_some("begins or ends with white space")
+    }
 }
 
 /// The password in an entry, or a new one.
@@ -78,25 +94,16 @@ pub fn certificate_entries(
     now: Timestamp,
 ) -> Result<SecretData, ClientsCaError> {
     let name = login_name(user);
-    let mut entries = authority.user_certificate(&name, Some(current), now)?;
-    if !user
-        .spec
-        .authentication
-        .as_ref()
-        .is_some_and(|it| it.pkcs12)
-    {
-        return Ok(entries);
+    let authentication = user.spec.authentication.as_ref();
+    let lifetime = Lifetime {
+        validity_days: authentication.and_then(|it| it.validity_days),
+        renewal_days: authentication.and_then(|it| it.renewal_days),
+    };
+    let mut entries = authority.user_certificate(&name, lifetime, Some(current), now)?;
+    if authentication.is_some_and(|it| it.pkcs12) {
+        // The password outlives a renewal, because applications often have it in a variable.
+        let password = kept_or_new_password(current, KEYSTORE_PASSWORD);
+        keystore::add_keystore(&mut entries, current, &name, &password)?;
     }
-    // The password outlives a renewal, because applications often have it in a variable.
-    let password = kept_or_new_password(current, KEYSTORE_PASSWORD);
-    let keystore = keystore::encode(
-        &name,
-        &entries[USER_CERTIFICATE],
-        &entries[USER_KEY],
-        &password,
-    );
-    let keystore = keystore.expect("the authority returns a certificate and a key as PEM");
-    entries.insert(KEYSTORE.to_owned(), keystore);
-    entries.insert(KEYSTORE_PASSWORD.to_owned(), password.into());
     Ok(entries)
 }

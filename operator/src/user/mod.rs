@@ -1,10 +1,10 @@
 //! What a `ChronikUser` means for the brokers and for the user's Secret, without I/O.
 //!
 //! Reading order: [`permissions`] (ACLs and quotas), [`credentials`] (passwords and certificates),
-//! [`secret`] (the Secret that holds them), [`keystore`] (PKCS#12).
+//! [`secret`] (the Secret that holds them), [`connection`] (the Secret of a `ChronikAccess`).
 
+pub mod connection;
 pub mod credentials;
-mod keystore;
 pub mod permissions;
 pub mod secret;
 #[cfg(test)]
@@ -12,7 +12,7 @@ mod tests;
 
 use kube::ResourceExt;
 
-use crate::crd::{ChronikUser, UserAuthenticationType};
+use crate::crd::{ChronikUser, SecretKeyRef, UserAuthenticationType};
 
 /// The user's name in ACLs and quotas, without `User:`.
 pub fn name(user: &ChronikUser) -> String {
@@ -32,4 +32,10 @@ fn login_name(user: &ChronikUser) -> String {
 
 pub fn authentication_type(user: &ChronikUser) -> Option<UserAuthenticationType> {
     user.spec.authentication.as_ref().map(|it| it.kind)
+}
+
+/// Where a password is that the operator does not generate.
+pub fn password_source(user: &ChronikUser) -> Option<&SecretKeyRef> {
+    let password = user.spec.authentication.as_ref()?.password.as_ref()?;
+    Some(&password.value_from.secret_key_ref)
 }

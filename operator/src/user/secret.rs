@@ -1,4 +1,4 @@
-//! The Secret with a user's credentials, which has the name of the `ChronikUser`.
+//! The Secrets with a user's credentials. Each has the name of its `ChronikUser` or `ChronikAccess`.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::credentials::ENTRIES;
-use crate::certificates::SecretData;
-use crate::crd::{ChronikUser, InheritedMetadata};
+use crate::certificates::{SecretData, keystore};
+use crate::crd::{ChronikUser, InheritedMetadata, UserTemplate};
 use crate::names;
 
 /// Annotation of a `ChronikUser`, set by a person: replace the password or the certificate, once for each
@@ -18,22 +18,55 @@ use crate::names;
 pub const ROTATE: &str = "chronik.io/rotate-credentials";
 /// Annotation of the Secret: the `ChronikUser` that the operator made it for.
 pub const USER: &str = "chronik.io/user";
-/// Annotation of the Secret: the labels and annotations from the user's template. It shows when one was
+/// Annotation of the Secret: the labels and annotations from the resource's template. It shows when one was
 /// removed from the template.
 const TEMPLATE: &str = "chronik.io/template";
 
-/// Whose the Secret with a user's name is.
+/// A resource that has a Secret with its own name.
+pub trait SecretOwner: Resource<DynamicType = ()> + Sized {
+    /// The annotation of the Secret with the name of the resource that the operator made it for.
+    const ANNOTATION: &'static str;
+    /// All entries that the operator writes.
+    const ENTRIES: &'static [&'static str];
+
+    fn template(&self) -> Option<&UserTemplate>;
+
+    /// The operator's other labels and annotations of the Secret.
+    fn secret_metadata(&self) -> InheritedMetadata;
+}
+
+impl SecretOwner for ChronikUser {
+    const ANNOTATION: &'static str = USER;
+    const ENTRIES: &'static [&'static str] = &ENTRIES;
+
+    fn template(&self) -> Option<&UserTemplate> {
+        self.spec.template.as_ref()
+    }
+
+    fn secret_metadata(&self) -> InheritedMetadata {
+        let rotation = self.annotations().get(ROTATE);
+        InheritedMetadata {
+            labels: names::entity_labels(&self.spec.cluster),
+            annotations: rotation
+                .map(|it| (ROTATE.to_owned(), it.clone()))
+                .into_iter()
+                .collect(),
+        }
+    }
+}
+
+/// Whose the Secret with a resource's name is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ownership {
     Own,
-    /// It is being deleted, or Kubernetes will delete it with an earlier user of this name.
+    /// It is being deleted, or Kubernetes will delete it with an earlier resource of this name.
     Leaving,
     Foreign,
 }
 
-pub fn ownership(secret: &Secret, user: &ChronikUser) -> Ownership {
-    let name = user.name_any();
-    if secret.annotations().get(USER) != Some(&name) {
+pub fn ownership<O: SecretOwner>(secret: &Secret, resource: &O) -> Ownership {
+    let name = resource.name_any();
+    if secret.annotations().get(O::ANNOTATION) != Some(&name) {
         return Ownership::Foreign;
     }
     let owners = secret.owner_references();
@@ -41,11 +74,11 @@ pub fn ownership(secret: &Secret, user: &ChronikUser) -> Ownership {
     let is_own = owners.is_empty()
         || owners
             .iter()
-            .any(|it| Some(&it.uid) == user.meta().uid.as_ref());
+            .any(|it| Some(&it.uid) == resource.meta().uid.as_ref());
     let mut owners = owners.iter();
     if is_own && secret.metadata.deletion_timestamp.is_none() {
         Ownership::Own
-    } else if is_own || owners.any(|it| it.kind == ChronikUser::kind(&()) && it.name == name) {
+    } else if is_own || owners.any(|it| it.kind == O::kind(&()) && it.name == name) {
         Ownership::Leaving
     } else {
         Ownership::Foreign
@@ -58,18 +91,30 @@ pub fn entries(secret: &Secret) -> SecretData {
         .collect()
 }
 
+/// The entries, without PKCS#12 files that must be written again.
+pub fn intact_entries(secret: &Secret) -> SecretData {
+    keystore::without_stale_files(entries(secret), secret.annotations())
+}
+
 /// The credentials that may be kept. There are none if a rotation was requested.
 pub fn current_entries(secret: Option<&Secret>, user: &ChronikUser) -> SecretData {
     let requested = user.annotations().get(ROTATE);
     let is_current =
         |it: &&Secret| requested.is_none() || it.annotations().get(ROTATE) == requested;
-    secret.filter(is_current).map(entries).unwrap_or_default()
+    secret
+        .filter(is_current)
+        .map(intact_entries)
+        .unwrap_or_default()
 }
 
 /// The merge patch that gives a Secret these credentials. `None` if it needs no change. Entries, labels
 /// and annotations that others have added stay. For an empty Secret the patch is the whole object.
-pub fn patch(secret: &Secret, user: &ChronikUser, credentials: &SecretData) -> Option<Value> {
-    let template = user.spec.template.as_ref();
+pub fn patch<O: SecretOwner>(
+    secret: &Secret,
+    resource: &O,
+    credentials: &SecretData,
+) -> Option<Value> {
+    let template = resource.template();
     let template = template.and_then(|it| it.secret.as_ref()?.metadata.clone());
     let former: InheritedMetadata = secret
         .annotations()
@@ -80,11 +125,13 @@ pub fn patch(secret: &Secret, user: &ChronikUser, credentials: &SecretData) -> O
         mut labels,
         mut annotations,
     } = template.clone().unwrap_or_default();
-    labels.extend(names::entity_labels(&user.spec.cluster));
-    annotations.insert(USER.to_owned(), user.name_any());
+    let own = resource.secret_metadata();
+    labels.extend(own.labels);
+    annotations.extend(own.annotations);
+    annotations.insert(O::ANNOTATION.to_owned(), resource.name_any());
     annotations.extend(template.map(|it| (TEMPLATE.to_owned(), json!(it).to_string())));
-    let rotation = user.annotations().get(ROTATE);
-    annotations.extend(rotation.map(|it| (ROTATE.to_owned(), it.clone())));
+    let checksum = keystore::checksum(credentials);
+    annotations.extend(checksum.map(|it| (keystore::CHECKSUM.to_owned(), it)));
     let data = credentials.iter();
     let data = data.map(|(key, value)| (key.clone(), ByteString(value.clone())));
 
@@ -94,25 +141,25 @@ pub fn patch(secret: &Secret, user: &ChronikUser, credentials: &SecretData) -> O
     let annotations = changes(
         secret.annotations(),
         &annotations,
-        former_annotations.chain([TEMPLATE]),
+        former_annotations.chain([TEMPLATE, keystore::CHECKSUM]),
     );
     let data = changes(
         &secret.data.clone().unwrap_or_default(),
         &data.collect(),
-        ENTRIES,
+        O::ENTRIES.iter().copied(),
     );
     let has_owner = !secret.owner_references().is_empty();
     if has_owner && labels.is_empty() && annotations.is_empty() && data.is_empty() {
         return None;
     }
     let mut metadata = json!({
-        "name": user.name_any(),
+        "name": resource.name_any(),
         "resourceVersion": secret.metadata.resource_version,
         "labels": labels,
         "annotations": annotations,
     });
     if !has_owner {
-        let mut owner = user.owner_ref(&())?;
+        let mut owner = resource.owner_ref(&())?;
         owner.controller = Some(true);
         metadata["ownerReferences"] = json!([owner]);
     }

@@ -10,11 +10,12 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 
-use super::credentials::{self, JAAS_CONFIG, KEYSTORE, KEYSTORE_PASSWORD};
+use super::credentials::{self, JAAS_CONFIG};
 use super::secret::{self, Ownership};
 use super::{name, permissions};
 use crate::certificates::clients::{ClientsCa, USER_CERTIFICATE, USER_KEY};
-use crate::certificates::{CaPurpose, ClusterCa, SecretData};
+use crate::certificates::keystore::{self, KEYSTORE, KEYSTORE_PASSWORD, TRUSTSTORE};
+use crate::certificates::{CA, CaPurpose, ClusterCa, SecretData};
 use crate::crd::ChronikUser;
 
 fn user(mut spec: Value) -> ChronikUser {
@@ -96,11 +97,15 @@ fn a_renewal_replaces_the_keystore_and_keeps_its_password() {
 }
 
 #[test]
-fn openssl_and_java_read_the_keystore() {
-    let entries = with_keystore(&authority(), &SecretData::new(), Timestamp::now());
+fn openssl_and_java_read_the_keystore_and_the_truststore() {
+    let mut entries = with_keystore(&authority(), &SecretData::new(), Timestamp::now());
+    let password = String::from_utf8_lossy(&entries[KEYSTORE_PASSWORD]).into_owned();
+    keystore::add_truststore(&mut entries, &SecretData::new(), &password).expect("a CA");
     let text = |entry: &str| String::from_utf8_lossy(&entries[entry]).into_owned();
     let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join(KEYSTORE), &entries[KEYSTORE]).expect("written");
+    for file in [KEYSTORE, TRUSTSTORE] {
+        std::fs::write(folder.path().join(file), &entries[file]).expect("written");
+    }
     let run = |command: &str| {
         let mut words = command.split(' ');
         let mut command = Command::new(words.next()?);
@@ -115,6 +120,12 @@ fn openssl_and_java_read_the_keystore() {
     };
     if let Some(pem) = run("openssl pkcs12 -in user.p12 -passin env:PASSWORD -nodes") {
         assert!(pem.contains(&text(USER_CERTIFICATE)) && pem.contains(&text(USER_KEY)));
+    }
+    if let Some(pem) = run("openssl pkcs12 -in ca.p12 -passin env:PASSWORD") {
+        assert!(pem.contains(&text(CA)), "{pem}");
+    }
+    if let Some(list) = run("keytool -list -keystore ca.p12 -storepass:env PASSWORD") {
+        assert!(list.contains("trustedCertEntry"), "{list}");
     }
     // A certificate request needs the private key.
     if let Some(pem) = run("keytool -certreq -alias app -keystore user.p12 -storepass:env PASSWORD")

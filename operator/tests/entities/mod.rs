@@ -33,6 +33,17 @@ impl Resources {
         applied.map(drop).map_err(|why| why.to_string())
     }
 
+    async fn patch_status(&self, name: &str, status: Value) {
+        let (params, patch) = (
+            PatchParams::default(),
+            Patch::Merge(json!({ "status": status })),
+        );
+        self.api
+            .patch_status(name, &params, &patch)
+            .await
+            .expect("written");
+    }
+
     async fn assert_refused(&self, name: &str, spec: Value, message: &str) {
         let why = self.apply(name, spec).await.expect_err(message);
         assert!(why.contains(message), "{why}");
@@ -54,7 +65,14 @@ async fn mistakes_in_users_are_refused_with_a_sentence_that_says_what_to_do() {
         users.apply("app", acl(good)).await.expect("accepted");
     }
     for (spec, message) in [
-        (json!({ "cluster": "other" }), "cluster can't change"),
+        (
+            json!({ "authentication": { "type": "scram-sha-512", "validityDays": 7 } }),
+            "Only the type tls has validityDays",
+        ),
+        (
+            json!({ "authentication": { "type": "tls", "validityDays": 7, "renewalDays": 7 } }),
+            "must be less than validityDays",
+        ),
         (json!({ "userName": "App" }), "userName can't change"),
         (
             json!({ "authentication": { "type": "tls", "password": password } }),
@@ -80,7 +98,7 @@ async fn mistakes_in_users_are_refused_with_a_sentence_that_says_what_to_do() {
     ] {
         users.assert_refused("app", spec, message).await;
     }
-    let tls = json!({ "authentication": { "type": "tls" } });
+    let tls = json!({ "authentication": { "type": "tls", "validityDays": 7, "renewalDays": 2 } });
     users
         .apply(&"a".repeat(64), tls.clone())
         .await
@@ -102,13 +120,7 @@ async fn a_topic_keeps_its_name_and_the_partitions_that_it_has() {
         .apply("orders", partitions(600))
         .await
         .expect("accepted");
-    let status = Patch::Merge(json!({ "status": partitions(6) }));
-    let params = PatchParams::default();
-    topics
-        .api
-        .patch_status("orders", &params, &status)
-        .await
-        .expect("written");
+    topics.patch_status("orders", partitions(6)).await;
     topics
         .apply("orders", partitions(6))
         .await
@@ -122,5 +134,34 @@ async fn a_topic_keeps_its_name_and_the_partitions_that_it_has() {
     topics
         .assert_refused("other", json!({ "topicName": "a b" }), "should match")
         .await;
+    namespace.delete().await;
+}
+
+#[tokio::test]
+async fn the_cluster_of_a_resource_can_be_corrected_until_it_was_applied() {
+    let Some(namespace) = test_namespace().await else {
+        return;
+    };
+    for (resources, applied) in [
+        (
+            Resources::of::<ChronikTopic>(&namespace),
+            json!({ "topicId": "a" }),
+        ),
+        (
+            Resources::of::<ChronikUser>(&namespace),
+            json!({ "username": "a" }),
+        ),
+    ] {
+        for cluster in ["evnets", "events"] {
+            resources
+                .apply("a", json!({ "cluster": cluster }))
+                .await
+                .expect("accepted");
+        }
+        resources.patch_status("a", applied).await;
+        resources
+            .assert_refused("a", json!({ "cluster": "other" }), "cluster can't change")
+            .await;
+    }
     namespace.delete().await;
 }

@@ -48,7 +48,59 @@ async fn listeners_that_cannot_work_are_refused() {
         ),
         (
             json!({ "bootstrapHost": "k.example" }),
-            "are for listeners of type LoadBalancer, NodePort",
+            "are for listeners of other types than Internal",
+        ),
+        (
+            json!({ "type": "Route", "tls": true }),
+            "needs tls: true and a hostTemplate",
+        ),
+        (
+            json!({ "type": "TLSRoute", "tls": true, "hostTemplate": "k{nodeId}.example" }),
+            "needs parentRefs",
+        ),
+        (
+            json!({ "type": "ClusterIP", "parentRefs": [{ "name": "a" }] }),
+            "Other types have none",
+        ),
+        (
+            json!({ "advertisedHost": "k.example" }),
+            "advertisedHost and advertisedPortBase are for",
+        ),
+        (
+            json!({ "type": "ClusterIP", "advertisedHost": "k.example", "hostTemplate": "k{nodeId}.example" }),
+            "Set either advertisedHost",
+        ),
+        (
+            json!({ "type": "ClusterIP", "externalTrafficPolicy": "Local" }),
+            "externalTrafficPolicy is for",
+        ),
+        (
+            json!({ "type": "NodePort", "sourceRanges": ["192.0.2.0/24"] }),
+            "sourceRanges and loadBalancerIP are for",
+        ),
+        (
+            json!({ "type": "LoadBalancer", "sourceRanges": ["192.0.2.1"] }),
+            "should match",
+        ),
+        (
+            json!({ "type": "NodePort", "bootstrap": { "loadBalancerIP": "192.0.2.1" } }),
+            "sourceRanges and loadBalancerIP are for",
+        ),
+        (
+            json!({ "type": "ClusterIP", "nodes": [{ "id": 0, "nodePort": 31000 }] }),
+            "preferredAddressType and nodePort are for",
+        ),
+        (
+            json!({ "type": "ClusterIP", "nodes": [{ "id": 0 }, { "id": 0 }] }),
+            "Duplicate",
+        ),
+        (
+            json!({ "type": "ClusterIP", "nodes": [{ "id": 0, "labels": { "chronik.io/cluster": "a" } }] }),
+            "reserved for the operator",
+        ),
+        (
+            json!({ "type": "ClusterIP", "ipFamilies": ["IPv4", "IPv6"] }),
+            "Two ipFamilies need",
         ),
         (json!({ "type": "NodePort", "class": "a" }), "class is for"),
         (
@@ -99,6 +151,7 @@ async fn a_listener_can_change_between_all_external_types() {
     let clusters = namespace.api::<ChronikCluster>();
     let spec = |kind: &str, class: Option<&str>| {
         with_second(&json!({
+            "labels": { "endpoint": "k-{nodeId}" }, "ipFamilyPolicy": "PreferDualStack", "nodes": [{ "id": 0, "labels": { "zone": "a" } }],
             "type": kind, "class": class, "tls": true, "authentication": { "type": "Tls" },
             "hostTemplate": "k-{nodeId}.example.com", "allowedPeers": [{ "ipBlock": { "cidr": "192.0.2.0/24", "except": ["192.0.2.0/25"] } }],
         }))

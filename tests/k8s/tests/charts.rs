@@ -278,9 +278,14 @@ fn invalid_values_are_refused_and_named() {
 /// A chart can only contain files of its own folder. With `UPDATE_CHARTS` this test copies them.
 #[test]
 fn the_chart_has_the_current_definitions_and_alert_rules() {
-    let definitions = ["chronikclusters", "chroniktopics", "chronikusers"]
-        .map(|plural| format!("crds/{plural}.chronik.io.yaml"))
-        .map(|file| (file.clone(), file));
+    let definitions = [
+        "chronikaccesses",
+        "chronikclusters",
+        "chroniktopics",
+        "chronikusers",
+    ]
+    .map(|plural| format!("crds/{plural}.chronik.io.yaml"))
+    .map(|file| (file.clone(), file));
     let rules = ["rules.yaml", "operator-rules.yaml"]
         .map(|file| (format!("deploy/monitoring/{file}"), format!("files/{file}")));
     for (original, copy) in definitions.into_iter().chain(rules) {

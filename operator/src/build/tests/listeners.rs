@@ -329,3 +329,62 @@ fn the_ip_blocks_of_allowed_peers_close_load_balancers() {
     let annotated = json!({ "allowedPeers": [office], "annotations": annotations });
     assert!(ranges("LoadBalancer", annotated).is_null());
 }
+
+#[test]
+fn services_have_the_options_of_their_listener_and_of_their_node() {
+    let fields = json!({
+        "allowedPeers": [{ "ipBlock": { "cidr": "10.0.0.0/8" } }], "sourceRanges": ["192.0.2.0/24"],
+        "externalTrafficPolicy": "Cluster", "class": "example.com/balancer",
+        "ipFamilyPolicy": "PreferDualStack", "ipFamilies": ["IPv6", "IPv4"],
+        "labels": { "endpoint": "{nodeId}", "tier": "all" }, "annotations": { "pool": "all" },
+        "bootstrap": { "loadBalancerIP": "192.0.2.9", "annotations": { "pool": "first" } },
+        "nodes": [{ "id": 1, "loadBalancerIP": "192.0.2.1", "labels": { "tier": "one" }, "annotations": { "pool": "one" } }],
+    });
+    let desired = with_listeners(&[plain(), external("LoadBalancer", &fields)]);
+    for (id, ip, tier, pool) in [
+        ("bootstrap", Some("192.0.2.9"), "all", "first"),
+        ("0", None, "all", "all"),
+        ("1", Some("192.0.2.1"), "one", "one"),
+    ] {
+        let service = object(&desired, Kind::Service, &format!("events-outside-{id}"));
+        let (spec, metadata) = (&service["spec"], &service["metadata"]);
+        for same in ["externalTrafficPolicy", "ipFamilyPolicy", "ipFamilies"] {
+            assert_eq!(spec[same], fields[same]);
+        }
+        assert_eq!(spec["loadBalancerSourceRanges"], fields["sourceRanges"]);
+        assert_eq!(spec["loadBalancerClass"], fields["class"]);
+        assert_eq!(spec["loadBalancerIP"].as_str(), ip);
+        let labels = &metadata["labels"];
+        assert_eq!(
+            [
+                &labels["endpoint"],
+                &labels["tier"],
+                &metadata["annotations"]["pool"]
+            ],
+            [id, tier, pool]
+        );
+    }
+    let fields = json!({ "nodePortBase": 31000, "nodes": [{ "id": 1, "nodePort": 32000 }] });
+    let desired = with_listeners(&[plain(), external("NodePort", &fields)]);
+    let port = |name| object(&desired, Kind::Service, name)["spec"]["ports"][0]["nodePort"].clone();
+    assert_eq!(
+        ["events-outside-0", "events-outside-1"].map(port),
+        [31000, 32000]
+    );
+}
+
+#[test]
+fn routes_get_the_annotations_and_share_the_labels_with_their_services() {
+    let fields = json!({
+        "hostTemplate": "k-{nodeId}.example.com", "labels": { "shard": "a" }, "annotations": { "node": "{nodeId}" },
+        "allowedPeers": [{ "podSelector": {} }],
+    });
+    let desired = with_listeners(&[plain(), external("Route", &fields)]);
+    let [route, service] =
+        [Kind::Route, Kind::Service].map(|kind| object(&desired, kind, "events-outside-2"));
+    assert_eq!(route["metadata"]["annotations"]["node"], "2");
+    assert_eq!(service["metadata"]["annotations"].get("node"), None);
+    assert_eq!(route["metadata"]["labels"], service["metadata"]["labels"]);
+    assert_eq!(service["metadata"]["labels"]["shard"], "a");
+    assert_eq!(service["spec"].get("externalTrafficPolicy"), None);
+}

@@ -11,7 +11,6 @@ use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{Attempt, ReconcileError, is_refusal};
 use crate::reconcile::common::reasons::{FOREIGN_OBJECT, OBJECT_REFUSED};
-use crate::reconcile::common::stores::resource;
 use crate::reconcile::observe::dereference::{ObservedObjects, belongs_to};
 
 /// Applies the objects that differ, in their order. Returns the problems that only a person can solve.
@@ -50,11 +49,12 @@ async fn apply(
             return Ok(None);
         }
     }
-    let api: Api<DynamicObject> = Api::namespaced_with(
-        context.client.clone(),
-        &observed.namespace,
-        &resource(*kind),
-    );
+    // The cluster runs without routes that Kubernetes can't have. That has a problem of its own.
+    let Some(resource) = observed.resource(*kind) else {
+        return Ok(None);
+    };
+    let api: Api<DynamicObject> =
+        Api::namespaced_with(context.client.clone(), &observed.namespace, &resource);
     let description = || format!("{} {name}", kind.as_str());
     let live = match cached {
         Some(live) => Some(live.as_ref().clone()),
@@ -64,6 +64,7 @@ async fn apply(
             .attempt(|| format!("look for {}", description()))?,
     };
     let mut desired = value.clone();
+    desired["apiVersion"] = resource.api_version.into();
     if let Some(live) = live {
         if !belongs_to(&live, &observed.name, &observed.uid) {
             return Ok(Some(foreign_object(&description())));

@@ -8,7 +8,6 @@ use crate::build::{Kind, Object};
 use crate::lifecycle::Problem;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
-use crate::reconcile::common::stores::resource;
 use crate::reconcile::observe::dereference::{ObservedObjects, is_owned};
 
 /// Returns a problem for each object whose deletion the API server refuses.
@@ -28,11 +27,9 @@ pub(crate) async fn delete_orphans(
         if is_kept || live.metadata.deletion_timestamp.is_some() {
             continue;
         }
-        let api: Api<DynamicObject> = Api::namespaced_with(
-            context.client.clone(),
-            &observed.namespace,
-            &resource(*kind),
-        );
+        let resource = observed.resource(*kind).expect("the object was read");
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(context.client.clone(), &observed.namespace, &resource);
         let preconditions = Preconditions {
             uid: live.metadata.uid.clone(),
             resource_version: None,

@@ -1,6 +1,7 @@
 //! Errors that end a reconciliation early. It is retried.
 
 use crate::certificates::CertificateError;
+use crate::certificates::keystore::KeystoreError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
@@ -12,6 +13,8 @@ pub enum ReconcileError {
     },
     #[error(transparent)]
     Certificate(#[from] CertificateError),
+    #[error(transparent)]
+    Keystore(#[from] KeystoreError),
     #[error("connect to the brokers: {0}")]
     Connect(Box<tonic::Status>),
     #[error("read {object}: {source}")]

@@ -21,3 +21,6 @@ pub(crate) const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";
 
 /// The reason of the condition `Balanced` while nodes have no partitions under `rebalance: Manual`.
 pub(crate) const EMPTY_NODES: &str = "EmptyNodes";
+
+/// The reason of the problem that Kubernetes lacks the kind of route that a listener needs, or forbids it.
+pub(crate) const ROUTES_UNAVAILABLE: &str = "RoutesUnavailable";

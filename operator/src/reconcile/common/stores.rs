@@ -85,7 +85,7 @@ impl Stores {
     pub fn watch(client: &Client, scope: &Scope) -> (Self, Vec<TriggerStream>) {
         let mut triggers = Vec::new();
         let mut objects = BTreeMap::new();
-        for kind in Kind::ALL {
+        for kind in Kind::WATCHED {
             let resource = resource(kind);
             let writer = reflector::store::Writer::new(resource.clone());
             objects.insert(kind, writer.as_reader());

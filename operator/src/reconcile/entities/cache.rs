@@ -54,6 +54,19 @@ impl<E: Entity> Stored<E> {
 
 type ByCluster<E> = BTreeMap<ClusterName, BTreeMap<String, Arc<Stored<E>>>>;
 
+/// Removes the former version of a resource, and returns the cluster that it named.
+fn take_out<E>(resources: &mut ByCluster<E>, object: &DynamicObject) -> BTreeSet<ClusterName> {
+    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let mut former = BTreeSet::new();
+    resources.retain(|cluster, of_cluster| {
+        if cluster.namespace == namespace && of_cluster.remove(&name).is_some() {
+            former.insert(cluster.clone());
+        }
+        !of_cluster.is_empty()
+    });
+    former
+}
+
 pub(super) struct Cache<E> {
     /// `None` until the resources were listed. Until then a missing resource is not a deleted one.
     resources: Option<ByCluster<E>>,
@@ -101,7 +114,13 @@ impl<E: Entity> Cache<E> {
                 changed.extend(former.unwrap_or_default().into_keys());
                 changed
             }
-            Event::Apply(object) => [insert(self.resources.get_or_insert_default(), object)].into(),
+            Event::Apply(object) => {
+                let resources = self.resources.get_or_insert_default();
+                // A resource that was never applied may name another cluster now.
+                let mut changed = take_out(resources, &object);
+                changed.insert(insert(resources, object));
+                changed
+            }
             Event::Delete(object) => [self.delete(Stored::new(object))].into(),
         }
     }
@@ -151,6 +170,16 @@ mod tests {
             namespace: "default".to_owned(),
             name: name.to_owned(),
         }
+    }
+
+    #[test]
+    fn a_resource_whose_cluster_is_corrected_belongs_only_to_the_new_one() {
+        let mut cache = Cache::<ChronikTopic>::new();
+        cache.update(Event::Apply(topic("orders", "evnets")));
+        let changed = cache.update(Event::Apply(topic("orders", "events")));
+        assert_eq!(changed, [cluster("evnets"), cluster("events")].into());
+        let counts = ["evnets", "events"].map(|it| cache.resources(&cluster(it)).len());
+        assert_eq!(counts, [0, 1]);
     }
 
     #[test]

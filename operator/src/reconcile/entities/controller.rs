@@ -148,7 +148,7 @@ fn count_not_ready<E: Entity>(context: &Context, cluster: &ClusterName, all: &[A
 
 /// Logs a failure of the watch. The watch starts again by itself, so a kind that is installed later is
 /// picked up.
-async fn skip_failure<E: Entity>(
+pub(super) async fn skip_failure<E: kube::Resource<DynamicType = ()>>(
     event: watcher::Result<watcher::Event<DynamicObject>>,
 ) -> Option<watcher::Event<DynamicObject>> {
     let kind = E::kind(&());

@@ -79,6 +79,11 @@ impl<'a, E: Entity> StoredLedger<'a, E> {
         })
     }
 
+    /// Whether there is no ConfigMap. A cluster that was restored without it has forgotten what it managed.
+    pub(super) fn is_missing(&self) -> bool {
+        self.version.is_none()
+    }
+
     pub(super) fn entries(&self) -> &Ledger<E::Record> {
         &self.saved.entries
     }

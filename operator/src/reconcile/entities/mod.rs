@@ -12,7 +12,13 @@
 //! - [`ledger`]: the ConfigMap with the ledger
 //! - [`phases`]: a reconciliation, which uses [`users`] or [`topics`] for each resource
 //! - [`controller`]: when each cluster is reconciled
+//! - [`access_sources`]: what the Secret of a `ChronikAccess` is made from
+//! - [`access`]: delivers and withdraws that Secret
+//! - [`access_controller`]: when that Secret is checked
 
+mod access;
+mod access_controller;
+mod access_sources;
 mod brokers;
 pub(super) mod cache;
 mod controller;
@@ -27,6 +33,7 @@ mod topics;
 mod user_secrets;
 mod users;
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use kube::Resource;
@@ -35,6 +42,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::common::context::Context;
+#[cfg(test)]
+pub(super) use access::Deliveries;
+pub use access_controller::access_controllers;
 use brokers::Brokers;
 pub use controller::{EntityTrigger, entity_controllers};
 use outcome::{Findings, Outcome};
@@ -88,4 +98,11 @@ pub(super) trait Entity:
         record: &Self::Record,
         brokers: &Brokers<'_>,
     ) -> impl Future<Output = Result<(), Outcome>> + Send;
+
+    /// The entities in the brokers that give somebody access, with or without a resource.
+    fn with_access(
+        _: &Brokers<'_>,
+    ) -> impl Future<Output = Result<BTreeSet<String>, Outcome>> + Send {
+        std::future::ready(Ok(BTreeSet::new()))
+    }
 }

@@ -1,13 +1,18 @@
 //! What people are told about users and topics besides their status: events, and the words for conflicts.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::core::v1::ObjectReference;
+use kube::Resource;
 use kube::runtime::events::EventType;
 
 use super::Entity;
+use super::brokers::Brokers;
 use super::cache::Stored;
 use super::outcome::{Findings, Outcome};
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::events;
+use crate::text::count;
 
 /// Publishes a warning about a resource.
 pub(super) async fn warn<E: Entity>(
@@ -70,6 +75,31 @@ pub(super) async fn report_takeover<E: Entity>(
         E::TAKEOVER
     );
     warn(context, stored, "TakenOver", &note).await;
+}
+
+/// Reports the entities that give access and have no resource, when a cluster gets its ledger. They are not
+/// removed, because they may have been made with other tools.
+pub(super) async fn report_unmanaged<E: Entity>(brokers: &Brokers<'_>, names: &BTreeSet<String>) {
+    if names.is_empty() {
+        return;
+    }
+    let quoted: Vec<String> = names.iter().map(|it| format!("{it:?}")).collect();
+    let note = format!(
+        "The cluster has {} with a password or ACLs and without a {}: {}. They keep their access. If the cluster was \
+         restored, apply their resources, or remove them with `chronik user delete` and `chronik acl`.",
+        count(names.len(), E::NOUN),
+        E::kind(&()),
+        quoted.join(", ")
+    );
+    let (regarding, warning) = (brokers.cluster.object_ref(&()), EventType::Warning);
+    events::publish(
+        brokers.context,
+        &regarding,
+        warning,
+        "UnmanagedUsers",
+        &note,
+    )
+    .await;
 }
 
 /// The outcome of the resource `name`, whose entity the resource `manager` manages.

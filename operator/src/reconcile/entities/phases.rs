@@ -35,6 +35,8 @@ const MAX_DURATION: Duration = Duration::from_secs(3);
 /// What the operator remembers between reconciliations.
 pub(in crate::reconcile) struct Memory<E> {
     schedule: Schedule,
+    /// Whether the ledger was created, and the entities that it lacks were not reported yet.
+    has_new_ledger: bool,
     /// The last versions of deleted resources, until the ledger has their last changes.
     pub(in crate::reconcile) deleted: Vec<Arc<Stored<E>>>,
 }
@@ -43,6 +45,7 @@ impl<E> Default for Memory<E> {
     fn default() -> Self {
         Self {
             schedule: Schedule::default(),
+            has_new_ledger: false,
             deleted: Vec::new(),
         }
     }
@@ -120,6 +123,7 @@ impl<E: Entity> Reconciliation<'_, E> {
                 return Ok((self.for_all(&obstacle), next));
             }
         };
+        self.memory.has_new_ledger |= ledger.is_missing();
         ledger.bind(&cluster.cluster_id);
         let begun = Instant::now();
         let mut plan = self.plan(&ledger);
@@ -228,6 +232,16 @@ impl<E: Entity> Reconciliation<'_, E> {
             return Ok(false);
         }
         let brokers = Brokers::connect(self.context, self.cluster, &cluster.resource).await?;
+        if self.memory.has_new_ledger {
+            match E::with_access(&brokers).await {
+                Ok(mut others) => {
+                    others.retain(|it| !entries.contains_key(it));
+                    notices::report_unmanaged::<E>(&brokers, &others).await;
+                    self.memory.has_new_ledger = false;
+                }
+                Err(obstacle) => self.log_failure(&obstacle.message),
+            }
+        }
         let deadline = Instant::now() + MAX_DURATION;
         for task in due {
             let entry = entries.get_mut(&task.entity);

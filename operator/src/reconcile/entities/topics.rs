@@ -66,7 +66,7 @@ impl Entity for ChronikTopic {
             tracing::info!(cluster = name, namespace, topic, created, "applied a topic");
         }
         let outcome = if applied.reassigning == 0 {
-            Outcome::ready("Applied", "")
+            applied_outcome(self, applied.partitions)
         } else {
             let partitions = count(applied.reassigning, "partition");
             let message = format!("The replicas of {partitions} are being moved.");
@@ -97,4 +97,26 @@ impl Entity for ChronikTopic {
         }
         Ok(())
     }
+}
+
+/// The outcome of a resource that was applied to a topic with this number of partitions.
+fn applied_outcome(topic: &ChronikTopic, partitions: u32) -> Outcome {
+    let wanted = topic.spec.partitions.map(i32::unsigned_abs);
+    if let Some(wanted) = wanted.filter(|it| *it < partitions) {
+        let message = format!(
+            "The topic has {partitions} partitions instead of {wanted}, and partitions can't be removed. The rest of the spec \
+             is applied. Set spec.partitions to {partitions}, or remove it."
+        );
+        return Outcome::at_risk("MorePartitions", message);
+    }
+    let mut obsolete = topic::OBSOLETE_SETTINGS.to_vec();
+    obsolete.retain(|it| topic.spec.config.contains_key(*it));
+    if obsolete.is_empty() {
+        return Outcome::ready("Applied", "");
+    }
+    let message = format!(
+        "These settings are ignored, because there is only one record format, as in Kafka 4: {}.",
+        obsolete.join(", ")
+    );
+    Outcome::ready("Applied", message)
 }

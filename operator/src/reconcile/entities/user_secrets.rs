@@ -20,11 +20,11 @@ use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
 use crate::reconcile::common::reasons::FOREIGN_OBJECT;
 use crate::reconcile::common::stores;
-use crate::user::credentials::{PASSWORD, read_password};
+use crate::user::credentials::{PASSWORD, is_private_key, read_password};
 use crate::user::secret::{self, Ownership};
 
 const NO_AUTHORITY: &str = "NoClientsAuthority";
-const SOURCE_UNLABELLED: &str = "PasswordSourceUnlabelled";
+pub(super) const SOURCE_UNLABELLED: &str = "PasswordSourceUnlabelled";
 
 fn cached(context: &Context, namespace: &str, name: &str) -> Option<Arc<DynamicObject>> {
     let reference = ObjectRef::new_with(name, stores::resource(Kind::Secret));
@@ -37,6 +37,12 @@ fn cached(context: &Context, namespace: &str, name: &str) -> Option<Arc<DynamicO
 /// The version of a Secret that the operator has made.
 pub(super) fn cached_version(context: &Context, namespace: &str, name: &str) -> Option<String> {
     cached(context, namespace, name)?.resource_version()
+}
+
+/// Whether a person allows copies of a password in this Secret.
+pub(super) fn is_password_source(secret: &Secret) -> bool {
+    let label = secret.labels().get(names::PASSWORD_SOURCE);
+    label.is_some_and(|it| it == "true")
 }
 
 pub(super) struct UserSecrets<'a> {
@@ -69,6 +75,10 @@ impl<'a> UserSecrets<'a> {
         if let Some(secret) = self.read_cached(name)? {
             return Ok(Some(secret));
         }
+        self.read_uncached(name).await
+    }
+
+    pub(super) async fn read_uncached(&self, name: &str) -> Result<Option<Secret>, ReconcileError> {
         let found = self.api.get_opt(name).await;
         found.attempt(|| format!("read the Secret {name}"))
     }
@@ -85,10 +95,7 @@ impl<'a> UserSecrets<'a> {
     ) -> Result<(String, Option<Outcome>), Outcome> {
         let SecretKeyRef { name, key } = source;
         let missing = |message| Outcome::failed("PasswordNotFound", message);
-        if key
-            .rsplit_once('.')
-            .is_some_and(|(_, extension)| extension == "key")
-        {
+        if is_private_key(key) {
             let message =
                 format!("The entry {key} is a private key by its name, and can't be a password.");
             return Err(Outcome::failed("InvalidPassword", message));
@@ -102,7 +109,7 @@ impl<'a> UserSecrets<'a> {
         let entries = secret::entries(&found);
         let password = read_password(&entries, key).map(str::to_owned);
         let label = names::PASSWORD_SOURCE;
-        if *name == user.name_any() || found.labels().get(label).is_some_and(|it| it == "true") {
+        if *name == user.name_any() || is_password_source(&found) {
             let message =
                 format!("The entry {key} of the Secret {name} is missing, empty, or not UTF-8.");
             return Ok((password.ok_or_else(|| missing(message))?, None));
@@ -211,15 +218,21 @@ impl<'a> UserSecrets<'a> {
         let Some(own) = self.read_cached(&name)?.filter(is_own) else {
             return Ok(());
         };
+        self.delete(own).await.map(drop)
+    }
+
+    /// Deletes a Secret, unless it has changed since it was read. Returns whether it did.
+    pub(super) async fn delete(&self, own: Secret) -> Result<bool, ReconcileError> {
+        let name = own.name_any();
         let params = DeleteParams::default().preconditions(Preconditions {
             uid: own.metadata.uid,
             resource_version: own.metadata.resource_version,
         });
         match self.api.delete(&name, &params).await {
             // The watch delivers the new version of the Secret.
-            Err(why) if is_conflict(&why) => Ok(()),
+            Err(why) if is_conflict(&why) => Ok(false),
             deleted => deleted
-                .map(drop)
+                .map(|_| true)
                 .attempt(|| format!("delete the Secret {name}")),
         }
     }

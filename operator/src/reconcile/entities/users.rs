@@ -1,5 +1,7 @@
 //! Applies a `ChronikUser`, and removes its user. [`crate::user`] makes the decisions.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -11,12 +13,12 @@ use super::outcome::{Findings, Outcome};
 use super::passwords::SavedPasswords;
 use super::user_secrets::{UserSecrets, cached_version};
 use super::{ClusterName, Entity};
-use crate::admin::proto::SetUserPasswordRequest;
-use crate::certificates::SecretData;
-use crate::crd::{AclRule, ChronikUser, SecretKeyRef, UserAuthenticationType, UserQuotas};
+use crate::admin::proto::{DescribeAclsRequest, ListUsersRequest, SetUserPasswordRequest};
+use crate::certificates::{SecretData, keystore};
+use crate::crd::{AclRule, ChronikUser, UserAuthenticationType, UserQuotas};
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::user::{self, credentials, permissions, secret};
+use crate::user::{self, credentials, password_source, permissions, secret};
 
 const MECHANISM: &str = "SCRAM-SHA-512";
 
@@ -91,6 +93,19 @@ impl Entity for ChronikUser {
         log(brokers, user, "removed a user");
         Ok(())
     }
+
+    async fn with_access(brokers: &Brokers<'_>) -> Result<BTreeSet<String>, Outcome> {
+        let mut client = brokers.client();
+        let users = client.list_users(ListUsersRequest {});
+        let users = brokers.write("the users", users).await?.users;
+        let acls = client.describe_acls(DescribeAclsRequest::default());
+        let acls = brokers.write("the ACLs", acls).await?.acls;
+        let principals = acls
+            .iter()
+            .filter_map(|it| it.principal.strip_prefix("User:"));
+        let users = users.into_iter().map(|it| it.name);
+        Ok(users.chain(principals.map(str::to_owned)).collect())
+    }
 }
 
 fn has_password(user: &ChronikUser) -> bool {
@@ -120,12 +135,13 @@ async fn apply_credentials(
                 findings.changed.push("the password");
             }
             let is_generated = password_source(user).is_none();
-            (is_generated.then_some(stored.password), stored.warning)
+            let warning = stored.warning.or_else(|| invisible_part(&stored.password));
+            (is_generated.then_some(stored.password), warning)
         }
         Some(UserAuthenticationType::Tls) => {
             let authority = secrets.clients_authority(brokers.cluster).await?;
             let own = secrets.read_own(user).await?;
-            let key = credentials::KEYSTORE_PASSWORD;
+            let key = keystore::KEYSTORE_PASSWORD;
             let current = current_entries(user, own.as_ref(), key, &saved).await?;
             let entries =
                 credentials::certificate_entries(user, &authority, &current, Timestamp::now())?;
@@ -147,6 +163,16 @@ async fn apply_credentials(
     Ok(warning)
 }
 
+/// The password is used as it is, because applications that read the Secret get the same one.
+fn invisible_part(password: &str) -> Option<Outcome> {
+    let message = format!(
+        "The password {}, which clients must send, too. If that is not intended, write the Secret again, for example with \
+         `kubectl create secret generic --from-literal` or `echo -n`.",
+        credentials::invisible_part(password)?
+    );
+    Some(Outcome::at_risk("PasswordHasWhitespace", message))
+}
+
 /// The credentials that may be kept. Without a Secret, that is a password from before the cluster was created
 /// again, as the entry `key`.
 async fn current_entries(
@@ -163,11 +189,6 @@ async fn current_entries(
         .map(|it| (key.to_owned(), it.into_bytes()))
         .into_iter()
         .collect())
-}
-
-fn password_source(user: &ChronikUser) -> Option<&SecretKeyRef> {
-    let password = user.spec.authentication.as_ref()?.password.as_ref()?;
-    Some(&password.value_from.secret_key_ref)
 }
 
 /// A password that applications can read.

@@ -5,23 +5,24 @@ use std::fmt;
 use std::net::IpAddr;
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Node, NodeAddress, Pod};
 use kube::ResourceExt;
 use kube::api::Api;
+use serde_json::json;
 
 use super::dereference::ObservedObjects;
 use crate::build::{self, DesiredCluster, Kind};
-use crate::crd::{Listener, ListenerType};
+use crate::crd::{IpFamily, Listener, ListenerType};
 use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::is_refusal;
 use crate::reconcile::common::memory::ClusterMemory;
 
-/// The port on which Ingress controllers accept TLS.
-const INGRESS_PORT: i64 = 443;
+/// The port on which Ingress controllers, Gateways and routers usually accept TLS.
+const PROXY_PORT: i64 = 443;
 /// How long the address of a Kubernetes node is remembered.
 const CACHE_TTL: SignedDuration = SignedDuration::from_mins(1);
-/// The types of a Kubernetes node's addresses, the preferred one first.
+/// The types of a Kubernetes node's addresses, in the default order of preference.
 const ADDRESS_TYPES: [&str; 3] = ["ExternalDNS", "ExternalIP", "InternalIP"];
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,9 +63,26 @@ pub(crate) struct ListenerAddresses {
     pub(crate) bootstrap: BTreeSet<Address>,
     /// By the name of the node's pod.
     pub(crate) nodes: BTreeMap<String, Address>,
+    /// Why the address that the spec gives to a node can't be used.
+    pub(crate) mistake: Option<String>,
 }
 
 impl ListenerAddresses {
+    /// Adds the address of a pod's node, unless clients could not reach this node there.
+    fn add_node(&mut self, pod: String, address: Address) {
+        let other = self.nodes.iter().find(|(_, it)| **it == address);
+        let why = match other {
+            Some((other, _)) => format!("which pod {other} has, too"),
+            None if u16::try_from(address.port).is_err() => "whose port is above 65535".to_owned(),
+            None => {
+                self.nodes.insert(pod, address);
+                return;
+            }
+        };
+        self.mistake
+            .get_or_insert(format!("pod {pod} the address {address}, {why}"));
+    }
+
     pub(crate) fn hosts(&self) -> impl Iterator<Item = String> {
         let all = self.bootstrap.iter().chain(self.nodes.values());
         all.map(|it| it.host.clone())
@@ -88,18 +106,20 @@ pub(crate) async fn find(
             .extend(address(observed, listener, None, None));
         for (id, name) in desired.nodes() {
             let mut machine = None;
+            let lacks_host = |node| listener.endpoint(node).host.is_none();
             if listener.kind == ListenerType::NodePort
-                && listener.host_template.is_none()
+                && (lacks_host(Some(id)) || lacks_host(None))
                 && let Some(pod) = observed.pods.iter().find(|it| it.name_any() == name)
             {
-                machine = machine_address(context, memory, pod).await;
+                machine = machine_address(context, memory, listener, pod).await;
             }
             let machine = machine.as_deref();
             found
                 .bootstrap
                 .extend(address(observed, listener, None, machine));
-            let own = address(observed, listener, Some(id), machine);
-            found.nodes.extend(own.map(|it| (name, it)));
+            if let Some(own) = address(observed, listener, Some(id), machine) {
+                found.add_node(name, own);
+            }
         }
         all.insert(listener.name.clone(), found);
     }
@@ -115,6 +135,7 @@ fn address(
     machine: Option<&str>,
 ) -> Option<Address> {
     let name = names::listener_service(&observed.name, &listener.name, node);
+    let service_host = format!("{name}.{}.svc", observed.namespace);
     let service = &observed.objects.get(&(Kind::Service, name))?.data;
     let ports = &service["spec"]["ports"][0];
     let (assigned, port) = match listener.kind {
@@ -124,10 +145,14 @@ fn address(
             (Some(host), ports["port"].as_i64()?)
         }
         ListenerType::NodePort => (machine, ports["nodePort"].as_i64()?),
-        ListenerType::Ingress | ListenerType::Internal => (None, INGRESS_PORT),
+        ListenerType::ClusterIp | ListenerType::Internal => {
+            (Some(service_host.as_str()), ports["port"].as_i64()?)
+        }
+        ListenerType::Ingress | ListenerType::TlsRoute | ListenerType::Route => (None, PROXY_PORT),
     };
-    let host = listener.host(node);
-    Some(Address::new(host.as_deref().or(assigned)?, port))
+    let endpoint = listener.endpoint(node);
+    let host = endpoint.host.as_deref().or(assigned)?;
+    Some(Address::new(host, endpoint.port.map_or(port, i64::from)))
 }
 
 /// The address of the Kubernetes node that a pod runs on. If the operator may not read nodes, it is the
@@ -135,29 +160,55 @@ fn address(
 async fn machine_address(
     context: &Context,
     memory: &mut ClusterMemory,
+    listener: &Listener,
     pod: &Pod,
 ) -> Option<String> {
     let name = pod.spec.as_ref()?.node_name.as_ref()?;
     let now = Timestamp::now();
     let known = &mut memory.machine_addresses;
     known.retain(|_, (read_at, _)| now.duration_since(*read_at) < CACHE_TTL);
-    if let Some((_, address)) = known.get(name) {
-        return Some(address.clone());
+    if let Some((_, addresses)) = known.get(name) {
+        return preferred(addresses, listener);
     }
-    let address = match Api::<Node>::all(context.client.clone()).get_opt(name).await {
-        Ok(node) => {
-            let addresses = node?.status?.addresses?;
-            let of_type = |kind: &&str| addresses.iter().find(|it| it.type_ == *kind);
-            ADDRESS_TYPES.iter().find_map(of_type)?.address.clone()
+    let addresses = match Api::<Node>::all(context.client.clone()).get_opt(name).await {
+        Ok(node) => node?.status?.addresses?,
+        Err(why) if is_refusal(&why) => {
+            let status = pod.status.as_ref()?;
+            let others = status.host_ips.iter().flatten().map(|it| it.ip.clone());
+            let internal = |address| NodeAddress {
+                address,
+                type_: "InternalIP".to_owned(),
+            };
+            let all = status.host_ip.clone().into_iter().chain(others);
+            all.map(internal).collect()
         }
-        Err(why) if is_refusal(&why) => pod.status.as_ref()?.host_ip.clone()?,
         Err(why) => {
             tracing::warn!(%why, node_name = name, "failed to read the address of a Kubernetes node, will retry");
             return None;
         }
     };
-    known.insert(name.clone(), (now, address.clone()));
+    let address = preferred(&addresses, listener)?;
+    known.insert(name.clone(), (now, addresses));
     Some(address)
+}
+
+/// The address of a Kubernetes node that a listener prefers, among those that its Services have ports on.
+fn preferred(addresses: &[NodeAddress], listener: &Listener) -> Option<String> {
+    let families = &listener.ip_families;
+    let is_served = |it: &&NodeAddress| match it.address.parse() {
+        Ok(IpAddr::V4(_)) => families.is_empty() || families.contains(&IpFamily::IPv4),
+        Ok(IpAddr::V6(_)) => families.is_empty() || families.contains(&IpFamily::IPv6),
+        Err(_) => true,
+    };
+    let of_type = |kind: &str| {
+        addresses
+            .iter()
+            .filter(is_served)
+            .find(|it| it.type_ == kind)
+    };
+    let chosen = json!(listener.preferred_address_type);
+    let mut types = chosen.as_str().into_iter().chain(ADDRESS_TYPES);
+    types.find_map(of_type).map(|it| it.address.clone())
 }
 
 /// The address of a listener in a pod's annotation.

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use kube::api::{Api, DynamicObject, ListParams};
 
+use super::routes::RouteApis;
 use super::volumes;
 use crate::build::Kind;
 use crate::crd::{ChronikCluster, ClaimTemplate, Pool};
@@ -30,6 +31,8 @@ pub(crate) struct ObservedObjects {
     pub(crate) objects: ObjectsByName,
     /// Objects of an earlier resource of this name. Kubernetes is deleting them.
     pub(crate) foreign_objects: Vec<(Kind, String)>,
+    /// Empty until the routes were [added](super::routes::add_routes) to the objects.
+    pub(crate) route_apis: RouteApis,
     /// The StatefulSets among the objects, by pool.
     pub(crate) stateful_sets: BTreeMap<String, StatefulSet>,
     pub(crate) pods: Vec<Arc<Pod>>,
@@ -84,7 +87,7 @@ pub(crate) async fn dereference(
     let uid = cluster.uid().unwrap_or_default();
     let mut objects = ObjectsByName::new();
     let mut foreign_objects = Vec::new();
-    for kind in Kind::ALL {
+    for kind in Kind::WATCHED {
         let is_candidate = |object: &DynamicObject| {
             object.namespace().as_deref() == Some(&namespace)
                 && object.labels().get(names::INSTANCE) == Some(&name)
@@ -150,6 +153,7 @@ pub(crate) async fn dereference(
         namespace,
         uid,
         foreign_objects,
+        route_apis: RouteApis::new(),
         stateful_sets,
         pods,
         claims: own_claims,

@@ -2,6 +2,7 @@
 //!
 //! Reading order:
 //! - [`dereference`]: the objects of the cluster, read once from the caches
+//! - [`routes`]: its routes, which are in no cache
 //! - [`claims`]: what volume claims say
 //! - [`volumes`]: which volumes the nodes of a pool have, and should have
 //! - [`racks`]: the zones of Kubernetes nodes
@@ -17,4 +18,5 @@ pub(super) mod dereference;
 pub(super) mod machines;
 pub(super) mod pods;
 pub(super) mod racks;
+pub(super) mod routes;
 pub(super) mod volumes;

@@ -9,9 +9,10 @@ use kube::api::Api;
 
 use super::ca::authority;
 use super::stored::{data, read, stored_files};
+use super::trust::trust_secret;
 use crate::build::{self, DesiredCluster, Kind, Object};
 use crate::certificates::listeners::{CLIENTS_CA, CopyError, ListenerFiles, Source, Usage};
-use crate::certificates::{CA, CaPurpose, ProvidedSecret, SecretData, clients};
+use crate::certificates::{CaPurpose, ListenersCa, ProvidedSecret, SecretData, clients};
 use crate::crd::{AuthenticationType, DeletionPolicy, Listener};
 use crate::lifecycle::Problem;
 use crate::names;
@@ -38,7 +39,15 @@ pub(crate) async fn missing_certificates(
     let mut files = stored_files(observed)?;
     let own = names::clients_authority_secret(&observed.name);
     let mut problems = Vec::new();
-    for (listener, source) in wanted_sources(observed, desired, addresses) {
+    let wanted = wanted_sources(observed, desired, addresses);
+    let mut issued = wanted.iter().filter(|it| matches!(it.1, Source::Issued(_)));
+    if let Some(secret) = &desired.spec.listeners_ca
+        && issued.any(|(listener, _)| !files.has(listener))
+    {
+        let provided = provided_ca(context, observed, &secret.secret_name, now).await?;
+        problems.extend(provided.err());
+    }
+    for (listener, source) in wanted {
         if let Source::Copied(name) = source
             && name != own
             && !files.has(&listener)
@@ -76,8 +85,15 @@ pub(crate) async fn listener_secrets(
     if !wanted.is_empty() || desired.existing.has_tls() {
         let secret = read(context, observed, &files_name).await?;
         files = ListenerFiles::new(data(secret.as_ref()).unwrap_or_default());
-        files.retain(is_used);
     }
+    let provided_name = match &desired.spec.listeners_ca {
+        Some(secret) => Some(secret.secret_name.clone()),
+        // Without pools the resource was not read, and clients must not get another CA for that.
+        None => files
+            .issuer_secret()
+            .filter(|_| desired.spec.pools.is_empty()),
+    };
+    files.retain(is_used);
     let mut sources: BTreeMap<String, Source> = files.sources().collect();
     sources.extend(wanted);
 
@@ -93,19 +109,27 @@ pub(crate) async fn listener_secrets(
     };
     let listeners_name = names::listeners_authority_secret(&observed.name);
     let issues = sources.values().any(|it| matches!(it, Source::Issued(_)));
-    let listeners_ca = load(CaPurpose::Listeners, &listeners_name, issues).await?;
+    let needs_own = issues && provided_name.is_none();
+    let listeners_ca = load(CaPurpose::Listeners, &listeners_name, needs_own).await?;
     let clients_name = names::clients_authority_secret(&observed.name);
     let trusts_own = sources.get(CLIENTS_CA) == Some(&Source::Copied(clients_name.clone()));
     let clients_ca = load(CaPurpose::Clients, &clients_name, trusts_own).await?;
 
     let mut problems = Vec::new();
+    let issuer = match &provided_name {
+        Some(name) if issues => {
+            let provided = provided_ca(context, observed, name, now).await?;
+            provided.map_err(|problem| problems.push(problem)).ok()
+        }
+        Some(_) => None,
+        None => listeners_ca.as_ref().map(ListenersCa::own),
+    };
     for (listener, source) in &sources {
         match source {
             Source::Issued(hosts) => {
-                let ca = listeners_ca
-                    .as_ref()
-                    .expect("it was loaded for this source");
-                files.issue(listener, ca, hosts, now)?;
+                if let Some(issuer) = &issuer {
+                    files.issue(listener, issuer, hosts, now)?;
+                }
             }
             Source::Copied(name) => {
                 let secret = if *name == clients_name {
@@ -134,14 +158,12 @@ pub(crate) async fn listener_secrets(
         }
         DeletionPolicy::Delete => Vec::new(),
     };
-    let secret =
-        |name: &str, data: &SecretData| build::lasting_secret(desired, name, &owners, data);
+    let secret = |name: &str, data: &SecretData| {
+        build::lasting_secret(desired, name, &owners, BTreeMap::new(), data)
+    };
     let mut secrets = Vec::new();
-    if let Some(ca) = &listeners_ca {
-        let public = SecretData::from([(CA.to_owned(), ca.trust_bundle())]);
-        secrets.push(secret(&listeners_name, ca.data()));
-        secrets.push(secret(&names::cluster_ca_secret(&observed.name), &public));
-    }
+    secrets.extend(listeners_ca.map(|ca| secret(&listeners_name, ca.data())));
+    secrets.extend(trust_secret(context, observed, desired, issuer.as_ref(), &owners).await?);
     secrets.extend(clients_ca.map(|ca| secret(&clients_name, ca.data())));
     if !sources.is_empty() {
         secrets.push(build::secret(
@@ -235,7 +257,7 @@ fn required_hosts(
         return Some(pods.chain([bootstrap]).collect());
     }
     let ids = nodes.map(|(id, _)| Some(id)).chain([None]);
-    let in_spec = ids.filter_map(|id| listener.host(id));
+    let in_spec = ids.filter_map(|id| listener.endpoint(id).host);
     let assigned = addresses.get(&listener.name).into_iter();
     let assigned = assigned.flat_map(ListenerAddresses::hosts);
     Some(in_spec.chain(assigned).collect())
@@ -254,6 +276,19 @@ async fn read_provided(
         data: data(Some(&secret)).unwrap_or_default(),
         annotations: secret.metadata.annotations.unwrap_or_default(),
     }))
+}
+
+/// The CA in the Secret `name`, or why it can't be used.
+async fn provided_ca(
+    context: &Context,
+    observed: &ObservedObjects,
+    name: &str,
+    now: Timestamp,
+) -> Result<Result<ListenersCa, Problem>, ReconcileError> {
+    let secret = read_provided(context, observed, name).await?;
+    let secret = secret.ok_or(CopyError::NoSecret);
+    let ca = secret.and_then(|it| Ok(ListenersCa::provided(name, &it.data, now)?));
+    Ok(ca.map_err(|why| unusable("spec.listenersCa", name, &why)))
 }
 
 /// Copies a listener's certificate, or the clients CA, from the Secret `name`.

@@ -2,11 +2,12 @@
 
 use kube::ResourceExt;
 
+use super::routes::unaccepted_route;
 use crate::build::{DesiredCluster, SECURITY_VERSION};
 use crate::crd::{Listener, ListenerStatus};
 use crate::lifecycle::{ClusterState, Decision, Problem};
 use crate::names;
-use crate::reconcile::common::reasons::CERTIFICATE_UNUSABLE;
+use crate::reconcile::common::reasons::{CERTIFICATE_UNUSABLE, ROUTES_UNAVAILABLE};
 use crate::reconcile::observe::addresses::{self, Addresses};
 use crate::reconcile::observe::dereference::ObservedObjects;
 
@@ -50,6 +51,8 @@ pub(crate) fn listener_report(
         name: listener.name.clone(),
         bootstrap_servers: bootstrap_servers(listener),
     };
+    let is_unusable =
+        |it: &&Problem| matches!(it.reason, CERTIFICATE_UNUSABLE | ROUTES_UNAVAILABLE);
     let pending = if present.awaits_version {
         Some(Problem {
             reason: VERSION_TOO_LOW,
@@ -58,11 +61,14 @@ pub(crate) fn listener_report(
                  keeps its listener, without TLS and without authentication."
             ),
         })
-    } else if let Some(unusable) = problems.iter().find(|it| it.reason == CERTIFICATE_UNUSABLE) {
+    } else if let Some(unusable) = problems.iter().find(is_unusable) {
         Some(unusable.clone())
     } else if desired.has_listeners_in_all_pods() {
         let mut external = present.external();
-        external.find_map(|it| missing_address(observed, it, addresses))
+        external.find_map(|it| {
+            missing_address(observed, it, addresses)
+                .or_else(|| unaccepted_route(observed, desired, it))
+        })
     } else {
         Some(Problem {
             reason: "PodsOutdated",
@@ -83,6 +89,15 @@ fn missing_address(
     addresses: &Addresses,
 ) -> Option<Problem> {
     let (name, found) = (&listener.name, addresses.get(&listener.name)?);
+    if let Some(mistake) = &found.mistake {
+        return Some(Problem {
+            reason: "AddressInvalid",
+            message: format!(
+                "Listener {name} would give {mistake}. Give each node its own host or port, with hostTemplate, \
+                 advertisedPortBase or nodes."
+            ),
+        });
+    }
     let mut message = observed.pods.iter().find_map(|pod| {
         let pod_name = pod.name_any();
         match found.nodes.get(&pod_name) {

@@ -1,6 +1,7 @@
 //! Tells people and tools what state a cluster is in.
 //!
 //! Reading order:
+//! - [`routes`]: whether proxies have accepted the routes
 //! - [`listeners`]: the part about listeners
 //! - [`pod_problems`]: why Kubernetes can't create or schedule pods
 //! - [`results`]: what a reconciliation found out and decided
@@ -19,4 +20,5 @@ pub(super) mod listeners;
 mod pod_problems;
 pub(super) mod publish;
 pub(super) mod results;
+mod routes;
 pub(super) mod transitions;

@@ -56,6 +56,8 @@ struct Storage {
     unavailable: Vec<Path>,
     /// Kinds that the operator has no permissions for, in the plural. Open watches go on.
     forbidden: Vec<String>,
+    /// API groups with a version, such as `apps/v1`, that are not installed.
+    missing: Vec<String>,
     /// Kinds whose watches deliver no events now, in the plural.
     delayed: Vec<String>,
 }
@@ -104,6 +106,27 @@ impl ApiServer {
         let name = object["metadata"]["name"].as_str().expect("a name");
         let path = Path::of(plural, name);
         self.store(&mut self.storage.lock(), &path, object);
+    }
+
+    pub(super) fn get_in(&self, namespace: &str, plural: &str, name: &str) -> Option<Value> {
+        let path = Path::within(namespace, plural, name);
+        self.storage.lock().objects.get(&path).cloned()
+    }
+
+    pub(super) fn put_in(&self, namespace: &str, plural: &str, object: Value) {
+        let name = object["metadata"]["name"].as_str().expect("a name");
+        let path = Path::within(namespace, plural, name);
+        self.store(&mut self.storage.lock(), &path, object);
+    }
+
+    pub(super) fn delete_in(&self, namespace: &str, plural: &str, name: &str) {
+        let path = Path::within(namespace, plural, name);
+        self.remove(&mut self.storage.lock(), &path, false);
+    }
+
+    /// Serves all API versions but these, such as `apps/v1`.
+    pub(super) fn serve_all_but(&self, versions: &[&str]) {
+        self.storage.lock().missing = versions.iter().map(|it| format!("/apis/{it}/")).collect();
     }
 
     /// Applies an object in the namespace `default`, with the operator's field manager.
@@ -352,6 +375,10 @@ async fn answer(
         );
         return failure(StatusCode::FORBIDDEN, &message);
     }
+    let is_missing = |prefix: &String| head.uri.path().starts_with(prefix);
+    if server.storage.lock().missing.iter().any(is_missing) {
+        return (StatusCode::NOT_FOUND, "404 page not found").into_response();
+    }
     let labels = parameters.get("labelSelector").cloned();
     match head.method {
         Method::GET if parameters.contains_key("watch") => {
@@ -403,7 +430,7 @@ async fn answer(
         }
         Method::POST => {
             let name = body["metadata"]["name"].as_str().unwrap_or_default();
-            let path = Path::of(&path.plural, name);
+            let path = Path::within(&path.namespace, &path.plural, name);
             Json(server.store(&mut server.storage.lock(), &path, body.clone())).into_response()
         }
         _ => {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::reconciler::{Reconciler, condition};
 use super::{ApiServer, change_spec, cluster, create_pods};
 use crate::certificates::listeners::{ListenerFiles, Source};
-use crate::certificates::{CaPurpose, ClusterCa, SecretData};
+use crate::certificates::{CaPurpose, ClusterCa, ListenersCa, SecretData};
 use crate::decode::decode;
 use crate::names;
 use crate::reconcile::observe::addresses::awaits_addresses;
@@ -61,11 +61,11 @@ fn annotation(server: &ApiServer, pod: &str, name: &str) -> Value {
     server.get("pods", pod).expect("the pod")["metadata"]["annotations"][name].clone()
 }
 
-fn advertised(server: &ApiServer, pod: &str) -> Value {
+pub(super) fn advertised(server: &ApiServer, pod: &str) -> Value {
     annotation(server, pod, names::ADVERTISED_LISTENERS)
 }
 
-fn status(server: &ApiServer) -> Value {
+pub(super) fn status(server: &ApiServer) -> Value {
     server
         .get("chronikclusters", "events")
         .expect("the cluster")["status"]
@@ -235,14 +235,14 @@ async fn an_address_is_advertised_after_brokers_have_a_certificate_for_it() {
     let now = Timestamp::now();
     let authority = secret_data(&server, "events-listeners-authority");
     assert_eq!(
-        secret_data(&server, "events-cluster-ca-cert"),
-        [("ca.crt".to_owned(), authority["ca.crt"].clone())].into()
+        secret_data(&server, "events-cluster-ca-cert")["ca.crt"],
+        authority["ca.crt"]
     );
     let ca = ClusterCa::load_or_create(CaPurpose::Listeners, Some(&authority), "", now, false);
     let mut older = ListenerFiles::default();
     let issued = older.issue(
         "outside",
-        &ca.expect("a CA"),
+        &ListenersCa::own(&ca.expect("a CA")),
         &hosts,
         now - SignedDuration::from_mins(1),
     );

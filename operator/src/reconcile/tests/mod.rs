@@ -1,12 +1,14 @@
 //! Runs the operator against an API server in memory. [`entities`] and [`serving`] have fake brokers, and
 //! [`status`] needs no server.
 
+mod addresses;
 mod api_server;
 mod claims;
 mod entities;
 mod grpc;
 mod identity;
 mod listeners;
+mod listeners_ca;
 mod merge;
 mod nodes;
 mod paths;
@@ -19,6 +21,7 @@ mod refusals;
 mod restarts;
 mod restored;
 mod retained;
+mod routes;
 mod scale;
 mod secrets;
 mod serving;
@@ -59,6 +62,7 @@ impl Operator {
         let task = tokio::spawn(async move {
             let options = Options {
                 namespaces: Vec::new(),
+                access_namespaces: Vec::new(),
                 default_image: "chronik:1".to_owned(),
                 namespace: "default".to_owned(),
                 lease: "operator".to_owned(),

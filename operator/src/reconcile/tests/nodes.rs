@@ -56,6 +56,7 @@ pub(super) fn observed(
         Arc::new(claim)
     };
     ObservedObjects {
+        route_apis: Default::default(),
         cluster: Arc::new(decode(&cluster).expect("a cluster")),
         name: "events".to_owned(),
         namespace: "default".to_owned(),

@@ -13,6 +13,10 @@ impl Path {
     /// The path of an object in the namespace `default`. Kubernetes nodes have no namespace.
     pub(super) fn of(plural: &str, name: &str) -> Self {
         let namespace = if plural == "nodes" { "" } else { "default" };
+        Self::within(namespace, plural, name)
+    }
+
+    pub(super) fn within(namespace: &str, plural: &str, name: &str) -> Self {
         Self {
             plural: plural.to_owned(),
             namespace: namespace.to_owned(),

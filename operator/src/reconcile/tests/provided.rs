@@ -38,13 +38,13 @@ fn good(hosts: &[&str]) -> SecretData {
 }
 
 /// A cluster whose spec names the Secret `own`.
-struct Fixture {
-    server: ApiServer,
-    operator: Reconciler,
+pub(super) struct Fixture {
+    pub(super) server: ApiServer,
+    pub(super) operator: Reconciler,
 }
 
 impl Fixture {
-    async fn start(spec: &Value, own: &SecretData) -> Self {
+    pub(super) async fn start(spec: &Value, own: &SecretData) -> Self {
         let server = ApiServer::new();
         server.put("chronikclusters", cluster("events", spec));
         let fixture = Self {
@@ -59,7 +59,7 @@ impl Fixture {
         fixture
     }
 
-    async fn put(&self, data: &SecretData) {
+    pub(super) async fn put(&self, data: &SecretData) {
         let secret = json!({ "metadata": { "name": "own" }, "data": encoded(data) });
         self.server.put("secrets", secret);
         self.operator.settle().await;
@@ -77,7 +77,7 @@ impl Fixture {
     }
 
     #[track_caller]
-    fn assert_stalled(&self, reason: &str, part: &str) {
+    pub(super) fn assert_stalled(&self, reason: &str, part: &str) {
         let stalled = condition(&self.server, "Stalled");
         let message = stalled["message"].as_str().expect("a message");
         assert!(
@@ -218,7 +218,7 @@ async fn pods_get_no_listener_whose_certificate_was_refused() {
 
 /// The certificates of a root, of a CA below it, and of one below that. Also the last one's Secret, as
 /// cert-manager writes it.
-fn company() -> ([String; 3], SecretData) {
+pub(super) fn company() -> ([String; 3], SecretData) {
     let (mut above, mut last_key) = (None::<Issuer<'_, KeyPair>>, String::new());
     let [root, division, kafka] = ["root", "division", "kafka"].map(|name| {
         let mut params = CertificateParams::default();

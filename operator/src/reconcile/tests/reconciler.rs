@@ -98,7 +98,7 @@ impl Reconciler {
         let claims = stores.claims.state();
         is_current &= versions("persistentvolumeclaims")
             == claims.iter().map(|it| it.resource_version()).collect();
-        Kind::ALL.into_iter().all(|kind| {
+        Kind::WATCHED.into_iter().all(|kind| {
             let objects = stores.of(kind).state();
             versions(kind.api().3) == objects.iter().map(|it| it.resource_version()).collect()
         }) && is_current

@@ -21,7 +21,7 @@ async fn start() -> (ApiServer, Reconciler) {
 
 /// The objects that a cluster owns, with their kinds in the plural.
 fn owned_objects(server: &ApiServer) -> Vec<(&'static str, Value)> {
-    let kinds = Kind::ALL.into_iter().map(|kind| kind.api().3);
+    let kinds = Kind::WATCHED.into_iter().map(|kind| kind.api().3);
     kinds
         .flat_map(|plural| server.list(plural).into_iter().map(move |it| (plural, it)))
         .collect()

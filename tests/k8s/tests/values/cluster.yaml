@@ -39,6 +39,17 @@ listeners:
     authentication: {type: Tls}
     certificate: {secretName: kafka-tls}
     hostTemplate: kafka-{nodeId}.example.org
+    labels: {team: platform}
+    sourceRanges: [192.0.2.0/24]
+    externalTrafficPolicy: Local
+    ipFamilyPolicy: PreferDualStack
+    ipFamilies: [IPv4, IPv6]
+    bootstrap: {loadBalancerIP: 192.0.2.10}
+    nodes: [{id: 0, advertisedHost: first.example.org}]
+  - {name: proxy, type: ClusterIP, port: 19094, advertisedHost: kafka.example.org, advertisedPort: 9000, advertisedPortBase: 9100}
+  - {name: machines, type: NodePort, port: 19095, preferredAddressType: InternalIP}
+  - {name: gateway, type: TLSRoute, port: 19096, tls: true, hostTemplate: "k{nodeId}.example.org", parentRefs: [{name: edge}]}
+listenersCa: {secretName: kafka-ca}
 authorization: {}
 clientsCa: {secretName: clients-ca}
 image: registry.example/chronik:1.2.3

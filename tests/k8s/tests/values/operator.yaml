@@ -2,6 +2,8 @@ image: {repository: registry.example/chronik-operator, tag: 1.2.3, pullPolicy: A
 brokerImage: {repository: registry.example/chronik, tag: 1.2.4}
 imagePullSecrets: [{name: registry}]
 watchNamespaces: [orders]
+accessNamespaces: [orders, shop]
+allowRoutes: false
 replicas: 2
 log: debug
 applyCrds: false

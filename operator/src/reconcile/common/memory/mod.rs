@@ -13,8 +13,10 @@ pub(crate) mod refused_steps;
 use std::collections::{BTreeSet, HashMap};
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::NodeAddress;
 
 use crate::admin::BrokerConnections;
+use crate::build::Kind;
 use balance_check::BalanceCheck;
 use deadline::Progress;
 use grace_period::SeenProblems;
@@ -50,7 +52,9 @@ pub(crate) struct ClusterMemory {
     /// The rack annotations for the pods of Kubernetes nodes, and when the nodes were read.
     pub(crate) racks: HashMap<String, (Timestamp, String)>,
     /// The addresses of Kubernetes nodes, and when they were read.
-    pub(crate) machine_addresses: HashMap<String, (Timestamp, String)>,
+    pub(crate) machine_addresses: HashMap<String, (Timestamp, Vec<NodeAddress>)>,
+    /// The kinds of routes that the cluster neither needs nor has.
+    pub(crate) unused_routes: BTreeSet<Kind>,
     /// Kubernetes nodes that are gone for good, as far as a volume waits for that.
     pub(crate) lost_machines: BTreeSet<String>,
     /// Whether the volumes of a storage class can grow, and when that was read.

@@ -16,8 +16,9 @@ use tonic::transport::{Identity, Server};
 use crate::admin::proto::{
     Acl, AcquireOperatorLeaseRequest, AcquireOperatorLeaseResponse, AlterAclsRequest,
     AlterAclsResponse, ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest,
-    DeleteTopicResponse, SetUserPasswordRequest, SetUserPasswordResponse, SetUserQuotasRequest,
-    SetUserQuotasResponse,
+    DeleteTopicResponse, DescribeAclsRequest, DescribeAclsResponse, ListUsersRequest,
+    ListUsersResponse, SetUserPasswordRequest, SetUserPasswordResponse, SetUserQuotasRequest,
+    SetUserQuotasResponse, User,
 };
 use crate::admin::{BrokerConnections, Credentials, NodeAddress};
 use crate::certificates::{
@@ -74,6 +75,8 @@ impl FakeBrokers {
         let routes = Router::new()
             .merge(route("AcquireOperatorLease", &metadata, Metadata::acquire))
             .merge(route("SetUserPassword", &metadata, Metadata::set_password))
+            .merge(route("ListUsers", &metadata, Metadata::list_users))
+            .merge(route("DescribeAcls", &metadata, Metadata::describe_acls))
             .merge(route("AlterAcls", &metadata, Metadata::alter_acls))
             .merge(route("SetUserQuotas", &metadata, Metadata::set_quotas))
             .merge(route("ApplyTopic", &metadata, Metadata::apply_topic))
@@ -153,6 +156,25 @@ impl Metadata {
         Ok(SetUserPasswordResponse { changed })
     }
 
+    #[expect(clippy::unnecessary_wraps, reason = "all handlers have one type")]
+    fn list_users(&mut self, _: ListUsersRequest) -> Result<ListUsersResponse, Status> {
+        let user = |name: &String| User {
+            name: name.clone(),
+            credentials: Vec::new(),
+        };
+        Ok(ListUsersResponse {
+            users: self.passwords.keys().map(user).collect(),
+        })
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "all handlers have one type")]
+    fn describe_acls(&mut self, _: DescribeAclsRequest) -> Result<DescribeAclsResponse, Status> {
+        Ok(DescribeAclsResponse {
+            acls: self.acls.clone(),
+            authorizer_enabled: false,
+        })
+    }
+
     fn alter_acls(&mut self, request: AlterAclsRequest) -> Result<AlterAclsResponse, Status> {
         self.check(request.operator_epoch)?;
         let before = self.acls.clone();
@@ -196,9 +218,10 @@ impl Metadata {
             ..Topic::default()
         });
         let partitions = request.partitions.unwrap_or(topic.partitions);
-        if partitions < topic.partitions {
+        if partitions < topic.partitions && !request.keep_surplus_partitions {
             return Err(Status::invalid_argument("partitions can't be removed"));
         }
+        let partitions = partitions.max(topic.partitions);
         topic.partitions = partitions;
         topic
             .configs

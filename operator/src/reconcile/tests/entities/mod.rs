@@ -1,5 +1,6 @@
 //! Reconciles the users or the topics of the cluster `events`, whose brokers are in memory.
 
+mod access;
 mod brokers;
 mod topics;
 mod users;

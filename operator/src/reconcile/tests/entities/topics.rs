@@ -343,3 +343,39 @@ async fn resources_that_are_not_ready_are_counted_until_they_are_deleted() {
     server.delete("chroniktopics", "orders");
     await_metric(false).await;
 }
+
+#[tokio::test]
+async fn partitions_that_another_tool_has_added_hold_up_no_other_change() {
+    let mut fixture = Fixture::start().await;
+    fixture.apply("orders", json!({ "partitions": 2 })).await;
+    for topic in fixture.brokers.metadata().topics.values_mut() {
+        topic.partitions = 4;
+    }
+    fixture
+        .apply("orders", json!({ "config": { "retention.ms": 5 } }))
+        .await;
+    assert_eq!(
+        fixture.brokers.metadata().topics["orders"].configs["retention.ms"],
+        "5"
+    );
+    assert_eq!(fixture.status("orders")["partitions"], 4);
+    assert_eq!(fixture.ready("orders"), "True MorePartitions");
+    assert!(fixture.warnings("orders")[0].contains("4 partitions instead of 2"));
+    fixture.apply("orders", json!({ "partitions": 4 })).await;
+    assert_eq!(fixture.ready("orders"), "True Applied");
+}
+
+#[tokio::test]
+async fn the_setting_for_old_record_formats_is_ignored_and_named() {
+    let mut fixture = Fixture::start().await;
+    let config = json!({ "message.format.version": "2.8", "retention.ms": 5 });
+    fixture.apply("orders", json!({ "config": config })).await;
+    let applied = fixture.brokers.metadata().topics["orders"].configs.clone();
+    assert_eq!(json!(applied), json!({ "retention.ms": "5" }));
+    assert_eq!(fixture.ready("orders"), "True Applied");
+    let message = fixture.status("orders")["conditions"][0]["message"].to_string();
+    assert!(
+        message.contains("ignored") && message.contains("message.format.version"),
+        "{message}"
+    );
+}

@@ -3,10 +3,11 @@
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use p12_keystore::{KeyStore, Pkcs12ImportPolicy};
 use serde_json::{Value, json};
 
 use super::brokers::CLUSTER_ID;
-use crate::certificates::{CaPurpose, ClusterCa, SecretData};
+use crate::certificates::{CaPurpose, ClusterCa, SecretData, keystore};
 use crate::crd::ChronikUser;
 use crate::names;
 use crate::user::secret;
@@ -23,7 +24,7 @@ fn spec() -> Value {
     })
 }
 
-fn password_from(secret: &str) -> Value {
+pub(super) fn password_from(secret: &str) -> Value {
     let source = json!({ "valueFrom": { "secretKeyRef": { "name": secret, "key": "password" } } });
     json!({ "authentication": { "type": "scram-sha-512", "password": source } })
 }
@@ -44,7 +45,7 @@ fn password(fixture: &Fixture) -> String {
     password
 }
 
-fn put_secret(fixture: &Fixture, name: &str, entries: &SecretData) {
+pub(super) fn put_secret(fixture: &Fixture, name: &str, entries: &SecretData) {
     let data = entries.iter();
     let data = data.map(|(key, value)| (key.clone(), json!(ByteString(value.clone()))));
     let data = Value::Object(data.collect());
@@ -54,13 +55,13 @@ fn put_secret(fixture: &Fixture, name: &str, entries: &SecretData) {
     );
 }
 
-fn put_password(fixture: &Fixture, name: &str, password: &str) {
+pub(super) fn put_password(fixture: &Fixture, name: &str, password: &str) {
     put_unlabelled_password(fixture, name, password);
     let labels = json!({ names::PASSWORD_SOURCE: "true" });
     fixture.change("secrets", name, json!({ "metadata": { "labels": labels } }));
 }
 
-fn put_unlabelled_password(fixture: &Fixture, name: &str, password: &str) {
+pub(super) fn put_unlabelled_password(fixture: &Fixture, name: &str, password: &str) {
     put_secret(
         fixture,
         name,
@@ -68,7 +69,7 @@ fn put_unlabelled_password(fixture: &Fixture, name: &str, password: &str) {
     );
 }
 
-fn put_authority(fixture: &Fixture) {
+pub(super) fn put_authority(fixture: &Fixture) {
     let ca = ClusterCa::load_or_create(CaPurpose::Clients, None, "c", Timestamp::now(), false);
     put_secret(
         fixture,
@@ -77,7 +78,7 @@ fn put_authority(fixture: &Fixture) {
     );
 }
 
-fn rotate(fixture: &Fixture, value: &str) {
+pub(super) fn rotate(fixture: &Fixture, value: &str) {
     fixture.put(
         "app",
         json!({ "metadata": { "annotations": { secret::ROTATE: value } } }),
@@ -456,4 +457,107 @@ async fn passwords_are_not_saved_in_a_secret_of_somebody_else() {
     assert_eq!(fixture.ready("app"), "False ForeignObject");
     assert_eq!(password(&fixture).len(), 32, "the user can log in");
     assert_eq!(fixture.server.get("secrets", SAVED), before);
+}
+
+#[tokio::test]
+async fn a_password_with_a_line_break_is_used_as_it_is_and_reported() {
+    let mut fixture = Fixture::start().await;
+    for (given, part) in [
+        ("secret\n", "ends with a line break"),
+        ("secret\r\n", "ends with a line break"),
+        ("\u{feff}secret", "byte order mark"),
+        ("secret ", "white space"),
+    ] {
+        put_password(&fixture, "vault", given);
+        fixture.put("app", json!({ "spec": password_from("vault") }));
+        fixture.check().await;
+        assert_eq!(password(&fixture), given);
+        assert_eq!(fixture.ready("app"), "True PasswordHasWhitespace");
+        let message = fixture.status("app")["conditions"][0]["message"].to_string();
+        assert!(message.contains(part), "{message}");
+    }
+    put_password(&fixture, "vault", "top secret");
+    fixture.check().await;
+    assert_eq!(fixture.ready("app"), "True Applied");
+}
+
+#[tokio::test]
+async fn users_that_a_restore_lacks_are_removed_with_the_ledger_and_reported_without() {
+    for has_ledger in [true, false] {
+        let mut fixture = Fixture::start().await;
+        for name in ["app", "former"] {
+            fixture.apply(name, spec()).await;
+        }
+        let mut certified = spec();
+        certified["authentication"]["type"] = json!("tls-external");
+        fixture.apply("certified", certified).await;
+        assert_eq!(fixture.warnings("events"), [""; 0]);
+        let mut ledger = fixture.server.get("configmaps", SAVED).expect("a ledger");
+        fixture.server.delete("configmaps", SAVED);
+        for name in ["former", "certified"] {
+            fixture.delete(name);
+        }
+        if has_ledger {
+            ledger["metadata"]["uid"].take();
+            ledger["metadata"]["ownerReferences"] = json!([]);
+            fixture.server.put("configmaps", ledger);
+        }
+        fixture.check().await;
+        fixture.check().await;
+        let warnings = fixture.warnings("events");
+        assert_eq!(
+            fixture.brokers.metadata().passwords.contains_key("former"),
+            !has_ledger
+        );
+        assert_eq!(warnings.len(), usize::from(!has_ledger), "{warnings:?}");
+        for warning in warnings {
+            assert!(warning.starts_with("UnmanagedUsers: "), "{warning}");
+            assert!(
+                warning.contains(r#": "CN=certified", "former"."#),
+                "{warning}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_keystore_is_kept_until_its_certificate_or_its_password_changes() {
+    let mut fixture = Fixture::start().await;
+    put_authority(&fixture);
+    fixture
+        .apply(
+            "app",
+            json!({ "authentication": { "type": "tls", "pkcs12": true } }),
+        )
+        .await;
+    let first = entries(&fixture);
+    // Release 0.2 wrote no checksum.
+    let annotations = json!({ keystore::CHECKSUM: null });
+    fixture.change(
+        "secrets",
+        "app",
+        json!({ "metadata": { "annotations": annotations } }),
+    );
+    fixture.check().await;
+    assert!(entries(&fixture) == first);
+
+    let chosen = json!({ "user.password": ByteString(b"chosen".to_vec()) });
+    fixture.change("secrets", "app", json!({ "data": chosen }));
+    fixture.settle().await;
+    let second = entries(&fixture);
+    assert!(second["user.crt"] == first["user.crt"]);
+    let opened = KeyStore::from_pkcs12(&second["user.p12"], "chosen", Pkcs12ImportPolicy::Strict);
+    assert!(
+        opened
+            .expect("it has the new password")
+            .entry("app")
+            .is_some()
+    );
+
+    fixture
+        .apply("app", json!({ "authentication": { "validityDays": 7 } }))
+        .await;
+    for entry in ["user.crt", "user.p12"] {
+        assert!(entries(&fixture)[entry] != second[entry], "{entry}");
+    }
 }
