@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::kube::{Namespace, wait_for};
 use crate::operator::image;
@@ -24,7 +24,13 @@ pub struct ClientPod<'a> {
 impl ClientPod<'_> {
     /// Runs `chronik` with these arguments, asserts that it succeeds, and returns its output.
     pub fn run_chronik(&self, arguments: &[&str]) -> String {
-        self.run("chronik", arguments)
+        self.run("chronik", arguments, &json!([]))
+    }
+
+    /// Runs `tests/java/BoundApplication.java` with the Secret, and returns its output. `host_aliases` are
+    /// those of the pod.
+    pub fn run_java_application(&self, topic: &str, host_aliases: &Value) -> String {
+        self.run("chronik-clients", &["/tls", topic], host_aliases)
     }
 
     /// Runs `chronik-load probe-ports` with these arguments and the credentials of the Secret.
@@ -33,15 +39,15 @@ impl ClientPod<'_> {
         if self.tls_secret.is_some() {
             command.extend(["--tls-dir", "/tls"]);
         }
-        let output = self.run("chronik-load", &command);
+        let output = self.run("chronik-load", &command, &json!([]));
         serde_json::from_str(&output).unwrap_or_else(|why| panic!("{}: {why}: {output}", self.name))
     }
 
     /// Runs a program in the image of the same name.
-    fn run(&self, program: &str, arguments: &[&str]) -> String {
+    fn run(&self, program: &str, arguments: &[&str], host_aliases: &Value) -> String {
         self.namespace
             .try_kubectl(&["delete", "pod", self.name, "--ignore-not-found"], "");
-        self.create(program, arguments);
+        self.create(program, arguments, host_aliases);
         let phase = wait_for(
             &format!("the end of pod {}", self.name),
             COMMAND_TIMEOUT,
@@ -60,7 +66,7 @@ impl ClientPod<'_> {
         output
     }
 
-    fn create(&self, program: &str, arguments: &[&str]) {
+    fn create(&self, program: &str, arguments: &[&str], host_aliases: &Value) {
         let (mut volumes, mut mounts) = (json!([]), json!([]));
         if let Some(secret) = self.tls_secret {
             volumes = json!([{ "name": "tls", "secret": { "secretName": secret } }]);
@@ -72,6 +78,7 @@ impl ClientPod<'_> {
             "metadata": { "name": self.name },
             "spec": {
                 "restartPolicy": "Never",
+                "hostAliases": host_aliases,
                 "enableServiceLinks": false,
                 "automountServiceAccountToken": false,
                 "securityContext": {

@@ -4,6 +4,7 @@
 //! operator, which some of them kill, upgrade or uninstall. Each test installs it first, so their order
 //! does not matter.
 
+mod access;
 mod balancing;
 mod deletion;
 mod install;
