@@ -406,8 +406,8 @@ spec:
                           type: string
                         jwksCa:
                           description: |-
-                            Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. The
-                            brokers' image has none of its own.
+                            Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. Defaults to
+                            the public CAs in the brokers' image.
                           nullable: true
                           properties:
                             secretName:

@@ -109,10 +109,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
     verbs: [get, list, watch]
   - apiGroups: [chronik.io]
-    resources: [chronikclusters/scale, chronikclusters/status, chroniktopics/status, chronikusers/status]
+    resources: [chronikaccesses/status, chronikclusters/scale, chronikclusters/status, chroniktopics/status, chronikusers/status]
     verbs: [get]
 ---
 # Source: chronik-operator/templates/user-roles.yaml
@@ -130,7 +130,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [chronik.io]
     resources: [chronikclusters/scale]

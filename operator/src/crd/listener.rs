@@ -226,8 +226,8 @@ pub struct Authentication {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048), regex(pattern = "^(https?|file)://[!-~]+$"))]
     pub jwks_url: Option<String>,
-    /// Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. The
-    /// brokers' image has none of its own.
+    /// Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. Defaults to
+    /// the public CAs in the brokers' image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwks_ca: Option<SecretRef>,
     /// Issuer that tokens must name in the claim `iss`.

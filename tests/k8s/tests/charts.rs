@@ -134,7 +134,12 @@ fn the_owner_of_a_namespace_can_use_the_resources_and_a_viewer_can_only_read_the
         let mut rules = added.flat_map(|it| it["rules"].as_array().expect("rules"));
         rules.any(|it| has(&it["verbs"], verb) && has(&it["resources"], resource))
     };
-    for resource in ["chronikclusters", "chroniktopics", "chronikusers"] {
+    for resource in [
+        "chronikaccesses",
+        "chronikclusters",
+        "chroniktopics",
+        "chronikusers",
+    ] {
         let who_may =
             |verb, resource: &str| ["view", "edit", "admin"].map(|role| may(role, verb, resource));
         assert_eq!(who_may("list", resource), [true; 3]);
