@@ -1,8 +1,8 @@
 //! One connection to a broker.
 //!
 //! `connect` opens it, with or without TLS. `request` encodes its requests, `pipeline` carries them,
-//! `throttle` follows its quotas, and `authentication` logs in. If the broker closes a new connection, `diagnosis` finds out whether
-//! its listener has another security protocol.
+//! `throttle` follows its quotas, and `authentication` logs in. If the broker closes a new
+//! connection, `diagnosis` finds out whether its listener has another security protocol.
 
 mod authentication;
 mod connect;

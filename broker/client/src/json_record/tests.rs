@@ -14,7 +14,11 @@ fn export(records: &[ConsumerRecord]) -> String {
 }
 
 fn import(text: &[u8]) -> Result<Vec<ImportedRecord>, String> {
-    let mut reader = RecordReader::new(text);
+    import_from(text)
+}
+
+fn import_from(input: impl io::BufRead) -> Result<Vec<ImportedRecord>, String> {
+    let mut reader = RecordReader::new(input);
     let records = std::iter::from_fn(|| reader.read().transpose());
     records
         .collect::<Result<_, _>>()
@@ -44,7 +48,42 @@ fn record() -> impl Strategy<Value = ConsumerRecord> {
     )
 }
 
+/// Any bytes. Most are pieces of records, because random bytes would end at the first one.
+fn input() -> impl Strategy<Value = Vec<u8>> {
+    let field = "(topic|partition|offset|timestamp|key|value|headers|(key|value)_encoding)";
+    let content = r#"(null|-1|0|1e999|9223372036854775808|"(a|base64|/w==|\\ud800)"|\[\["h",null(,\{\})?\]\])"#;
+    let records = format!(r#"\{{"value":(null|"/w==")(,\n?"{field}":{content}){{0,2}}\}}"#);
+    let records = prop::string::string_regex(&records).unwrap();
+    let piece = prop_oneof![
+        6 => records.prop_map(String::into_bytes),
+        3 => "[\\[\\],{}\":\n\r \u{feff}]".prop_map(String::into_bytes),
+        1 => vec(any::<u8>(), 0..20),
+        1 => Just([br#"{"value":"#.as_slice(), &[b'['; 300]].concat()),
+    ];
+    vec(piece, 0..6).prop_map(|pieces| pieces.concat())
+}
+
 proptest! {
+    #[test]
+    fn any_input_is_read_or_refused_with_one_of_its_lines(input in input(), capacity in 1..8_usize) {
+        let whole = import(&input);
+        // A pipe may deliver it in any pieces.
+        let pieces = io::BufReader::with_capacity(capacity, &input[..]);
+        prop_assert_eq!(&import_from(pieces), &whole);
+        let lines = input.split(|byte| *byte == b'\n').count();
+        match whole {
+            // Each has its own `value`, so none was made up or left out.
+            Ok(records) => {
+                let values = input.windows(8).filter(|it| *it == br#""value":"#);
+                prop_assert_eq!(records.len(), values.count());
+            }
+            Err(why) => {
+                let names = |line| why.starts_with(&format!("line {line}: "));
+                prop_assert!((1..=lines).any(names), "{}", why);
+            }
+        }
+    }
+
     #[test]
     fn what_is_exported_is_imported(records in vec(record(), 0..12)) {
         let expected = records.iter().cloned().zip(1..).map(|(record, line)| ImportedRecord {

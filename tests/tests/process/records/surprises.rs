@@ -186,3 +186,11 @@ fn bench_consume_counts_no_more_records_than_it_is_asked_for() {
     let report = run(&node, "bench consume t --records 7 --output json", "").json();
     assert_eq!([&report["records"], &report["bytes"]], [7, 42]);
 }
+
+#[test]
+fn a_batch_size_above_all_limits_is_reduced_to_that_of_the_topic() {
+    let node = Node::start_default();
+    let command =
+        "bench produce t --records 30 --size 100KiB --batch-bytes 1000000000 --output json";
+    assert_eq!(run(&node, command, "").json()["records"], 30);
+}

@@ -16,7 +16,7 @@ use super::histogram::Histogram;
 use super::per_second;
 use crate::cli::Failure;
 use crate::cli::args::{Codec, GlobalArgs};
-use crate::cli::produce::{Acks, open_producer, parse_record_size};
+use crate::cli::produce::{Acks, open_producer, parse_batch_size, parse_record_size};
 use crate::cli::progress::RecordProgress;
 
 /// The number of different values. Records use them in turn, so that batches compress about as well
@@ -45,7 +45,7 @@ pub(in crate::cli) struct BenchProduceArgs {
     #[arg(long, value_enum, default_value_t = Codec::None)]
     compression: Codec,
     /// Size of a record batch
-    #[arg(long, value_name = "SIZE", default_value = "64KiB", value_parser = parse_record_size)]
+    #[arg(long, value_name = "SIZE", default_value = "64KiB", value_parser = parse_batch_size)]
     batch_bytes: usize,
 }
 

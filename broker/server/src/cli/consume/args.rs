@@ -96,6 +96,7 @@ enum Isolation {
 
 fn parse_offset(text: &str) -> Result<Start, String> {
     let parsed = match (text, text.strip_prefix('-')) {
+        ("json" | "table", _) => return Err(format!("-o is the offset; use --output {text}")),
         ("beginning" | "earliest" | "start", _) => Some(Start::At(OffsetSpec::Earliest)),
         ("end" | "latest", _) => Some(Start::At(OffsetSpec::Latest)),
         (_, Some(count)) => count.parse().ok().map(Start::Last),
@@ -197,5 +198,6 @@ mod tests {
         for wrong in ["", "+7", "--7", "3:5", "s@1", "stored", "json"] {
             assert!(parse_offset(wrong).is_err(), "{wrong}");
         }
+        assert!(parse_offset("json").is_err_and(|why| why.ends_with("use --output json")));
     }
 }

@@ -149,7 +149,8 @@ impl ConsoleConsumer {
                     return Ok(());
                 }
                 if self.consumer.is_at_end() {
-                    return Ok(self.explain_end().await?);
+                    self.explain_end().await;
+                    return Ok(());
                 }
             }
             tokio::select! {
@@ -197,12 +198,9 @@ impl ConsoleConsumer {
         }
     }
 
-    async fn explain_end(&mut self) -> Result<(), ClientError> {
-        match (self.end, self.isolation) {
-            (Some(end), IsolationLevel::ReadCommitted) => {
-                notes::explain_early_end(&self.client, end, self.consumer.positions()).await
-            }
-            _ => Ok(()),
+    async fn explain_end(&mut self) {
+        if let (Some(end), IsolationLevel::ReadCommitted) = (self.end, self.isolation) {
+            notes::explain_early_end(&self.client, end, self.consumer.positions()).await;
         }
     }
 }

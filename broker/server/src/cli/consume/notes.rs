@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_client::admin::{OpenTransaction, open_transactions_of};
 use chronik_client::consumer::Notice;
@@ -15,6 +16,8 @@ use crate::cli::output::count_of;
 
 /// Open transactions are named for only so many partitions.
 const MAX_OPEN_TRANSACTIONS: usize = 5;
+/// How long open transactions are looked for. Meanwhile the member of a group sends no heartbeats.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Shows the times that were understood, and tells a new user why nothing is printed yet, although
 /// the topic may hold records.
@@ -36,7 +39,7 @@ pub(super) fn explain_start(args: &ConsumeArgs) {
             End::Timestamp(_) => "--until-timestamp",
         };
         note(&format!(
-            "nothing to print: {flag} needs --from-beginning or --from-timestamp, --offset or --last"
+            "nothing to print: {flag} needs --from-beginning, --from-timestamp, --offset or --last"
         ));
     } else if io::stderr().is_terminal() && args.end().is_none() {
         let waiting_for = match (&args.group, &args.share_group) {
@@ -86,8 +89,24 @@ pub(super) async fn explain_notice(
 }
 
 /// Names the transactions that are still open where `--read-committed` has stopped, if `end` is
-/// after them.
-pub(super) async fn explain_early_end(
+/// after them. The output is complete by now, so a failure is only a note.
+pub(super) async fn explain_early_end(client: &Arc<NetworkClient>, end: End, reached: &Offsets) {
+    if let Err(why) = look_up(name_open_transactions(client, end, reached)).await {
+        note(&format!(
+            "can't tell whether an open transaction holds back later records: {why}"
+        ));
+    }
+}
+
+/// The result of requests that only serve a note, or why there is none.
+async fn look_up<T>(requests: impl Future<Output = Result<T, ClientError>>) -> Result<T, String> {
+    match tokio::time::timeout(LOOKUP_TIMEOUT, requests).await {
+        Ok(outcome) => outcome.map_err(|why| why.to_string()),
+        Err(_) => Err("the cluster did not answer in time".to_owned()),
+    }
+}
+
+async fn name_open_transactions(
     client: &Arc<NetworkClient>,
     end: End,
     reached: &Offsets,
@@ -124,7 +143,7 @@ async fn explain_open_transaction(
     verb: &str,
 ) {
     let open = async { open_transactions_of(client, &client.topic(topic).await?).await };
-    let owner = match open.await {
+    let owner = match look_up(open).await {
         Ok(open) => match open.iter().find(|it| it.partition == *index) {
             Some(OpenTransaction {
                 transactional_id: Some(id),
@@ -139,4 +158,15 @@ async fn explain_open_transaction(
     note(&format!(
         "{topic}-{index} {verb} at offset {offset}, before an open transaction{owner}; later records can be read when it ends"
     ));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_note_does_not_wait_for_a_cluster_that_hangs() {
+        let outcome = look_up::<()>(std::future::pending()).await;
+        assert!(outcome.is_err_and(|why| why.contains("did not answer")));
+    }
 }

@@ -24,7 +24,7 @@ use super::format::RecordFormat;
 /// Bytes per `write` call. If the reader stops reading, it may have got records of the last chunk
 /// that are not counted.
 const CHUNK_BYTES: usize = 64 << 10;
-/// How long `halt` waits for the current chunk.
+/// How long `halt` waits for the end of the current record.
 const HALT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How a record is written.
@@ -59,7 +59,7 @@ struct PendingWrite {
 struct WriteProgress {
     /// How many bytes of the text were written.
     written: AtomicUsize,
-    /// Whether to stop after the current chunk.
+    /// Whether to stop after the current record.
     halted: AtomicBool,
 }
 
@@ -154,10 +154,12 @@ impl Printer {
         }
         let progress = Arc::<WriteProgress>::default();
         let (out, shared) = (Arc::clone(&self.out), Arc::clone(&progress));
+        let ends = partitions.iter().flat_map(|it| &it.ends);
+        let ends: Vec<usize> = ends.map(|(end, _)| *end).collect();
         self.current = Some(PendingWrite {
             partitions,
             progress,
-            task: spawn_blocking(move || write(&out, &text, &shared)),
+            task: spawn_blocking(move || write(&*out, &text, &ends, &shared)),
         });
     }
 
@@ -206,7 +208,7 @@ impl Printer {
         outcome.unwrap_or_else(|ended| Err(io::Error::other(ended)))
     }
 
-    /// Stops after the current chunk. Does not wait longer than `HALT_TIMEOUT` for a reader that
+    /// Stops after the current record. Does not wait longer than `HALT_TIMEOUT` for a reader that
     /// has stopped reading.
     pub(super) async fn halt(&mut self) -> io::Result<()> {
         if let Some(current) = &self.current {
@@ -217,22 +219,34 @@ impl Printer {
     }
 }
 
-/// Writes a text, and counts the bytes that the system accepted.
-fn write(mut out: &File, text: &[u8], progress: &WriteProgress) -> io::Result<()> {
-    let mut rest = text;
-    while !rest.is_empty() && !progress.halted.load(Ordering::Relaxed) {
-        match out.write(&rest[..rest.len().min(CHUNK_BYTES)]) {
+/// Writes a text, and counts the bytes that the system accepted. It halts only at one of the `ends`
+/// of records, because a part of a value would look like a whole one.
+fn write(
+    mut out: impl Write,
+    text: &[u8],
+    ends: &[usize],
+    progress: &WriteProgress,
+) -> io::Result<()> {
+    let mut written = 0;
+    loop {
+        let end = match (progress.halted.load(Ordering::Relaxed), written) {
+            (false, _) => text.len(),
+            (true, 0) => 0,
+            (true, _) => ends[ends.partition_point(|end| *end < written)],
+        };
+        if written == end {
+            return Ok(());
+        }
+        match out.write(&text[written..end.min(written + CHUNK_BYTES)]) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(accepted) => {
-                rest = &rest[accepted..];
-                let written = text.len() - rest.len();
+                written += accepted;
                 progress.written.store(written, Ordering::Release);
             }
             Err(why) if why.kind() == io::ErrorKind::Interrupted => {}
             Err(why) => return Err(why),
         }
     }
-    Ok(())
 }
 
 fn write_json(partition: &TopicPartition, record: &ConsumerRecord, mut out: impl Write) {
@@ -301,6 +315,46 @@ mod tests {
                     "{written} bytes"
                 );
             }
+        }
+    }
+
+    /// Takes one byte at a time, and halts the printer when it has so many.
+    struct HaltingOutput<'a> {
+        bytes: Vec<u8>,
+        halt_at: usize,
+        progress: &'a WriteProgress,
+    }
+
+    impl Write for HaltingOutput<'_> {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.bytes.push(bytes[0]);
+            let halted = self.bytes.len() >= self.halt_at;
+            self.progress.halted.store(halted, Ordering::Relaxed);
+            Ok(1)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_halt_does_not_cut_a_record() {
+        for (halt_at, expected) in [
+            (1, "10\n"),
+            (3, "10\n"),
+            (4, "10\n20\n"),
+            (8, "10\n20\n30\n"),
+        ] {
+            let progress = WriteProgress::default();
+            let mut out = HaltingOutput {
+                bytes: Vec::new(),
+                halt_at,
+                progress: &progress,
+            };
+            write(&mut out, b"10\n20\n30\n", &[3, 6, 6, 9], &progress).expect("memory takes it");
+            assert_eq!(out.bytes, expected.as_bytes(), "{halt_at}");
+            assert_eq!(progress.written.into_inner(), expected.len());
         }
     }
 

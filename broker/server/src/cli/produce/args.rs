@@ -65,7 +65,7 @@ pub(in crate::cli) struct ProduceArgs {
     #[arg(long, alias = "request-required-acks", allow_negative_numbers = true, value_enum, default_value_t = Acks::All)]
     acks: Acks,
     /// Largest size of a record batch, unless one record is larger
-    #[arg(long, alias = "batch-size", value_name = "SIZE", default_value = "256KiB", value_parser = parse_record_size)]
+    #[arg(long, alias = "batch-size", value_name = "SIZE", default_value = "256KiB", value_parser = parse_batch_size)]
     batch_bytes: usize,
 }
 
@@ -102,12 +102,15 @@ impl From<Acks> for RequiredAcks {
     }
 }
 
-/// Parses the size of a record or a batch.
-pub(in crate::cli) fn parse_record_size(text: &str) -> Result<usize, String> {
+/// Parses the size of a batch. Any size will do, because the producer keeps to the topic's limit.
+pub(in crate::cli) fn parse_batch_size(text: &str) -> Result<usize, String> {
     let bytes = parse_size(text).map_err(|why| why.to_string())?;
-    let bytes = usize::try_from(bytes)
-        .ok()
-        .filter(|it| *it <= MAX_RECORD_BYTES);
+    Ok(usize::try_from(bytes).unwrap_or(usize::MAX))
+}
+
+/// Parses the size of a record.
+pub(in crate::cli) fn parse_record_size(text: &str) -> Result<usize, String> {
+    let bytes = Some(parse_batch_size(text)?).filter(|it| *it <= MAX_RECORD_BYTES);
     bytes.ok_or_else(|| format!("must be at most {}MiB", MAX_RECORD_BYTES >> 20))
 }
 

@@ -8,7 +8,7 @@ mod warnings;
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 
-pub(super) use args::{Acks, ProduceArgs, parse_record_size};
+pub(super) use args::{Acks, ProduceArgs, parse_batch_size, parse_record_size};
 use chronik_client::NetworkClient;
 use chronik_client::producer::{DeliveryCallback, Producer, ProducerOptions};
 use chronik_client::records::ProducerRecord;
