@@ -107,13 +107,18 @@ pub struct SecuredCluster {
 impl SecuredCluster {
     /// Starts the nodes with these additional settings, at the newest cluster version.
     pub fn start(settings: &[(&str, &str)]) -> Self {
+        Self::start_with(|_, node| node.set_all(settings))
+    }
+
+    /// Like [`start`](Self::start). `configure` gets each node's id and builder.
+    pub fn start_with(configure: impl Fn(usize, NodeBuilder) -> NodeBuilder) -> Self {
         let files = SecurityFiles::new();
-        let mut cluster = Cluster::build(3, |_, node| {
-            files
+        let mut cluster = Cluster::build(3, |id, node| {
+            let node = files
                 .secure(node)
                 .set("transaction.state.log.num.partitions", "1")
-                .set("share.coordinator.state.topic.num.partitions", "1")
-                .set_all(settings)
+                .set("share.coordinator.state.topic.num.partitions", "1");
+            configure(id, node)
         });
         cluster.start_all();
         cluster.administer(&["upgrade"]).expect_success();

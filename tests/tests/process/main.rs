@@ -4,6 +4,7 @@
 //! `cargo test --test process NAME` runs some of them, after `cargo build --bin chronik`.
 
 mod admin_port;
+mod administration;
 mod authorization;
 mod bad_input;
 mod cluster;

@@ -175,6 +175,43 @@ fn a_group_can_be_described_while_a_transaction_has_its_offsets() {
     assert!(described.contains("111111"), "{described}");
 }
 
+#[test]
+fn a_topic_shows_the_transaction_that_holds_its_last_stable_offset() {
+    let node = start_node(&[]);
+    let producer = create_transactional_producer(&node, "slow");
+    begin_with(&producer, "open");
+    node.produce("t", "a\nb\n");
+    let partition = || run(&node, "topic describe t --output json").json()["partitions"][0].take();
+    let held = partition();
+    assert_eq!([&held["last_stable_offset"], &held["end_offset"]], [0, 3]);
+    let listed = transaction(&node, "list");
+    assert_eq!(
+        held["open_transaction"],
+        json!({"producer_id": listed[0]["producer_id"], "transactional_id": "slow"})
+    );
+    let text = run(&node, "topic describe t").expect_success();
+    assert!(
+        text.contains("END  STABLE\n")
+            && text.contains("at offset 0")
+            && text.ends_with("id slow\n"),
+        "{text}"
+    );
+    assert_eq!(
+        run(&node, "transaction find-hanging").stderr,
+        "chronik: no transaction hangs\n"
+    );
+
+    producer
+        .commit_transaction(WAIT_TIMEOUT)
+        .expect("committed");
+    wait_until("the marker", || partition()["last_stable_offset"] == 4);
+    assert!(
+        !run(&node, "topic describe t")
+            .expect_success()
+            .contains("STABLE")
+    );
+}
+
 /// librdkafka would wait without a timeout for a coordinator that Metadata no longer lists.
 #[test]
 fn librdkafka_sends_offsets_after_the_node_of_the_groups_coordinator_was_killed() {

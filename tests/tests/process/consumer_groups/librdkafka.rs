@@ -94,7 +94,13 @@ fn a_group_changes_its_protocol_and_back_and_each_record_is_read_once() {
     let by_regex = subscribe(&node, "^t.*", &[("group.protocol", "consumer")]);
     consume_round(&node, &[&classic, &by_regex], "consumer", 1);
     let text = node.run(&["group", "describe", GROUP]).expect_success();
-    for expected in ["assignor uniform", "TARGET", "classic\n", "consumer\n"] {
+    for expected in [
+        "assignor uniform",
+        " 127.0.0.1 ",
+        "TARGET",
+        "classic\n",
+        "consumer\n",
+    ] {
         assert!(text.contains(expected), "{text}");
     }
 
