@@ -157,6 +157,14 @@ impl ClientError {
         Self::refused(attempt, ErrorCode::InvalidRequest.code(), Some(why))
     }
 
+    /// A client may not change a topic that the brokers have for their own use.
+    pub(super) fn internal_topic(attempt: String) -> Self {
+        Self::invalid(
+            attempt,
+            "it is an internal topic, which only the brokers change",
+        )
+    }
+
     /// The type and the name of the topic or group that does not exist, if that is the error.
     pub(super) fn missing_name(&self) -> Option<(ResourceType, &str)> {
         let Self::Refused {

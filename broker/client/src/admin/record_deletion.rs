@@ -77,14 +77,9 @@ pub async fn plan_record_deletion(
 
 /// Refuses what the leaders would refuse, before the records of another topic are gone.
 async fn check_deletable(client: &NetworkClient, topic: &str) -> Result<(), ClientError> {
-    let refuse = |why| {
-        Err(ClientError::invalid(
-            format!("delete records of {topic}"),
-            why,
-        ))
-    };
+    let attempt = format!("delete records of {topic}");
     if client.topic(topic).await?.internal {
-        return refuse("it is an internal topic, which only the brokers change");
+        return Err(ClientError::internal_topic(attempt));
     }
     let settings = match topic_configs(client, topic).await {
         // The deletion does not need this permission. Then only the leaders check the policy.
@@ -93,7 +88,7 @@ async fn check_deletable(client: &NetworkClient, topic: &str) -> Result<(), Clie
     };
     let policy = settings.iter().find(|it| it.name == "cleanup.policy");
     if policy.and_then(|it| it.value.as_deref()) == Some("compact") {
-        return refuse(COMPACTED);
+        return Err(ClientError::invalid(attempt, COMPACTED));
     }
     Ok(())
 }

@@ -93,6 +93,12 @@ pub async fn add_partitions(
     total: i32,
     validate_only: bool,
 ) -> Result<(), ClientError> {
+    let attempt = || format!("add partitions to topic {name}");
+    // As in Kafka, brokers allow it for the offsets topic. The number of its partitions decides which
+    // one has a group's offsets.
+    if client.topic(name).await?.internal {
+        return Err(ClientError::internal_topic(attempt()));
+    }
     let topic = message!(CreatePartitionsTopic {
         name: StrBytes::from(name),
         count: total,
@@ -104,7 +110,6 @@ pub async fn add_partitions(
         validate_only
     });
     let response = client.any_broker().await?.send(&request).await?;
-    let attempt = || format!("add partitions to topic {name}");
     let result = single(response.results, attempt)?;
     check_topic(
         name,

@@ -371,6 +371,9 @@ impl NetworkClient {
             .into_iter()
             .next()
             .ok_or_else(|| ClientError::no_topic(name))?;
+        if create && topic.is_internal && topic.error_code != ErrorCode::None.code() {
+            return Err(ClientError::internal_topic(format!("topic {name}")));
+        }
         check_topic(name, || format!("topic {name}"), topic.error_code, None)?;
         Ok(topic.into())
     }

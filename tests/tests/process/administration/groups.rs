@@ -1,8 +1,11 @@
 //! Offsets and lag of groups.
 
+use std::collections::BTreeMap;
+
 use chronik_client::units::Time;
+use chronik_client::{NetworkClient, admin};
 use chronik_tests::secured::SecuredCluster;
-use chronik_tests::wait_until;
+use chronik_tests::{Node, wait_until};
 
 use super::{
     assert_fails, assert_notes, create_timed_topic, find, json, numbers, offsets, produce,
@@ -151,4 +154,42 @@ pub(super) fn a_mistyped_group_is_pointed_out(cluster: &SecuredCluster) {
     );
     assert_fails(reset("shipping --share"), 1, "is not a share group");
     assert_fails(cluster.run("consume tpyos"), 1, "did you mean typos?");
+}
+
+#[tokio::test]
+async fn the_lag_of_many_groups_takes_as_few_requests_as_that_of_one() {
+    let node = Node::start_with(&[("offsets.topic.num.partitions", "2")]);
+    let client = NetworkClient::connect(&node.bootstrap()).await.unwrap();
+    let requests = || -> u64 {
+        let metrics = node.metrics();
+        let counts = metrics.lines().filter_map(|line| {
+            let labelled = line.strip_prefix("kafka_network_requestmetrics_requests_total{")?;
+            labelled.rsplit(' ').next()?.parse::<u64>().ok()
+        });
+        counts.sum()
+    };
+    let mut needed = Vec::new();
+    for (topics, groups) in [(0..1, 1), (1..4, 31)] {
+        for topic in topics.map(|number| format!("t{number}")) {
+            node.produce(&topic, "a\nb\nc\n");
+            let offsets = BTreeMap::from([((topic.clone(), 0), 1)]);
+            for group in 0..groups.min(10) {
+                let group = format!("{topic}-{group}");
+                admin::commit_offsets(&client, &group, None, &offsets)
+                    .await
+                    .unwrap();
+            }
+        }
+        let before = requests();
+        let listed = node
+            .run(&["group", "list", "--lag", "--output", "json"])
+            .json();
+        needed.push(requests() - before);
+        assert_eq!(numbers(&listed, "lag"), vec![2; groups]);
+    }
+    // A request may be counted after its response, and so in the wrong round.
+    assert!(
+        needed.iter().all(|count| (5..12).contains(count)),
+        "{needed:?}"
+    );
 }

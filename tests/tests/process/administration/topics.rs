@@ -132,6 +132,12 @@ pub(super) fn internal_topics_are_protected(cluster: &SecuredCluster) {
         "no such transactional id",
     );
     assert_fails(produce(), 1, "internal topic");
+    assert_fails(cluster.run("group describe none"), 1, "no such group");
+    assert_fails(
+        cluster.run("topic add-partitions __consumer_offsets -n 1"),
+        1,
+        "internal topic",
+    );
     assert_fails(
         cluster.run("topic delete-records __transaction_state --all"),
         1,

@@ -5,9 +5,11 @@
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
+use std::marker::PhantomData;
 
-use serde::Deserialize;
+use serde::de::{self, Unexpected, Visitor};
+use serde::{Deserialize, Deserializer};
 
 use super::OffsetReset;
 use super::record_deletion::END_OFFSET;
@@ -151,7 +153,7 @@ pub fn parse_offsets_csv(text: &str, group: &str) -> Result<Offsets, OffsetFileE
         let (found, expected) = (row.fields.len(), columns.count);
         if found > expected || found < 3 {
             return Err(row.error(format!(
-                "it has {found} fields, but the first row has {expected}"
+                "it must have {expected} fields like the first row, not {found}"
             )));
         }
         let topic = row.field(columns.topic, "topic")?;
@@ -219,7 +221,7 @@ fn split_rows(text: &str, delimiter: u8) -> Result<Vec<Row>, OffsetFileError> {
 #[derive(Deserialize)]
 #[serde(expecting = "an object with a list \"partitions\"")]
 struct DeletionFile {
-    version: Option<i64>,
+    version: Option<WholeNumber<i64>>,
     partitions: Vec<DeletionEntry>,
 }
 
@@ -227,8 +229,38 @@ struct DeletionFile {
 #[serde(expecting = "an object with \"topic\", \"partition\" and \"offset\"")]
 struct DeletionEntry {
     topic: String,
-    partition: i32,
-    offset: i64,
+    partition: WholeNumber<i32>,
+    offset: WholeNumber<i64>,
+}
+
+/// An integer whose errors do not name a type of Rust.
+struct WholeNumber<T>(T);
+
+impl<'de, T: TryFrom<i64>> Deserialize<'de> for WholeNumber<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let visitor = WholeNumberVisitor(PhantomData);
+        deserializer.deserialize_i64(visitor).map(Self)
+    }
+}
+
+struct WholeNumberVisitor<T>(PhantomData<T>);
+
+impl<T: TryFrom<i64>> Visitor<'_> for WholeNumberVisitor<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a whole number without quotes or a point")
+    }
+
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<T, E> {
+        T::try_from(number)
+            .map_err(|_| E::invalid_value(Unexpected::Signed(number), &"a smaller number"))
+    }
+
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<T, E> {
+        let too_large = |_| E::invalid_value(Unexpected::Unsigned(number), &"a smaller number");
+        self.visit_i64(i64::try_from(number).map_err(too_large)?)
+    }
 }
 
 /// Reads the offsets before which records are to be deleted. −1 stands for the end.
@@ -239,7 +271,7 @@ pub fn parse_deletion_json(text: &str) -> Result<Offsets, OffsetFileError> {
         Ok(file) => file,
         Err(why) => return refuse(format!("{why}; it must be JSON such as {EXAMPLE}")),
     };
-    if let Some(version) = file.version.filter(|it| *it != 1) {
+    if let Some(version) = file.version.map(|it| it.0).filter(|it| *it != 1) {
         return refuse(format!("its version is {version}, but only 1 is known"));
     }
     if file.partitions.is_empty() {
@@ -247,16 +279,14 @@ pub fn parse_deletion_json(text: &str) -> Result<Offsets, OffsetFileError> {
     }
     let mut offsets = Offsets::new();
     for it in file.partitions {
-        let name = format!("{}-{}", it.topic, it.partition);
-        if it.offset < END_OFFSET {
+        let (partition, offset) = (it.partition.0, it.offset.0);
+        let name = format!("{}-{partition}", it.topic);
+        if offset < END_OFFSET {
             return refuse(format!(
                 "the offset of {name} must be 0 or more, or -1 for its end"
             ));
         }
-        if offsets
-            .insert((it.topic, it.partition), it.offset)
-            .is_some()
-        {
+        if offsets.insert((it.topic, partition), offset).is_some() {
             return refuse(format!("{name} is named twice"));
         }
     }

@@ -32,8 +32,8 @@ fn a_doubtful_row_is_refused_with_its_line() {
         ("", "it has no offsets; each row must be"),
         ("t,0", "line 1: a row must be TOPIC,PARTITION,OFFSET"),
         ("t,0,5\n\n\nt,0,6", "line 4: t-0 has an offset already"),
-        ("t,0,5\rt,1,1,234", "line 2: it has 4 fields"),
-        ("t,0,5\nt,1,", "line 2: it has 2 fields"),
+        ("t,0,5\rt,1,1,234", "line 2: it must have 3 fields"),
+        ("t,0,5\nt,1,", "line 2: it must have 3 fields"),
         ("t,,5", "line 1: the partition is missing"),
         ("t;0;1.000", "line 1: the offset must be a whole number"),
         ("t,0,1.2E+11", "line 1: the offset must be a whole number"),
@@ -57,6 +57,7 @@ fn a_deletion_is_read_as_kafkas_tool_reads_it() {
     assert_eq!(file(&entry(-1)), Ok(offsets(&[("t", 0, -1)])));
     for (parsed, why) in [
         (file(""), "is empty"),
+        (file(r#"{"offset":"5"}"#), "expected a whole number"),
         (file(&entry(-2)), "or -1 for its end"),
         (file(&[entry(1), entry(2)].join(",")), "t-0 is named twice"),
         (file(r#"{"topic":"t","partition":0}"#), "field `offset`"),
