@@ -171,6 +171,10 @@ impl Producer {
             }
             found => (found.map_err(needs_write)?, false),
         };
+        // Before its settings are checked: they would only ask for keys.
+        if metadata.internal {
+            return Err(ClientError::internal_topic(format!("topic {topic}")));
+        }
         let metadata = Arc::new(metadata);
         let rules = TopicRules::fetch(&client, topic).await?;
         options.batch_bytes = (options.batch_bytes).min(rules.batch_bytes(options.compression));
