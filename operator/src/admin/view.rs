@@ -63,7 +63,7 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         leaderless: leaderless.collect(),
         only_copies: BTreeMap::new(),
         rebalance: running.map(|it| RunningRebalance {
-            id: it.id,
+            by_operator: it.by_operator,
             throttle_bytes_per_second: it.throttle_bytes_per_second,
             max_moves: it.max_moves,
         }),

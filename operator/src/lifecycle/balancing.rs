@@ -16,14 +16,13 @@ pub struct BalancingState {
     pub options: Option<Balancing>,
     /// Whether it is time to ask the brokers again. They must measure all nodes to answer.
     pub is_check_due: bool,
-    /// The rebalance that the status shows. It ran while the spec asked for continuous balancing.
-    pub reported: Option<u64>,
 }
 
 /// A rebalance in progress.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RunningRebalance {
-    pub id: u64,
+    /// Whether an operator began it, and not a person.
+    pub by_operator: bool,
     pub throttle_bytes_per_second: u64,
     pub max_moves: u32,
 }
@@ -45,8 +44,7 @@ pub(super) fn add_step(state: &ClusterState, decision: &mut Decision) {
     };
     let Some(options) = state.balancing.options else {
         // A person's rebalance goes on.
-        let is_own = |it: RunningRebalance| state.balancing.reported == Some(it.id);
-        if decision.step.is_none() && metadata.rebalance.is_some_and(is_own) {
+        if decision.step.is_none() && metadata.rebalance.is_some_and(|it| it.by_operator) {
             decision.step = Some(Step::CancelRebalance);
         }
         return;

@@ -114,7 +114,6 @@ pub(crate) fn cluster_state(
 fn balancing_state(observed: &ObservedObjects, memory: &ClusterMemory) -> BalancingState {
     let cluster = &observed.cluster;
     let is_continuous = cluster.spec.rebalance == Rebalance::Continuous;
-    let reported = cluster.status.as_ref().and_then(|it| it.rebalance.as_ref());
     BalancingState {
         options: is_continuous.then(|| cluster.spec.balancing.unwrap_or_default()),
         is_check_due: balance_check::is_due(
@@ -122,7 +121,6 @@ fn balancing_state(observed: &ObservedObjects, memory: &ClusterMemory) -> Balanc
             cluster.metadata.generation,
             Timestamp::now(),
         ),
-        reported: reported.map(|it| it.id.unsigned_abs()),
     }
 }
 

@@ -163,9 +163,9 @@ impl Simulation {
     /// Whichever node is the controller makes the next move, unless a node is down or about to stop.
     fn run_rebalance(&mut self) {
         let is_held = self.grant.is_some() || self.members.values().any(|it| it.fenced);
-        if self.rebalance.is_some() && !is_held {
+        if self.is_rebalancing && !is_held {
             self.moves_needed -= 1;
-            self.rebalance = self.rebalance.filter(|_| self.moves_needed > 0);
+            self.is_rebalancing = self.moves_needed > 0;
         }
     }
 }

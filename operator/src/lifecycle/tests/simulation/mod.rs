@@ -132,14 +132,13 @@ pub(super) struct Simulation {
     is_continuous: bool,
     /// How many moves would balance the load.
     moves_needed: u32,
-    /// The id of the rebalance in progress.
-    rebalance: Option<u64>,
+    is_rebalancing: bool,
     /// How many rebalances have begun.
     pub(super) rebalances: u64,
     /// The node whose process is dead for one round.
     crashed: Option<i32>,
-    /// What the status of the resource says: the kind of the operation, and the id of the last rebalance.
-    reported: (Option<&'static str>, Option<u64>),
+    /// The kind of the operation in the status of the resource.
+    reported: Option<&'static str>,
     /// This is in the memory of the operator.
     elections_left: u32,
 }
@@ -185,10 +184,10 @@ impl Simulation {
             stopped: BTreeSet::new(),
             is_continuous: false,
             moves_needed: 0,
-            rebalance: None,
+            is_rebalancing: false,
             rebalances: 0,
             crashed: None,
-            reported: (None, None),
+            reported: None,
             elections_left: MAX_ELECTIONS,
         };
         let set = StatefulSet {
@@ -316,7 +315,7 @@ impl Simulation {
         if claims.any(|((id, _), claim)| desired.contains(id) && claim.size != self.volume_size) {
             differences.push("volumes have another size".to_owned());
         }
-        if self.rebalance.is_some() || (self.is_continuous && self.moves_needed > 0) {
+        if self.is_rebalancing || (self.is_continuous && self.moves_needed > 0) {
             differences.push(format!("{} moves are left", self.moves_needed));
         }
         let voters = self.members.values().filter(|it| it.votes).count();

@@ -51,9 +51,7 @@ impl Simulation {
             self.take(step);
         }
         if crash.is_none() && is_applied {
-            let rebalance = self.rebalance.filter(|_| self.is_continuous);
-            let kind = decision.operation.as_ref().map(|it| it.kind);
-            self.reported = (kind, rebalance.or(self.reported.1));
+            self.reported = decision.operation.as_ref().map(|it| it.kind);
         }
         decision
     }
@@ -95,8 +93,8 @@ impl Simulation {
             offline: 0,
             leaderless: Vec::new(),
             only_copies: [].into(),
-            rebalance: self.rebalance.map(|id| RunningRebalance {
-                id,
+            rebalance: self.is_rebalancing.then(|| RunningRebalance {
+                by_operator: true,
                 ..RunningRebalance::default()
             }),
         });
@@ -133,10 +131,9 @@ impl Simulation {
             balancing: BalancingState {
                 options: self.is_continuous.then(Balancing::default),
                 is_check_due: true,
-                reported: self.reported.1,
             },
             elections_left: self.elections_left,
-            previous_operation: self.reported.0.map(str::to_owned),
+            previous_operation: self.reported.map(str::to_owned),
             desired_voters: if replicas < 3 { 1 } else { 3 },
             ..settled(0)
         }
@@ -230,7 +227,7 @@ impl Simulation {
     fn take(&mut self, step: &Step) {
         assert!(
             !(self.is_continuous
-                && self.rebalance.is_some()
+                && self.is_rebalancing
                 && matches!(step, Step::PrepareStop(_) | Step::Drain(_))),
             "{step:?} during a rebalance"
         );
@@ -295,7 +292,7 @@ impl Simulation {
                 }
             }
             Step::StartRebalance(_) => self.start_rebalance(),
-            Step::CancelRebalance => self.rebalance = None,
+            Step::CancelRebalance => self.is_rebalancing = false,
             Step::CancelStop(id) => self.grant = self.grant.filter(|(node, _, _)| node != id),
             Step::TransferRaftLeadership => {
                 let mut voters = self.members.iter().filter(|(_, it)| it.votes);
@@ -342,9 +339,9 @@ impl Simulation {
                 && self.live.pods.values().all(is_current),
             "a rebalance is asked for while the cluster is unhealthy or changing: {self:?}"
         );
-        if self.rebalance.is_none() && self.moves_needed > 0 {
+        if !self.is_rebalancing && self.moves_needed > 0 {
             self.rebalances += 1;
-            self.rebalance = Some(self.rebalances);
+            self.is_rebalancing = true;
         }
     }
 

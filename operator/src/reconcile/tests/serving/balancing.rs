@@ -164,7 +164,7 @@ async fn a_new_limit_applies_to_the_rebalance_in_progress_and_another_mode_cance
     assert_eq!(fixture.status()["rebalance"]["state"], "Cancelled");
 
     // This one is a person's.
-    fixture.brokers().begin_rebalance(10);
+    fixture.brokers().begin_rebalance(10, false);
     fixture.assert_no_writes().await;
 }
 

@@ -227,7 +227,7 @@ impl FakeCluster {
         let started = self.hold.is_none() && self.moves_needed > 0;
         if started {
             self.changes.push("start".to_owned());
-            self.begin_rebalance(max_moves);
+            self.begin_rebalance(max_moves, request.operator_epoch.is_some());
         }
         // The texts of real brokers have measurements, which change from call to call.
         let plan = proto::RebalancePlan {
@@ -246,13 +246,14 @@ impl FakeCluster {
         }
     }
 
-    pub(super) fn begin_rebalance(&mut self, max_moves: u32) {
+    pub(super) fn begin_rebalance(&mut self, max_moves: u32, by_operator: bool) {
         self.rebalance = Some(proto::Rebalance {
             id: self.rebalance.as_ref().map_or(1, |it| it.id + 1),
             state: RebalanceState::Running.into(),
             moves_total: self.moves_needed,
             bytes_left: 1000 * u64::from(self.moves_needed),
             max_moves,
+            by_operator,
             ..proto::Rebalance::default()
         });
     }
