@@ -54,6 +54,13 @@ impl Role {
     }
 }
 
+/// Whether a certificate that a peer has sent may be an intermediate CA. No signature is verified for this,
+/// because anyone can send hundreds of certificates with the keys that take longest.
+pub(super) fn may_be_intermediate(certificate: &X509Certificate<'_>) -> bool {
+    certificate.version() == X509Version::V3
+        && matches!(Role::of(certificate), Role::Authority { .. })
+}
+
 pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     let parsed = x509_parser::parse_x509_certificate(der);
     Ok(parsed.map_err(|_| CertificateError::BadEncoding)?.1)

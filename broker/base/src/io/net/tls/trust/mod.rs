@@ -13,6 +13,7 @@ mod verifiers;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
+use std::sync::atomic::AtomicUsize;
 
 use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -20,7 +21,8 @@ use rustls::{CertificateError, DistinguishedName, Error, RootCertStore};
 use webpki::EndEntityCert;
 
 use self::certificate::{
-    Purpose, Role, check_client_usage, check_dates, check_key, has_only_common_name, parse,
+    Purpose, Role, check_client_usage, check_dates, check_key, has_only_common_name,
+    may_be_intermediate, parse,
 };
 use self::normalized::{ForOriginals, Normalized};
 pub use self::refusal::describe_refusal;
@@ -36,6 +38,10 @@ static CLIENTS_THAT_ARE_CAS: RateLimitedLog =
 
 /// Java refuses a handshake message of more than 32 KiB.
 const MAX_HINT_BYTES: usize = 30 << 10;
+
+/// How many signatures in a peer's chain may be wrong, besides one for each trusted CA, because CAs may
+/// have the same name. webpki would try 100, on the event loop, for a peer that is not authenticated.
+const MAX_WRONG_SIGNATURES: usize = 8;
 
 /// Trusted certificates. The default trusts no one.
 #[derive(Debug, Default)]
@@ -216,8 +222,7 @@ impl TrustStore {
         // Peers often send the root too, which must not use up the limit. And webpki does not check
         // whether an intermediate CA's key may sign certificates.
         let is_intermediate = |der: &&CertificateDer<'_>| {
-            !self.contains(der)
-                && parse(der).is_ok_and(|it| matches!(Role::of(&it), Role::Authority { .. }))
+            !self.contains(der) && parse(der).is_ok_and(|it| may_be_intermediate(&it))
         };
         let intermediates = intermediates.iter().filter(is_intermediate);
         chain.extend(intermediates.filter_map(|it| Normalized::new(it)));
@@ -233,9 +238,12 @@ impl TrustStore {
     ) -> Result<(), CertificateError> {
         let own = EndEntityCert::try_from(&chain[0].der).map_err(from_webpki)?;
         let intermediates: Vec<_> = chain[1..].iter().map(|it| it.der.clone()).collect();
+        let authorities: usize = self.authorities.values().map(RootCertStore::len).sum();
+        let failures_left = AtomicUsize::new(authorities + MAX_WRONG_SIGNATURES);
         let for_originals = |&algorithm| ForOriginals {
             algorithm,
             certificates: chain,
+            failures_left: &failures_left,
         };
         let algorithms: Vec<_> = ALGORITHMS.all.iter().map(for_originals).collect();
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =

@@ -4,6 +4,8 @@
 //! webpki gets a copy in the form that it knows, with the same names, dates, key and other extensions. It
 //! builds the chain and checks all that. Each signature is still verified for the original bytes.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
 };
@@ -93,6 +95,8 @@ impl Normalized {
 pub(super) struct ForOriginals<'a> {
     pub(super) algorithm: Algorithm,
     pub(super) certificates: &'a [Normalized],
+    /// Counts down with each wrong signature. At zero, all are refused without being verified.
+    pub(super) failures_left: &'a AtomicUsize,
 }
 
 impl std::fmt::Debug for ForOriginals<'_> {
@@ -114,7 +118,11 @@ impl SignatureVerificationAlgorithm for ForOriginals<'_> {
         if meant.any(|it| it.original_signed != first.original_signed) {
             return Err(InvalidSignature);
         }
-        first.verify(self.algorithm, public_key, signature)
+        let failures_left = self.failures_left.load(Ordering::Relaxed);
+        let after_failure = failures_left.checked_sub(1).ok_or(InvalidSignature)?;
+        first
+            .verify(self.algorithm, public_key, signature)
+            .inspect_err(|_| self.failures_left.store(after_failure, Ordering::Relaxed))
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

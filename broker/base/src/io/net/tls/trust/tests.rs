@@ -210,6 +210,54 @@ fn a_version_1_certificate_is_trusted_like_any_other() {
     assert_eq!(accepts(&store(&[&other]), &[&alice, &middle]), NEITHER);
 }
 
+#[test]
+fn a_version_1_certificate_is_never_an_intermediate_ca() {
+    let ca = issue("ca", Kind::Ca, None);
+    for (name, signer) in [("alice", Some(&ca)), ("ca", Some(&ca)), ("ca", None)] {
+        let alice = issue(name, Kind::Version1, signer);
+        let forged = issue("admin", Kind::NoCa, Some(&alice));
+        assert_eq!(accepts(&store(&[&ca]), &[&forged, &alice]), NEITHER);
+    }
+}
+
+#[test]
+fn only_the_policies_are_left_out_of_the_copy() {
+    let ca = issue("ca", Kind::Ca, None);
+    let verdict = |ids: &[&[u64]]| {
+        let mut params = params("alice", Kind::NoCa);
+        for id in ids {
+            let mut extension = rcgen::CustomExtension::from_oid_content(id, sequence(&[]));
+            extension.set_criticality(true);
+            params.custom_extensions.push(extension);
+        }
+        accepts(&store(&[&ca]), &[&sign(params, Some(&ca))])
+    };
+    let policies = &[2, 5, 29, 32][..];
+    assert_eq!(verdict(&[policies]), BOTH);
+    for other in [&[2, 5, 29, 33][..], &[2, 5, 29, 36], &[2, 5, 29, 32, 0]] {
+        assert_eq!(verdict(&[policies, other]), NEITHER, "{other:?}");
+    }
+}
+
+#[test]
+fn the_search_for_a_chain_ends_after_a_few_wrong_signatures() {
+    let namesakes: Vec<Holder> = (0..30).map(|_| issue("ca", Kind::Ca, None)).collect();
+    let ca = namesakes.last().unwrap();
+    let middle = issue("middle", Kind::Ca, Some(ca));
+    let alice = issue("alice", Kind::NoCa, Some(&middle));
+    let all: Vec<&Holder> = namesakes.iter().collect();
+    assert_eq!(accepts(&store(&all), &[&alice, &middle]), BOTH);
+
+    let wrong = issue("middle", Kind::Ca, Some(&namesakes[0]));
+    for (count, verdict) in [
+        (MAX_WRONG_SIGNATURES, BOTH),
+        (MAX_WRONG_SIGNATURES + 1, NEITHER),
+    ] {
+        let chain = [vec![&alice], vec![&wrong; count], vec![&middle]].concat();
+        assert_eq!(accepts(&store(&[ca]), &chain), verdict, "{count}");
+    }
+}
+
 /// Both have the same copy for webpki, and the CA has signed only one of them.
 #[test]
 fn a_changed_certificate_does_not_pass_beside_its_original() {
