@@ -213,17 +213,24 @@ mod tests {
             .collect()
     }
 
-    /// The metadata log would have it as text.
+    /// Release 0.2 accepts them.
     #[test]
-    fn the_password_of_a_store_cannot_be_set_dynamically() {
+    fn the_password_and_the_type_of_a_store_can_be_set_dynamically() {
         let layers = ConfigLayers::from_static(&crate::load(None, [], []).unwrap());
         for name in [
             "ssl.key.password",
             "ssl.keystore.password",
+            "ssl.keystore.type",
             "ssl.truststore.password",
+            "ssl.truststore.type",
         ] {
             let checked = check_broker(&layers, &overrides(&[(name, "a")]), false);
-            assert_eq!(checked, Err(CheckError::ReadOnly(name)));
+            assert_eq!(checked, Ok(()), "{name}");
+            assert!(
+                !dynamic_broker_definition(name)
+                    .unwrap()
+                    .has_dynamic_effect()
+            );
         }
     }
 

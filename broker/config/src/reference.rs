@@ -192,6 +192,10 @@ mod tests {
             .lines()
             .filter(|line| !line.starts_with('#'));
         let kafkas = kafkas.map(|line| match line.split('\t').nth(1) {
+            // They are accepted dynamically, without an effect.
+            Some(name) if name.ends_with(".password") || name.ends_with("store.type") => {
+                line.to_owned()
+            }
             // Unlike Kafka, Chronik cannot change the settings of its listeners while it runs.
             Some(name)
                 if ["listeners", "listener.security.protocol.map"].contains(&name)

@@ -32,7 +32,8 @@ pub(super) fn is_properties(path: &Path, text: &str) -> bool {
                 && !it.contains_key("zookeeper.connect")
         })
     };
-    name.is_some_and(|(name, _)| !name.contains([':', '{']))
+    // YAML may begin with `---` and a comment.
+    name.is_some_and(|(name, _)| !name.contains([':', '{', '#']))
         || path.extension().is_some_and(|it| it == "properties") && !is_yaml()
 }
 

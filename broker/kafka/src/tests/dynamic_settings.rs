@@ -38,7 +38,7 @@ fn every_dynamic_setting_applies_at_once() {
     let before = applied(&layers);
     let dynamic = broker_definitions()
         .iter()
-        .filter(|it| it.has_effect() && it.update_mode != UpdateMode::ReadOnly);
+        .filter(|it| it.has_dynamic_effect() && it.update_mode != UpdateMode::ReadOnly);
     let mut count = 0;
     for setting in dynamic {
         let changes = |value: &str| {

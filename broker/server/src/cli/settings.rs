@@ -140,7 +140,7 @@ pub(super) fn plain_values(typed: &[(String, String)]) -> Result<Vec<(String, St
 /// Says what a user would not expect of settings that were accepted.
 pub(super) fn note_surprises(resource: &ConfigResource, typed: &[(String, String)]) {
     for (name, value) in typed {
-        if definition(resource, name).is_some_and(|it| !it.has_effect()) {
+        if definition(resource, name).is_some_and(|it| !it.has_dynamic_effect()) {
             exit::note(&format!("{name} is accepted, but has no effect in Chronik"));
         } else if matches!(name.as_str(), "retention.ms" | "log.retention.ms")
             && value.parse().is_ok_and(|ms: u64| ms < SHORT_RETENTION_MS)

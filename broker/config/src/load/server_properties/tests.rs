@@ -142,6 +142,13 @@ fn the_file_is_read_as_java_reads_it_whatever_its_name_is() {
 }
 
 #[test]
+fn a_comment_after_the_start_of_a_yaml_document_is_no_property() {
+    let yaml = b"--- # node=1\nconfig:\n  num.partitions: 2";
+    let config = load_as("node.yaml", yaml, &[], DirContent::Missing).unwrap();
+    assert_eq!(config.broker["num.partitions"], "2");
+}
+
+#[test]
 fn a_flag_overrides_the_file_under_any_name() {
     let config = load("", &[("data_dir", "/new"), ("node_id", "7")]).unwrap();
     assert_eq!(
