@@ -1,8 +1,8 @@
 //! Delivers the Secret of a `ChronikAccess`, and withdraws it. [`crate::user::connection`] has its content.
 //!
 //! Both namespaces must agree: one has the `ChronikAccess`, and the user in the other one allows that
-//! namespace. Everything is read from the API server, because an outdated cache must neither deliver nor
-//! withdraw credentials.
+//! namespace. The user and the Secrets are read from the API server, because an outdated cache must neither
+//! deliver nor withdraw credentials.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,6 +70,9 @@ impl Deliveries {
         object: &DynamicObject,
     ) -> Result<Duration, ReconcileError> {
         let (Ok(outcome) | Err(outcome)) = self.apply(object).await;
+        if object.metadata.deletion_timestamp.is_some() {
+            return Ok(RETRY_INTERVAL);
+        }
         let status = &object.data["status"];
         let generation = object.metadata.generation;
         // Another operator may watch the user's namespace, and its status must stay.
@@ -176,6 +179,11 @@ impl Deliveries {
         own: Option<&Secret>,
         ownership: Option<Ownership>,
     ) -> Result<Outcome, Outcome> {
+        // Kubernetes deletes or orphans the Secret now, which a write would undo.
+        if object.metadata.deletion_timestamp.is_some() {
+            let message = "The resource is being deleted.";
+            return Err(Outcome::waiting("Deleting", message));
+        }
         let access: ChronikAccess = readable(object)?;
         let (namespace, name) = (access.namespace().unwrap_or_default(), access.name_any());
         check_ownership(&name, ownership)?;

@@ -100,10 +100,13 @@ fn is_missing(error: &kube::Error) -> bool {
 fn unavailable(kind: Kind, listener: &str, why: &kube::Error) -> Problem {
     let (group, _, name, plural) = kind.api();
     let cause = if !is_missing(why) {
+        let advice = if is_refusal(why) {
+            format!("It needs permissions for {plural}.{group}")
+        } else {
+            "It tries again".to_owned()
+        };
         let why = explanation(why);
-        format!(
-            "the operator can't list these objects: {why}. It needs permissions for {plural}.{group}"
-        )
+        format!("the operator can't list these objects: {why}. {advice}")
     } else if kind == Kind::TlsRoute {
         "Kubernetes does not have this kind. Install the custom resource definitions of Gateway API; before its \
          version 1.5, those of the experimental channel"

@@ -8,7 +8,9 @@ use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{ReconcileError, is_refusal};
 use crate::reconcile::common::memory::ClusterMemory;
 use crate::reconcile::common::memory::refused_steps::StepOutcome;
-use crate::reconcile::common::reasons::{CERTIFICATE_UNUSABLE, FOREIGN_OBJECT, OBJECT_REFUSED};
+use crate::reconcile::common::reasons::{
+    CERTIFICATE_UNUSABLE, FOREIGN_OBJECT, OBJECT_REFUSED, ROUTES_UNAVAILABLE,
+};
 use crate::reconcile::observe::dereference::ObservedObjects;
 
 /// Takes the step of a decision, unless one of the `problems` with the cluster's objects forbids it.
@@ -87,8 +89,11 @@ fn is_allowed(step: &Step, problem: &Problem) -> bool {
         FOREIGN_OBJECT | OBJECT_REFUSED => {
             matches!(step, Step::GrowClaims { .. } | Step::CreatePod { .. })
         }
-        // The certificate may lack the names of the new nodes, so clients could not reach leaders there.
-        CERTIFICATE_UNUSABLE => !matches!(step, Step::Fill(_) | Step::StartRebalance(_)),
+        // New nodes may lack their names in the certificate, or their routes, so clients could not reach
+        // leaders there.
+        CERTIFICATE_UNUSABLE | ROUTES_UNAVAILABLE => {
+            !matches!(step, Step::Fill(_) | Step::StartRebalance(_))
+        }
         _ => true,
     }
 }
@@ -133,6 +138,23 @@ mod tests {
                 CERTIFICATE_UNUSABLE
             )
             .0
+        );
+    }
+
+    #[test]
+    fn only_moves_to_new_nodes_wait_while_routes_are_unavailable() {
+        let problem = Problem {
+            reason: ROUTES_UNAVAILABLE,
+            message: String::new(),
+        };
+        let steps = [
+            Step::Fill(vec![3]),
+            Step::StartRebalance(Default::default()),
+            Step::PrepareStop(2),
+        ];
+        assert_eq!(
+            steps.map(|it| is_allowed(&it, &problem)),
+            [false, false, true]
         );
     }
 

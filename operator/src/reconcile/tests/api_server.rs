@@ -156,7 +156,7 @@ impl ApiServer {
         self.storage.lock().forbidden.retain(|it| it != plural);
     }
 
-    /// Fails the next read of an object.
+    /// Fails the next read of an object, or with an empty name the next list.
     pub(super) fn fail_next_read(&self, plural: &str, name: &str) {
         self.storage.lock().unavailable.push(Path::of(plural, name));
     }
@@ -379,6 +379,13 @@ async fn answer(
     if server.storage.lock().missing.iter().any(is_missing) {
         return (StatusCode::NOT_FOUND, "404 page not found").into_response();
     }
+    if head.method == Method::GET {
+        let unavailable = &mut server.storage.lock().unavailable;
+        if let Some(next) = unavailable.iter().position(|it| *it == path) {
+            unavailable.remove(next);
+            return failure(StatusCode::SERVICE_UNAVAILABLE, "try again later");
+        }
+    }
     let labels = parameters.get("labelSelector").cloned();
     match head.method {
         Method::GET if parameters.contains_key("watch") => {
@@ -394,17 +401,10 @@ async fn answer(
             let list = json!({ "metadata": { "resourceVersion": version }, "items": items });
             Json(list).into_response()
         }
-        Method::GET => {
-            let mut storage = server.storage.lock();
-            if let Some(next) = storage.unavailable.iter().position(|it| *it == path) {
-                storage.unavailable.remove(next);
-                return failure(StatusCode::SERVICE_UNAVAILABLE, "try again later");
-            }
-            match storage.objects.get(&path) {
-                Some(object) => Json(object.clone()).into_response(),
-                None => failure(StatusCode::NOT_FOUND, "not found"),
-            }
-        }
+        Method::GET => match server.storage.lock().objects.get(&path) {
+            Some(object) => Json(object.clone()).into_response(),
+            None => failure(StatusCode::NOT_FOUND, "not found"),
+        },
         Method::DELETE => {
             let mut storage = server.storage.lock();
             let found = storage.objects.get(&path);

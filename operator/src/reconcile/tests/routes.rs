@@ -113,6 +113,19 @@ async fn a_cluster_runs_without_gateway_api_says_so_and_uses_the_version_that_is
 }
 
 #[tokio::test]
+async fn a_failed_list_of_routes_is_not_blamed_on_permissions_and_deletes_none() {
+    let server = ApiServer::new();
+    let operator = run(&server, "Route").await;
+    server.fail_next_read("routes", "");
+    operator.reconcile().await;
+    let message = "try again later. It tries again.";
+    assert_condition(&server, "ListenersReady", "RoutesUnavailable", message);
+    assert_eq!(names_of(&server, "routes"), ROUTES);
+    operator.settle().await;
+    assert_eq!(condition(&server, "Stalled")["status"], "False");
+}
+
+#[tokio::test]
 async fn listeners_are_ready_once_their_routes_are_accepted() {
     for (kind, plural, proxies, accepted) in [
         ("TLSRoute", "tlsroutes", "parents", "Accepted"),

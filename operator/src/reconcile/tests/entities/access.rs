@@ -11,7 +11,7 @@ use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 
 use super::super::merge::merge;
-use super::super::{ApiServer, Operator, cluster};
+use super::super::{ApiServer, Operator, await_object, cluster};
 use super::users::{
     password_from, put_authority, put_password, put_secret, put_unlabelled_password, rotate,
 };
@@ -336,6 +336,34 @@ async fn a_failed_read_withdraws_nothing_and_an_unreadable_resource_delays_no_wi
     );
 }
 
+/// Marks the resource as deleted, as if a finalizer kept it.
+fn begin_deletion(server: &ApiServer) {
+    let mut access = server.get_in(SHOP, ACCESSES, NAME).expect("the resource");
+    access["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    server.put_in(SHOP, ACCESSES, access);
+}
+
+#[tokio::test]
+async fn a_resource_that_is_being_deleted_gets_no_new_secret() {
+    let fixture = start(user_spec("scram-sha-512")).await;
+    begin_deletion(&fixture.server);
+    fixture.server.delete_in(SHOP, "secrets", NAME);
+    let writes = fixture.server.writes();
+    deliver(&fixture).await;
+    assert_eq!(fixture.server.writes(), writes);
+}
+
+#[tokio::test]
+async fn a_finalizer_of_the_resource_delays_no_withdrawal() {
+    let mut fixture = start(user_spec("scram-sha-512")).await;
+    begin_deletion(&fixture.server);
+    deliver(&fixture).await;
+    assert!(delivered(&fixture.server).is_some());
+    fixture.delete("app");
+    deliver(&fixture).await;
+    assert_eq!(delivered(&fixture.server), None);
+}
+
 #[tokio::test]
 async fn an_operator_leaves_the_users_of_other_namespaces_to_their_operator() {
     let fixture = start(user_spec("scram-sha-512")).await;
@@ -442,4 +470,14 @@ async fn a_running_operator_follows_changes_of_the_user() {
     user(json!([]));
     let is_gone = |server: &ApiServer| delivered(server).is_none().then_some(());
     server.wait("the Secret is withdrawn", is_gone).await;
+}
+
+/// An upgrade may bring neither the definition of the new kind, nor the permissions for it.
+#[tokio::test]
+async fn an_operator_that_cannot_list_these_resources_manages_clusters() {
+    let server = ApiServer::new();
+    server.forbid(ACCESSES);
+    server.put("chronikclusters", cluster("events", &json!({})));
+    let _operator = Operator::start(&server);
+    await_object(&server, "statefulsets", "events-main").await;
 }
