@@ -11,7 +11,13 @@ metadata:
 spec:
   pools:
     {{- toYaml .Values.pools | nindent 4 }}
-  {{- with .Values.replicas }}
+  {{- $replicas := .Values.replicas }}
+  {{- range .Values.pools }}
+  {{- if not .replicas }}
+  {{- $replicas = $replicas | default 3 }}
+  {{- end }}
+  {{- end }}
+  {{- with $replicas }}
   replicas: {{ . }}
   {{- end }}
   {{- if .Values.suspend }}
@@ -32,6 +38,10 @@ spec:
   authorization:
     {{- toYaml .Values.authorization | nindent 4 }}
   {{- end }}
+  {{- with .Values.listenersCa }}
+  listenersCa:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.clientsCa }}
   clientsCa:
     {{- toYaml . | nindent 4 }}
@@ -44,6 +54,12 @@ spec:
   {{- end }}
   {{- with .Values.rebalance }}
   rebalance: {{ . }}
+  {{- end }}
+  {{- with .Values.balancing }}
+  balancing:
+    {{- range $name, $value := . }}
+    {{ $name }}: {{ int64 $value }}
+    {{- end }}
   {{- end }}
   {{- with .Values.inheritedMetadata }}
   inheritedMetadata:

@@ -35,6 +35,10 @@ impl Drop for Reconciler {
 
 impl Reconciler {
     pub(super) fn new(server: &ApiServer) -> Self {
+        Self::with_admin_port(server, 9391)
+    }
+
+    pub(super) fn with_admin_port(server: &ApiServer, admin_port: u16) -> Self {
         let client = server.client();
         let (stores, triggers) = Stores::watch(&client, &Scope::All);
         let watches = tokio::spawn(async move {
@@ -44,7 +48,7 @@ impl Reconciler {
         let settings = Settings {
             default_image: "chronik:1".to_owned(),
             holder: "operator".to_owned(),
-            admin_port: 9391,
+            admin_port,
             assigned_ids: false,
         };
         let reporter = Reporter {
@@ -94,7 +98,7 @@ impl Reconciler {
         let claims = stores.claims.state();
         is_current &= versions("persistentvolumeclaims")
             == claims.iter().map(|it| it.resource_version()).collect();
-        Kind::ALL.into_iter().all(|kind| {
+        Kind::WATCHED.into_iter().all(|kind| {
             let objects = stores.of(kind).state();
             versions(kind.api().3) == objects.iter().map(|it| it.resource_version()).collect()
         }) && is_current

@@ -29,7 +29,7 @@ pools:
 replicas: 5
 suspend: true
 metadataVoters: 5
-config: {min.insync.replicas: "2", log.retention.ms: "86400000"}
+config: {min.insync.replicas: "2", log.retention.ms: 86400000, auto.create.topics.enable: false}
 listeners:
   - {name: clients, type: Internal, port: 19092, allowedPeers: [{podSelector: {matchLabels: {kafka: client}}}]}
   - name: outside
@@ -39,9 +39,21 @@ listeners:
     authentication: {type: Tls}
     certificate: {secretName: kafka-tls}
     hostTemplate: kafka-{nodeId}.example.org
+    labels: {team: platform}
+    sourceRanges: [192.0.2.0/24]
+    externalTrafficPolicy: Local
+    ipFamilyPolicy: PreferDualStack
+    ipFamilies: [IPv4, IPv6]
+    bootstrap: {loadBalancerIP: 192.0.2.10}
+    nodes: [{id: 0, advertisedHost: first.example.org}]
+  - {name: proxy, type: ClusterIP, port: 19094, advertisedHost: kafka.example.org, advertisedPort: 9000, advertisedPortBase: 9100}
+  - {name: machines, type: NodePort, port: 19095, preferredAddressType: InternalIP}
+  - {name: gateway, type: TLSRoute, port: 19096, tls: true, hostTemplate: "k{nodeId}.example.org", parentRefs: [{name: edge}]}
+listenersCa: {secretName: kafka-ca}
 authorization: {}
 clientsCa: {secretName: clients-ca}
 image: registry.example/chronik:1.2.3
 deletionPolicy: Delete
-rebalance: OnScale
+rebalance: Continuous
+balancing: {tolerancePercent: 20, throttleBytesPerSecond: 104857600, maxMoves: 4}
 inheritedMetadata: {labels: {team: platform}, annotations: {example.org/owner: platform}}

@@ -1,9 +1,11 @@
 //! What the operator remembers of a cluster between reconciliations.
 //!
+//! - [`balance_check`]: when the brokers last checked their load
 //! - [`deadline`]: when an operation has last made progress
 //! - [`grace_period`]: since when transient problems exist
 //! - [`refused_steps`]: the steps that are not retried for a while
 
+pub(crate) mod balance_check;
 pub(crate) mod deadline;
 pub(crate) mod grace_period;
 pub(crate) mod refused_steps;
@@ -11,8 +13,11 @@ pub(crate) mod refused_steps;
 use std::collections::{BTreeSet, HashMap};
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::NodeAddress;
 
 use crate::admin::BrokerConnections;
+use crate::build::Kind;
+use balance_check::BalanceCheck;
 use deadline::Progress;
 use grace_period::SeenProblems;
 use refused_steps::RefusedSteps;
@@ -31,6 +36,9 @@ pub(crate) struct ClusterMemory {
     /// Nodes whose partition moves were planned, until the annotations of their StatefulSets say
     /// so.
     pub(crate) filled: BTreeSet<i32>,
+    /// How often the operator has asked for preferred leaders since it last stopped a node.
+    pub(crate) elections: u32,
+    pub(crate) balance_check: Option<BalanceCheck>,
     /// The last progress of the operation that is under way.
     pub(crate) progress: Option<Progress>,
     /// Transient problems.
@@ -44,7 +52,9 @@ pub(crate) struct ClusterMemory {
     /// The rack annotations for the pods of Kubernetes nodes, and when the nodes were read.
     pub(crate) racks: HashMap<String, (Timestamp, String)>,
     /// The addresses of Kubernetes nodes, and when they were read.
-    pub(crate) machine_addresses: HashMap<String, (Timestamp, String)>,
+    pub(crate) machine_addresses: HashMap<String, (Timestamp, Vec<NodeAddress>)>,
+    /// The kinds of routes that the cluster neither needs nor has.
+    pub(crate) unused_routes: BTreeSet<Kind>,
     /// Kubernetes nodes that are gone for good, as far as a volume waits for that.
     pub(crate) lost_machines: BTreeSet<String>,
     /// Whether the volumes of a storage class can grow, and when that was read.
