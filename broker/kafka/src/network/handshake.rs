@@ -106,13 +106,16 @@ impl Handshake {
     pub async fn accept_browser(
         &self,
         stream: TcpStream,
+        peer: SocketAddr,
     ) -> Result<(TlsStream, Principal), String> {
         let tls = self.tls.as_ref().ok_or("the listener has no TLS")?;
         let stream = tls.acceptor.accept(stream).await;
         let stream = stream.map_err(|why| why.to_string())?;
         let principal = match self.sasl {
             Some(_) => Principal::anonymous(),
-            None => tls.principal(&stream).map_err(|why| why.to_string())?,
+            None => tls
+                .principal(&stream, &self.name, peer)
+                .map_err(|why| why.to_string())?,
         };
         Ok((stream, principal))
     }

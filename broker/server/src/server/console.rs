@@ -195,7 +195,7 @@ async fn accept(
     };
     let stream: Box<dyn Stream> = match tls.filter(|_| first == [TLS_HANDSHAKE_RECORD]) {
         Some(tls) => {
-            let (stream, principal) = tls.accept_browser(stream).await?;
+            let (stream, principal) = tls.accept_browser(stream, client).await?;
             (browser.is_tls, browser.principal) = (true, principal);
             Box::new(stream)
         }
