@@ -61,6 +61,56 @@ spec:
                     maxItems: 100
                     type: array
                 type: object
+              balancing:
+                description: 'Goals and limits of `rebalance: Continuous`. They have no effect otherwise.'
+                nullable: true
+                properties:
+                  diskLimitPercent:
+                    description: A node whose disk is fuller than this is relieved first, in percent. Defaults to 85.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 10.0
+                    nullable: true
+                    type: integer
+                  maxMoves:
+                    description: |-
+                      How many partitions are copied at the same time. Defaults to 10. A new value also applies to
+                      a rebalance in progress.
+                    format: int32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  minDiskBytes:
+                    description: A smaller difference from a node's share of disk use moves nothing. Defaults to 100 MiB.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  minTrafficBytesPerSecond:
+                    description: A smaller difference from a node's share of traffic moves nothing. Defaults to 100 KiB/s.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  throttleBytesPerSecond:
+                    description: |-
+                      How fast each node may send data to new replicas. Defaults to 50 MiB/s. A new value also
+                      applies to a rebalance in progress.
+                    format: int64
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  tolerancePercent:
+                    description: |-
+                      How far a node's disk use, traffic or number of leaders may be from its share before anything
+                      moves, in percent. Defaults to 10.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
               clientsCa:
                 description: |-
                   Secret with the authority of client certificates. Listeners trust the first certificate in its
@@ -79,19 +129,61 @@ spec:
                 - secretName
                 type: object
               config:
-                additionalProperties:
-                  type: string
                 description: |-
                   Broker settings under Kafka's names, such as `min.insync.replicas`. A change of a setting
                   that Kafka calls dynamic takes effect without a restart. A change of any other setting
                   restarts the nodes one after the other. A setting that is removed from this map returns to
                   its default. Dynamic settings that were made with other tools, such as `kafka-configs`, are
-                  kept.
+                  kept. A value is a string, a number, a boolean, or a list of these.
                 maxProperties: 100
+                properties:
+                  advertised.listeners:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  broker.id:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  broker.rack:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  listeners:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  log.dir:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  log.dirs:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  node.id:
+                    description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: Node ids, racks, listeners and folders are the operator's. Remove node.id, broker.id, broker.rack, listeners, advertised.listeners, log.dir and log.dirs from config.
-                  rule: self.all(key, !(key in ['node.id', 'broker.id', 'broker.rack', 'listeners', 'advertised.listeners', 'log.dir', 'log.dirs']))
+                  rule: '!has(self.node__dot__id) && !has(self.broker__dot__id) && !has(self.broker__dot__rack) && !has(self.listeners) && !has(self.advertised__dot__listeners) && !has(self.log__dot__dir) && !has(self.log__dot__dirs)'
               deletionPolicy:
                 default: Retain
                 description: |-
@@ -153,6 +245,31 @@ spec:
                 items:
                   description: Listener for Kafka clients.
                   properties:
+                    advertisedHost:
+                      description: |-
+                        One host name or IP address for all nodes, such as that of a TCP proxy. Each node then needs its
+                        own port.
+                      maxLength: 253
+                      minLength: 1
+                      nullable: true
+                      pattern: ^[a-z0-9:]([-a-z0-9.:]*[a-z0-9:])?$
+                      type: string
+                    advertisedPort:
+                      description: Port that clients connect to, if a proxy or a Gateway has another one than the type's default.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    advertisedPortBase:
+                      description: |-
+                        Clients connect to each node at this port plus the node's id. `advertisedPort` is then only that
+                        of the bootstrap address.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
                     allowedPeers:
                       description: |-
                         Peers that may connect to the listener, as in a NetworkPolicy. Defaults to all. Nodes of the
@@ -262,8 +379,8 @@ spec:
                       additionalProperties:
                         type: string
                       description: |-
-                        Annotations of the listener's Services, or of its Ingress. In the values for Services,
-                        `{nodeId}` stands for the node's id, or for `bootstrap`.
+                        Annotations of the listener's Services, or instead of its Ingress or routes. In the values for
+                        Services and routes, `{nodeId}` stands for the node's id, or for `bootstrap`.
                       maxProperties: 50
                       type: object
                       x-kubernetes-validations:
@@ -289,8 +406,8 @@ spec:
                           type: string
                         jwksCa:
                           description: |-
-                            Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. The
-                            brokers' image has none of its own.
+                            Secret whose `ca.crt` has the authorities that are trusted for an HTTPS `jwksUrl`. Defaults to
+                            the public CAs in the brokers' image.
                           nullable: true
                           properties:
                             secretName:
@@ -341,6 +458,37 @@ spec:
                         rule: self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.userNameClaim))
                       - message: maxSessionSeconds is for authentication of type ScramSha512 or OAuthBearer.
                         rule: self.type != 'Tls' || !has(self.maxSessionSeconds)
+                    bootstrap:
+                      description: Values for the bootstrap Service or route alone.
+                      nullable: true
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Further annotations.
+                          maxProperties: 20
+                          type: object
+                          x-kubernetes-validations:
+                          - message: Annotations that start with chronik.io/ are reserved for the operator. Use other names.
+                            rule: self.all(key, !key.startsWith('chronik.io/'))
+                        labels:
+                          additionalProperties:
+                            maxLength: 63
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                            type: string
+                          description: Further labels.
+                          maxProperties: 20
+                          type: object
+                          x-kubernetes-validations:
+                          - message: Labels that start with chronik.io/, app.kubernetes.io/ or apps.kubernetes.io/ are reserved for the operator. Use other names.
+                            rule: self.all(key, !key.startsWith('chronik.io/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('apps.kubernetes.io/'))
+                        loadBalancerIP:
+                          description: The `loadBalancerIP` of the Service.
+                          maxLength: 45
+                          minLength: 2
+                          nullable: true
+                          type: string
+                      type: object
                     bootstrapHost:
                       description: |-
                         Host name that clients connect to first. Defaults to `hostTemplate` with `bootstrap` for
@@ -376,14 +524,58 @@ spec:
                       minLength: 1
                       nullable: true
                       type: string
+                    externalTrafficPolicy:
+                      description: |-
+                        The `externalTrafficPolicy` of the Services. `Local` keeps the clients' addresses, and saves a hop.
+                        Defaults to `Local` with `allowedPeers`, and otherwise to `Cluster`.
+                      enum:
+                      - Cluster
+                      - Local
+                      - null
+                      nullable: true
+                      type: string
                     hostTemplate:
                       description: |-
                         Host name of each node, such as `kafka-{nodeId}.example.com`. Defaults to the address of the
-                        node's load balancer, or of its Kubernetes node. Required for `Ingress`.
+                        node's load balancer, Kubernetes node or Service. Required for `Ingress`, `TLSRoute` and `Route`.
                       maxLength: 240
                       nullable: true
                       pattern: ^([a-z0-9][-a-z0-9.]*)?\{nodeId\}([-a-z0-9.]*[a-z0-9])?$
                       type: string
+                    ipFamilies:
+                      description: The `ipFamilies` of the Services. Kubernetes can't change the first one of a Service that exists.
+                      items:
+                        description: A version of IP.
+                        enum:
+                        - IPv4
+                        - IPv6
+                        type: string
+                      maxItems: 2
+                      type: array
+                    ipFamilyPolicy:
+                      description: The `ipFamilyPolicy` of the Services.
+                      enum:
+                      - SingleStack
+                      - PreferDualStack
+                      - RequireDualStack
+                      - null
+                      nullable: true
+                      type: string
+                    labels:
+                      additionalProperties:
+                        maxLength: 63
+                        pattern: ^(([A-Za-z0-9]|\{nodeId\})(([-A-Za-z0-9_.]|\{nodeId\})*([A-Za-z0-9]|\{nodeId\}))?)?$
+                        type: string
+                      description: |-
+                        Labels of the listener's Services, and of its Ingress or routes. In the values, `{nodeId}` stands
+                        for the node's id, or for `bootstrap`.
+                      maxProperties: 50
+                      type: object
+                      x-kubernetes-validations:
+                      - message: Labels that start with chronik.io/, app.kubernetes.io/ or apps.kubernetes.io/ are reserved for the operator. Use other names.
+                        rule: self.all(key, !key.startsWith('chronik.io/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('apps.kubernetes.io/'))
+                      - message: A key may have letters, digits, '-', '_' and '.', at most 63 characters, and a domain with '/' before it.
+                        rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                     name:
                       description: Name of the listener, and of its port in the pods and Services.
                       maxLength: 15
@@ -400,11 +592,123 @@ spec:
                       minimum: 1.0
                       nullable: true
                       type: integer
+                    nodes:
+                      description: Values for single nodes, which replace those of the listener.
+                      items:
+                        description: Values for one node.
+                        properties:
+                          advertisedHost:
+                            description: Host name or IP address that clients connect to.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9:]([-a-z0-9.:]*[a-z0-9:])?$
+                            type: string
+                          advertisedPort:
+                            description: Port that clients connect to.
+                            format: int32
+                            maximum: 65535.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Further annotations of the node's Service, or instead of its route.
+                            maxProperties: 20
+                            type: object
+                            x-kubernetes-validations:
+                            - message: Annotations that start with chronik.io/ are reserved for the operator. Use other names.
+                              rule: self.all(key, !key.startsWith('chronik.io/'))
+                          id:
+                            description: Node id. It may be that of a node that is added later.
+                            format: int32
+                            maximum: 2147483647.0
+                            minimum: 0.0
+                            type: integer
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                              type: string
+                            description: Further labels of the node's Service and route.
+                            maxProperties: 20
+                            type: object
+                            x-kubernetes-validations:
+                            - message: Labels that start with chronik.io/, app.kubernetes.io/ or apps.kubernetes.io/ are reserved for the operator. Use other names.
+                              rule: self.all(key, !key.startsWith('chronik.io/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('apps.kubernetes.io/'))
+                          loadBalancerIP:
+                            description: The `loadBalancerIP` of the node's Service.
+                            maxLength: 45
+                            minLength: 2
+                            nullable: true
+                            type: string
+                          nodePort:
+                            description: Node port of the node's Service.
+                            format: int32
+                            maximum: 65535.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                        required:
+                        - id
+                        type: object
+                      maxItems: 200
+                      type: array
+                      x-kubernetes-list-map-keys:
+                      - id
+                      x-kubernetes-list-type: map
+                    parentRefs:
+                      description: The Gateways that the routes of a `TLSRoute` listener attach to.
+                      items:
+                        description: A Gateway, or one of its listeners.
+                        properties:
+                          group:
+                            description: API group of a parent that is no Gateway.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                          kind:
+                            description: Kind of a parent that is no Gateway, such as `ListenerSet`.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          name:
+                            description: Name of the Gateway.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          namespace:
+                            description: Its namespace. Defaults to that of the cluster.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          port:
+                            description: Port of the Gateway's listener. That of the first Gateway is the default of `advertisedPort`.
+                            format: int32
+                            maximum: 65535.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                          sectionName:
+                            description: Name of the Gateway's listener, which has the protocol `TLS` and the mode `Passthrough`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      maxItems: 8
+                      minItems: 1
+                      type: array
                     port:
                       default: 9092
                       description: |-
                         Port of the listener in the pods and Services. Defaults to 9092. Clients of a `NodePort`
-                        listener connect to node ports instead, and those of an `Ingress` listener to port 443.
+                        listener connect to node ports instead, and those of an Ingress or a route to port 443.
                       format: int32
                       maximum: 65535.0
                       minimum: 1024.0
@@ -412,6 +716,29 @@ spec:
                       x-kubernetes-validations:
                       - message: 'The ports 9291, 9391 and 9491 are taken: nodes use them for replication, metadata and health checks.'
                         rule: '!(self in [9291, 9391, 9491])'
+                    preferredAddressType:
+                      description: |-
+                        Which address of its Kubernetes node a node of a `NodePort` listener advertises, if there is one
+                        of this type. Defaults to `ExternalDNS`, else `ExternalIP`, else `InternalIP`.
+                      enum:
+                      - ExternalDNS
+                      - ExternalIP
+                      - InternalDNS
+                      - InternalIP
+                      - Hostname
+                      - null
+                      nullable: true
+                      type: string
+                    sourceRanges:
+                      description: |-
+                        The `loadBalancerSourceRanges` of the Services, such as `192.0.2.0/24`. Defaults to the `ipBlock`s
+                        in `allowedPeers`.
+                      items:
+                        maxLength: 49
+                        pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                        type: string
+                      maxItems: 200
+                      type: array
                     tls:
                       description: Whether connections are encrypted with TLS.
                       type: boolean
@@ -419,27 +746,46 @@ spec:
                       default: Internal
                       description: |-
                         From where the listener can be reached. `Internal`, the default, is reachable from inside
-                        the Kubernetes cluster. `LoadBalancer` and `NodePort` create a Service of that type for each
-                        node, and one for the bootstrap address. `Ingress` creates an Ingress that passes TLS
-                        through to the nodes.
+                        the Kubernetes cluster. `LoadBalancer`, `NodePort` and `ClusterIP` create a Service of that type
+                        for each node, and one for the bootstrap address. `Ingress`, `TLSRoute` (Gateway API) and
+                        `Route` (OpenShift) also create objects of that kind, which pass TLS through to the nodes.
                       enum:
                       - Internal
                       - LoadBalancer
                       - NodePort
                       - Ingress
+                      - ClusterIP
+                      - TLSRoute
+                      - Route
                       type: string
                   required:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: 'A listener of type Ingress needs tls: true and a hostTemplate, because the Ingress controller finds the node by the host name in the TLS handshake.'
-                    rule: self.type != 'Ingress' || (self.?tls.orValue(false) && has(self.hostTemplate))
+                  - message: 'A listener of type Ingress, TLSRoute or Route needs tls: true and a hostTemplate, because the proxy finds the node by the host name in the TLS handshake.'
+                    rule: '!(self.type in [''Ingress'', ''TLSRoute'', ''Route'']) || (self.?tls.orValue(false) && has(self.hostTemplate))'
+                  - message: A listener of type TLSRoute needs parentRefs, which name its Gateway. Other types have none.
+                    rule: (self.type == 'TLSRoute') == has(self.parentRefs)
                   - message: 'Authentication of type Tls needs tls: true.'
                     rule: self.?tls.orValue(false) || !has(self.authentication) || self.authentication.type != 'Tls'
                   - message: 'A certificate is only used with tls: true.'
                     rule: self.?tls.orValue(false) || !has(self.certificate)
-                  - message: hostTemplate, bootstrapHost and annotations are for listeners of type LoadBalancer, NodePort or Ingress.
-                    rule: self.type != 'Internal' || !(has(self.hostTemplate) || has(self.bootstrapHost) || has(self.annotations))
+                  - message: hostTemplate, bootstrapHost, advertisedPort, annotations, labels, ipFamilyPolicy, ipFamilies, bootstrap and nodes are for listeners of other types than Internal.
+                    rule: self.type != 'Internal' || !(has(self.hostTemplate) || has(self.bootstrapHost) || has(self.annotations) || has(self.labels) || has(self.advertisedPort) || has(self.ipFamilyPolicy) || has(self.ipFamilies) || has(self.bootstrap) || has(self.nodes))
+                  - message: advertisedHost and advertisedPortBase are for listeners of type ClusterIP, LoadBalancer or NodePort.
+                    rule: self.type in ['ClusterIP', 'LoadBalancer', 'NodePort'] || !(has(self.advertisedHost) || has(self.advertisedPortBase))
+                  - message: Set either advertisedHost, which is one host for all nodes, or hostTemplate, which gives each node its own.
+                    rule: '!has(self.advertisedHost) || !has(self.hostTemplate)'
+                  - message: externalTrafficPolicy is for listeners of type LoadBalancer or NodePort.
+                    rule: self.type in ['LoadBalancer', 'NodePort'] || !has(self.externalTrafficPolicy)
+                  - message: sourceRanges and loadBalancerIP are for listeners of type LoadBalancer.
+                    rule: self.type == 'LoadBalancer' || !(has(self.sourceRanges) || self.?bootstrap.?loadBalancerIP.hasValue() || (has(self.nodes) && self.nodes.exists(n, has(n.loadBalancerIP))))
+                  - message: preferredAddressType and nodePort are for listeners of type NodePort.
+                    rule: self.type == 'NodePort' || !(has(self.preferredAddressType) || (has(self.nodes) && self.nodes.exists(n, has(n.nodePort))))
+                  - message: The nodes of a listener of type Ingress have no annotations of their own, because they share one Ingress.
+                    rule: self.type != 'Ingress' || !(has(self.nodes) && self.nodes.exists(n, has(n.annotations)))
+                  - message: Two ipFamilies need the ipFamilyPolicy PreferDualStack or RequireDualStack.
+                    rule: '!has(self.ipFamilies) || size(self.ipFamilies) < 2 || self.?ipFamilyPolicy.orValue(''SingleStack'') != ''SingleStack'''
                   - message: class is for listeners of type LoadBalancer or Ingress.
                     rule: self.type in ['LoadBalancer', 'Ingress'] || !has(self.class)
                   - message: bootstrapNodePort and nodePortBase are for listeners of type NodePort.
@@ -455,6 +801,21 @@ spec:
                   rule: self.exists(l, l.type == 'Internal')
                 - message: 'Two listeners have the same port. The default is 9092: give each listener its own.'
                   rule: self.all(a, self.exists_one(b, a.port == b.port))
+              listenersCa:
+                description: |-
+                  Secret with the CA that issues the certificates of listeners: its certificate in `tls.crt`
+                  and its private key, as PKCS#8, in `tls.key`, or both in `ca.crt` and `ca.key`. Clients trust the
+                  certificates in `ca.crt`. Defaults to a CA that the operator creates and rotates.
+                nullable: true
+                properties:
+                  secretName:
+                    description: Name of the Secret, which is in the cluster's namespace.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                required:
+                - secretName
+                type: object
               metadataVoters:
                 default: 3
                 description: |-
@@ -3203,12 +3564,14 @@ spec:
               rebalance:
                 default: Manual
                 description: |-
-                  Whether existing partitions move to nodes that are added. `Manual`, the default, moves
-                  partitions only on request. `OnScale` moves a fair share of the partitions to the added
-                  nodes, once for each scale-up, after all of them have joined.
+                  When existing partitions move to other nodes. `Manual`, the default, moves them only on
+                  request. `OnScale` moves a fair share of the partitions to added nodes, once for each
+                  scale-up, after all of them have joined. `Continuous` does the same, and also keeps disk use,
+                  traffic and leaders of all nodes even.
                 enum:
                 - Manual
                 - OnScale
+                - Continuous
                 type: string
               replicas:
                 description: |-
@@ -3272,7 +3635,9 @@ spec:
                   Conditions of the cluster. `Ready`: it matches its spec and serves clients. `Reconciling`:
                   the operator is changing it. `Stalled`: the operator can't continue until a person acts, and
                   the message says what to do. `DataSafe`: every partition has all its replicas in sync.
-                  `ListenersReady`: all nodes have the listeners and the authorization of the spec.
+                  `ListenersReady`: all nodes have the listeners and the authorization of the spec. `Balanced`:
+                  the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
+                  no partitions.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -3418,10 +3783,21 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              offlinePartitions:
+                description: |-
+                  The first 20 partitions without a leader, as `TOPIC:PARTITION`. The condition `DataSafe` has
+                  their number.
+                items:
+                  type: string
+                type: array
               operation:
                 description: Operation in progress. Absent while the cluster matches its spec.
                 nullable: true
                 properties:
+                  cause:
+                    description: Why the operation began, in words.
+                    nullable: true
+                    type: string
                   kind:
                     default: ''
                     description: |-
@@ -3448,6 +3824,35 @@ spec:
                 description: Number of ready nodes and of desired nodes, such as `3/3`.
                 nullable: true
                 type: string
+              rebalance:
+                description: 'The rebalance in progress with `rebalance: Continuous`, or else the last one.'
+                nullable: true
+                properties:
+                  bytesLeft:
+                    default: 0
+                    description: Bytes that are still to be copied, by the sizes in the plan.
+                    format: int64
+                    type: integer
+                  id:
+                    default: 0
+                    description: Number that identifies the rebalance. Later ones have higher numbers.
+                    format: int64
+                    type: integer
+                  plan:
+                    description: What the plan does, in words. Absent if somebody else began the rebalance.
+                    nullable: true
+                    type: string
+                  progress:
+                    default: ''
+                    description: Number of moves that are done, and of all planned moves, such as `3/10`.
+                    type: string
+                  state:
+                    default: ''
+                    description: |-
+                      `Running`, `Done`, `Cancelled`, or `Expired` if the cluster was unhealthy for so long that the
+                      plan became outdated.
+                    type: string
+                type: object
               replicas:
                 description: |-
                   Number of pods of the pool whose number of nodes is `spec.replicas`. Absent if every pool has

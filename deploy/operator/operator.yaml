@@ -47,10 +47,10 @@ metadata:
     helm.sh/chart: chronik-operator-0.2.0
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
     verbs: [get, list, watch]
   - apiGroups: [chronik.io]
-    resources: [chronikclusters/status, chroniktopics/status, chronikusers/status]
+    resources: [chronikaccesses/status, chronikclusters/status, chroniktopics/status, chronikusers/status]
     verbs: [get, patch, update]
   # Needed for owner references with blockOwnerDeletion, if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [chronik.io]
@@ -68,6 +68,16 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [ingresses, networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [gateway.networking.k8s.io]
+    resources: [tlsroutes]
+    verbs: [get, list, create, patch, delete]
+  - apiGroups: [route.openshift.io]
+    resources: [routes]
+    verbs: [get, list, create, patch, delete]
+  # OpenShift asks for this if a Route names its host.
+  - apiGroups: [route.openshift.io]
+    resources: [routes/custom-host]
+    verbs: [create]
   # While a pool gets a further volume, the operator creates the pods and claims that the StatefulSet controller skips.
   - apiGroups: [""]
     resources: [pods]
@@ -81,6 +91,50 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [list, create, patch]
+---
+# Source: chronik-operator/templates/user-roles.yaml
+# Kubernetes adds these rules to its roles view, edit and admin, so that people can use the resources in their namespaces.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: chronik-system-chronik-operator-view
+  labels:
+    app.kubernetes.io/name: chronik-operator
+    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: chronik-operator-0.2.0
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [chronik.io]
+    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+    verbs: [get, list, watch]
+  - apiGroups: [chronik.io]
+    resources: [chronikaccesses/status, chronikclusters/scale, chronikclusters/status, chroniktopics/status, chronikusers/status]
+    verbs: [get]
+---
+# Source: chronik-operator/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: chronik-system-chronik-operator-edit
+  labels:
+    app.kubernetes.io/name: chronik-operator
+    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: chronik-operator-0.2.0
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [chronik.io]
+    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+    verbs: [create, update, patch, delete, deletecollection]
+  - apiGroups: [chronik.io]
+    resources: [chronikclusters/scale]
+    verbs: [update, patch]
 ---
 # Source: chronik-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

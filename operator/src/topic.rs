@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::admin::proto::{ApplyTopicRequest, DeleteTopicRequest};
-use crate::crd::{ChronikTopic, ChronikTopicSpec, TopicDeletionPolicy};
+use crate::crd::{ChronikTopic, ChronikTopicSpec, TopicDeletionPolicy, setting_text};
+
+/// Settings for old record formats. Kafka 4 has removed them, but many manifests still have them.
+pub const OBSOLETE_SETTINGS: [&str; 2] =
+    ["message.format.version", "message.downconversion.enable"];
 
 /// The topic's name in the cluster.
 pub fn name(topic: &ChronikTopic) -> String {
@@ -51,7 +54,9 @@ impl TopicRecord {
     /// The request without the operator epoch. The error says which setting has no valid value.
     pub fn apply_request(&self, topic: &ChronikTopic) -> Result<ApplyTopicRequest, String> {
         let spec = &topic.spec;
-        let configs = spec.config.iter().map(|(name, value)| {
+        let configs = spec.config.iter();
+        let configs = configs.filter(|(name, _)| !OBSOLETE_SETTINGS.contains(&name.as_str()));
+        let configs = configs.map(|(name, value)| {
             let text = setting_text(value).ok_or_else(|| {
                 format!(
                     "The value of {name} in spec.config must be a string, a number, a boolean, or a list of these."
@@ -68,6 +73,8 @@ impl TopicRecord {
             replication_factor: spec.replicas.map(i32::unsigned_abs),
             configs: configs.collect::<Result<_, String>>()?,
             reset: removed.cloned().collect(),
+            // A new resource with fewer partitions may name an existing topic by mistake.
+            keep_surplus_partitions: self.id.is_some(),
         })
     }
 
@@ -84,28 +91,9 @@ impl TopicRecord {
     }
 }
 
-/// A value as Kafka writes it.
-fn setting_text(value: &Value) -> Option<String> {
-    let scalar = |value: &Value| match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(value) => Some(value.to_string()),
-        // Helm writes large integers as 6.048e+08. Rust prints such a number without an exponent.
-        Value::Number(number) if number.is_f64() => number.as_f64().map(|it| it.to_string()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    };
-    match value {
-        Value::Array(items) => {
-            let items: Option<Vec<String>> = items.iter().map(scalar).collect();
-            Some(items?.join(","))
-        }
-        _ => scalar(value),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

@@ -99,6 +99,8 @@ fn write_section(page: &mut String, path: &str, schema: &Value) {
     for (name, field) in fields
         .iter()
         .filter(|(name, _)| !is_kubernetes_field(path, name))
+        // Such an object declares only the keys that it refuses.
+        .filter(|(_, field)| field["x-kubernetes-preserve-unknown-fields"] != true)
     {
         write_section(page, &format!("{path}.{name}"), field);
         write_section(page, &format!("{path}.{name}[]"), &field["items"]);
@@ -134,8 +136,8 @@ fn one_line(text: &Value) -> String {
 }
 
 fn is_kubernetes_field(path: &str, name: &str) -> bool {
-    // In a user, `secret` is not a volume.
-    KUBERNETES_FIELDS.contains(&name) && !(name == "secret" && path.starts_with("ChronikUser."))
+    // Only in a cluster, whose paths lack the kind, is `secret` a volume.
+    KUBERNETES_FIELDS.contains(&name) && !(name == "secret" && path.starts_with("Chronik"))
 }
 
 fn type_name(path: &str, name: &str, schema: &Value) -> String {

@@ -3,6 +3,8 @@
 //!
 //! `cargo test --test process NAME` runs some of them, after `cargo build --bin chronik`.
 
+mod admin_port;
+mod administration;
 mod authorization;
 mod bad_input;
 mod cluster;
@@ -20,6 +22,7 @@ mod disks;
 mod drain;
 mod exactly_once;
 mod full_disk;
+mod kafka_files;
 mod kill;
 mod librdkafka;
 mod links;

@@ -56,6 +56,8 @@ struct Storage {
     unavailable: Vec<Path>,
     /// Kinds that the operator has no permissions for, in the plural. Open watches go on.
     forbidden: Vec<String>,
+    /// API groups with a version, such as `apps/v1`, that are not installed.
+    missing: Vec<String>,
     /// Kinds whose watches deliver no events now, in the plural.
     delayed: Vec<String>,
 }
@@ -106,6 +108,27 @@ impl ApiServer {
         self.store(&mut self.storage.lock(), &path, object);
     }
 
+    pub(super) fn get_in(&self, namespace: &str, plural: &str, name: &str) -> Option<Value> {
+        let path = Path::within(namespace, plural, name);
+        self.storage.lock().objects.get(&path).cloned()
+    }
+
+    pub(super) fn put_in(&self, namespace: &str, plural: &str, object: Value) {
+        let name = object["metadata"]["name"].as_str().expect("a name");
+        let path = Path::within(namespace, plural, name);
+        self.store(&mut self.storage.lock(), &path, object);
+    }
+
+    pub(super) fn delete_in(&self, namespace: &str, plural: &str, name: &str) {
+        let path = Path::within(namespace, plural, name);
+        self.remove(&mut self.storage.lock(), &path, false);
+    }
+
+    /// Serves all API versions but these, such as `apps/v1`.
+    pub(super) fn serve_all_but(&self, versions: &[&str]) {
+        self.storage.lock().missing = versions.iter().map(|it| format!("/apis/{it}/")).collect();
+    }
+
     /// Applies an object in the namespace `default`, with the operator's field manager.
     pub(super) fn apply(&self, plural: &str, object: &Value) {
         let name = object["metadata"]["name"].as_str().expect("a name");
@@ -133,7 +156,7 @@ impl ApiServer {
         self.storage.lock().forbidden.retain(|it| it != plural);
     }
 
-    /// Fails the next read of an object.
+    /// Fails the next read of an object, or with an empty name the next list.
     pub(super) fn fail_next_read(&self, plural: &str, name: &str) {
         self.storage.lock().unavailable.push(Path::of(plural, name));
     }
@@ -352,6 +375,17 @@ async fn answer(
         );
         return failure(StatusCode::FORBIDDEN, &message);
     }
+    let is_missing = |prefix: &String| head.uri.path().starts_with(prefix);
+    if server.storage.lock().missing.iter().any(is_missing) {
+        return (StatusCode::NOT_FOUND, "404 page not found").into_response();
+    }
+    if head.method == Method::GET {
+        let unavailable = &mut server.storage.lock().unavailable;
+        if let Some(next) = unavailable.iter().position(|it| *it == path) {
+            unavailable.remove(next);
+            return failure(StatusCode::SERVICE_UNAVAILABLE, "try again later");
+        }
+    }
     let labels = parameters.get("labelSelector").cloned();
     match head.method {
         Method::GET if parameters.contains_key("watch") => {
@@ -367,17 +401,10 @@ async fn answer(
             let list = json!({ "metadata": { "resourceVersion": version }, "items": items });
             Json(list).into_response()
         }
-        Method::GET => {
-            let mut storage = server.storage.lock();
-            if let Some(next) = storage.unavailable.iter().position(|it| *it == path) {
-                storage.unavailable.remove(next);
-                return failure(StatusCode::SERVICE_UNAVAILABLE, "try again later");
-            }
-            match storage.objects.get(&path) {
-                Some(object) => Json(object.clone()).into_response(),
-                None => failure(StatusCode::NOT_FOUND, "not found"),
-            }
-        }
+        Method::GET => match server.storage.lock().objects.get(&path) {
+            Some(object) => Json(object.clone()).into_response(),
+            None => failure(StatusCode::NOT_FOUND, "not found"),
+        },
         Method::DELETE => {
             let mut storage = server.storage.lock();
             let found = storage.objects.get(&path);
@@ -403,7 +430,7 @@ async fn answer(
         }
         Method::POST => {
             let name = body["metadata"]["name"].as_str().unwrap_or_default();
-            let path = Path::of(&path.plural, name);
+            let path = Path::within(&path.namespace, &path.plural, name);
             Json(server.store(&mut server.storage.lock(), &path, body.clone())).into_response()
         }
         _ => {

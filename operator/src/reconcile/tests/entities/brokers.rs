@@ -1,33 +1,30 @@
 //! An admin service in memory, with the calls for users and topics.
 
 use std::collections::BTreeMap;
-use std::future::{Ready, ready};
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::routing::post;
 use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use tokio::task::JoinHandle;
-use tonic::server::{Grpc, UnaryService};
+use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::server::{ServerTlsConfig, TcpIncoming};
 use tonic::transport::{Identity, Server};
-use tonic::{Response, Status};
-use tonic_prost::ProstCodec;
 
 use crate::admin::proto::{
     Acl, AcquireOperatorLeaseRequest, AcquireOperatorLeaseResponse, AlterAclsRequest,
     AlterAclsResponse, ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest,
-    DeleteTopicResponse, SetUserPasswordRequest, SetUserPasswordResponse, SetUserQuotasRequest,
-    SetUserQuotasResponse,
+    DeleteTopicResponse, DescribeAclsRequest, DescribeAclsResponse, ListUsersRequest,
+    ListUsersResponse, SetUserPasswordRequest, SetUserPasswordResponse, SetUserQuotasRequest,
+    SetUserQuotasResponse, User,
 };
 use crate::admin::{BrokerConnections, Credentials, NodeAddress};
 use crate::certificates::{
     CA, CERTIFICATE, CaPurpose, ClusterCa, KEY, node_certificates, operator_certificate,
 };
+use crate::reconcile::tests::grpc::admin_route;
 
 pub(super) const CLUSTER_ID: &str = "c1";
 
@@ -78,6 +75,8 @@ impl FakeBrokers {
         let routes = Router::new()
             .merge(route("AcquireOperatorLease", &metadata, Metadata::acquire))
             .merge(route("SetUserPassword", &metadata, Metadata::set_password))
+            .merge(route("ListUsers", &metadata, Metadata::list_users))
+            .merge(route("DescribeAcls", &metadata, Metadata::describe_acls))
             .merge(route("AlterAcls", &metadata, Metadata::alter_acls))
             .merge(route("SetUserQuotas", &metadata, Metadata::set_quotas))
             .merge(route("ApplyTopic", &metadata, Metadata::apply_topic))
@@ -116,30 +115,17 @@ impl FakeBrokers {
 
 type Handler<I, O> = fn(&mut Metadata, I) -> Result<O, Status>;
 
-struct Method<I, O>(Arc<Mutex<Metadata>>, Handler<I, O>);
-
-impl<I, O> UnaryService<I> for Method<I, O> {
-    type Response = O;
-    type Future = Ready<Result<Response<O>, Status>>;
-
-    fn call(&mut self, request: tonic::Request<I>) -> Self::Future {
-        let mut metadata = self.0.lock();
-        metadata.requests += 1;
-        ready(self.1(&mut metadata, request.into_inner()).map(Response::new))
-    }
-}
-
 fn route<I, O>(name: &str, metadata: &Arc<Mutex<Metadata>>, handler: Handler<I, O>) -> Router
 where
     I: Message + Default + 'static,
     O: Message + 'static,
 {
     let metadata = Arc::clone(metadata);
-    let answer = move |request: Request| async move {
-        let mut grpc = Grpc::new(ProstCodec::<O, I>::default());
-        grpc.unary(Method(metadata, handler), request).await
-    };
-    Router::new().route(&format!("/chronik.admin.v1.Admin/{name}"), post(answer))
+    admin_route(name, move |request| {
+        let mut metadata = metadata.lock();
+        metadata.requests += 1;
+        handler(&mut metadata, request)
+    })
 }
 
 impl Metadata {
@@ -168,6 +154,25 @@ impl Metadata {
         self.passwords
             .extend(request.password.map(|it| (request.user, it)));
         Ok(SetUserPasswordResponse { changed })
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "all handlers have one type")]
+    fn list_users(&mut self, _: ListUsersRequest) -> Result<ListUsersResponse, Status> {
+        let user = |name: &String| User {
+            name: name.clone(),
+            credentials: Vec::new(),
+        };
+        Ok(ListUsersResponse {
+            users: self.passwords.keys().map(user).collect(),
+        })
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "all handlers have one type")]
+    fn describe_acls(&mut self, _: DescribeAclsRequest) -> Result<DescribeAclsResponse, Status> {
+        Ok(DescribeAclsResponse {
+            acls: self.acls.clone(),
+            authorizer_enabled: false,
+        })
     }
 
     fn alter_acls(&mut self, request: AlterAclsRequest) -> Result<AlterAclsResponse, Status> {
@@ -213,9 +218,10 @@ impl Metadata {
             ..Topic::default()
         });
         let partitions = request.partitions.unwrap_or(topic.partitions);
-        if partitions < topic.partitions {
+        if partitions < topic.partitions && !request.keep_surplus_partitions {
             return Err(Status::invalid_argument("partitions can't be removed"));
         }
+        let partitions = partitions.max(topic.partitions);
         topic.partitions = partitions;
         topic
             .configs
