@@ -5,7 +5,7 @@
 //! A node that has failed gets nothing back here, because it may fail again.
 
 use super::decision::Step;
-use super::kinds::{FORM, RECOVER, ROLL};
+use super::kinds::{FORM, RECOVER, ROLL, UPGRADE};
 use super::recommendation::Recommendation;
 use super::state::{ClusterMember, ClusterState};
 use crate::text::nodes;
@@ -45,11 +45,17 @@ pub(super) fn elect(state: &ClusterState, kind: &'static str) -> Recommendation 
 
 /// Ends a roll whose pods are all replaced: like the others, the last node catches up and gets its
 /// leaders back.
+///
+/// That may take hours or never happen, so the wait holds up no other change. One of them is the rise of
+/// the cluster version after a new image, and the wait goes on after it.
 pub(super) fn end_roll(state: &ClusterState) -> Recommendation {
-    if state.previous_kind() != Some(ROLL) || state.elections_left == 0 {
+    let Some(kind @ (ROLL | UPGRADE)) = state.previous_kind() else {
+        return Recommendation::Nothing;
+    };
+    if state.elections_left == 0 {
         return Recommendation::Nothing;
     }
-    elect(state, ROLL).or_else(|| {
+    elect(state, kind).or_else(|| {
         let lagging = lacking_leaders(state, |member| member.out_of_sync > 0);
         if lagging.is_empty() {
             return Recommendation::Nothing;
@@ -59,7 +65,7 @@ pub(super) fn end_roll(state: &ClusterState) -> Recommendation {
             "Waiting until all replicas on {} are in sync",
             nodes(&lagging)
         );
-        Recommendation::wait(ROLL, message)
+        Recommendation::in_progress(kind, message)
             .with_replicas_to_copy(members.map(|it| it.out_of_sync).sum())
     })
 }

@@ -41,7 +41,7 @@ fn nothing_is_balanced_while_the_cluster_is_unhealthy_or_changing() {
 }
 
 #[test]
-fn a_persons_rebalance_is_not_cancelled_for_a_roll() {
+fn a_roll_cancels_a_persons_rebalance_only_with_continuous_balancing() {
     let mut state = continuous().outdated_all();
     state.metadata_mut().rebalance = Some(RunningRebalance::default());
     assert_eq!(step(&state), Some(Step::CancelRebalance));

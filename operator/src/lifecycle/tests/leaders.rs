@@ -43,6 +43,39 @@ fn a_roll_ends_when_its_last_node_is_in_sync_and_leads_again() {
 }
 
 #[test]
+fn the_last_node_of_a_roll_holds_up_no_other_change_while_it_lags() {
+    let lagging = |replicas| {
+        let mut state = settled(replicas);
+        state.previous_operation = Some("Roll".to_owned());
+        state.metadata_mut().under_replicated = 1;
+        let member = state.member_mut(0);
+        (member.leaders, member.out_of_sync) = (0, 1);
+        state
+    };
+    let mut smaller = lagging(4);
+    smaller.pools[0].desired_replicas = 3;
+    assert_eq!(step(&smaller), Some(Step::Drain(3)));
+
+    let mut upgraded = lagging(3);
+    let version = upgraded.metadata_mut().cluster_version + 1;
+    for id in 0..3 {
+        let report = upgraded.pod_mut(id).report.as_mut();
+        report.expect("the broker reports").supported_version = version;
+    }
+    assert_eq!(step(&upgraded), Some(Step::SetClusterVersion(version)));
+    // The node still gets its leaders back.
+    upgraded.metadata_mut().cluster_version = version;
+    upgraded.previous_operation = Some("Upgrade".to_owned());
+    assert_eq!(
+        message(&decide(&upgraded)),
+        "Waiting until all replicas on node 0 are in sync"
+    );
+    upgraded.metadata_mut().under_replicated = 0;
+    upgraded.member_mut(0).out_of_sync = 0;
+    assert_eq!(step(&upgraded), Some(Step::ElectLeaders));
+}
+
+#[test]
 fn a_roll_does_not_wait_for_a_node_that_cannot_catch_up() {
     let changes: [fn(&mut ClusterState); 4] = [
         |it| it.member_mut(2).disk_full = true,

@@ -132,13 +132,8 @@ mod tests {
         assert_eq!(decide(Step::Promote(3), CERTIFICATE_UNUSABLE), taken);
         assert_eq!(decide(Step::Fill(vec![3]), "ClientsCaAmbiguous"), taken);
         assert!(!decide(Step::Promote(3), FOREIGN_OBJECT).0);
-        assert!(
-            !decide(
-                Step::StartRebalance(Default::default()),
-                CERTIFICATE_UNUSABLE
-            )
-            .0
-        );
+        let start = Step::StartRebalance(crate::crd::Balancing::default());
+        assert!(!decide(start, CERTIFICATE_UNUSABLE).0);
     }
 
     #[test]
