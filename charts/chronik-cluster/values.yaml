@@ -45,6 +45,9 @@ clientsCa: null
 # Secret with the CA that issues the certificates of listeners, such as {secretName: kafka-ca}. With null the operator creates one.
 listenersCa: null
 
+# The web console, such as {listener: kafka}. With null it is off.
+console: null
+
 # Container image of the brokers. Defaults to the operator's default image at the time when the cluster is created.
 image: ""
 

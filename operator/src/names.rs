@@ -95,6 +95,8 @@ pub const WAL_PORT: i32 = 9291;
 pub const GRPC_PORT: i32 = 9391;
 /// The port for health checks and metrics.
 pub const HTTP_PORT: i32 = 9491;
+/// The port of the web console, if there is one.
+pub const CONSOLE_PORT: i32 = 9591;
 /// The ports of a node that are not for Kafka clients.
 pub const INTERNAL_PORTS: [i32; 3] = [WAL_PORT, GRPC_PORT, HTTP_PORT];
 
@@ -117,6 +119,11 @@ pub fn unsynced_policy(cluster: &str) -> String {
 /// The Service that Kafka clients connect to first.
 pub fn bootstrap_service(cluster: &str) -> String {
     format!("{cluster}-bootstrap")
+}
+
+/// The Service of the web console.
+pub fn console_service(cluster: &str) -> String {
+    format!("{cluster}-console")
 }
 
 /// The Service of a node for an external listener, or with `None` the listener's bootstrap Service.

@@ -36,7 +36,18 @@ async fn what_cel_can_see_is_refused_with_a_sentence_that_says_what_to_do() {
         .await
         .expect("a valid spec is accepted");
 
-    let cases: [(Change, &str); 19] = [
+    let cases: [(Change, &str); 21] = [
+        (
+            |it| it["spec"]["console"] = json!({ "listener": "other" }),
+            "must be the name of a listener",
+        ),
+        (
+            |it| {
+                it["spec"]["console"] = json!({ "listener": "kafka" });
+                it["spec"]["listeners"] = json!([{ "name": "kafka", "port": 9591 }]);
+            },
+            "no listener can have its port",
+        ),
         (
             |it| it["spec"]["metadataVoters"] = json!(2),
             "must be 1, 3 or 5",

@@ -46,6 +46,10 @@ spec:
   clientsCa:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+  {{- with .Values.console }}
+  console:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.image }}
   image: {{ . | quote }}
   {{- end }}

@@ -12,6 +12,7 @@ pub(crate) struct BrokerPod {
     /// `None` if the resource's status does not list the pod, and its spec lacks the pod's pool.
     pub(crate) node_id: Option<i64>,
     pub(crate) is_ready: bool,
+    pub(crate) has_console: bool,
     /// When it was created or deleted, or its readiness changed.
     pub(crate) changed_at: Option<Timestamp>,
 }
@@ -34,6 +35,7 @@ pub(crate) fn reported_pods(resource: &Value) -> Vec<BrokerPod> {
             name: node["pod"].as_str()?.to_owned(),
             node_id: node["nodeId"].as_i64(),
             is_ready: node["ready"] == true,
+            has_console: false,
             changed_at: None,
         })
     };
@@ -60,6 +62,12 @@ fn is_ready(pod: &Value) -> bool {
     let is_true = |it: &Value| it["type"] == "Ready" && it["status"] == "True";
     let is_terminating = !pod["metadata"]["deletionTimestamp"].is_null();
     !is_terminating && conditions.is_some_and(|all| all.iter().any(is_true))
+}
+
+fn has_console(pod: &Value) -> bool {
+    let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+    let mut variables = containers.filter_map(|it| it["env"].as_array()).flatten();
+    variables.any(|it| it["name"] == "CHRONIK_CONSOLE_ADDR")
 }
 
 fn changed_at(pod: &Value) -> Option<Timestamp> {
@@ -97,6 +105,7 @@ fn sorted_pods(resource: &Value, list: &Value) -> Vec<BrokerPod> {
                 name: name.to_owned(),
                 node_id: node_id(name).or_else(|| node_id_in_spec(resource, pod)),
                 is_ready: is_ready(pod),
+                has_console: has_console(pod),
                 changed_at: changed_at(pod),
             })
         })

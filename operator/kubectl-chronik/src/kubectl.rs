@@ -1,7 +1,7 @@
 //! Runs kubectl with the caller's configuration.
 
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
 
@@ -69,6 +69,12 @@ impl Kubectl {
             .success()
             .then_some(())
             .ok_or_else(|| format!("kubectl {} failed", arguments.join(" ")))
+    }
+
+    /// Starts kubectl with a pipe as its standard output.
+    pub(crate) fn spawn(&self, arguments: &[&str]) -> Result<Child, String> {
+        let child = self.command(arguments).stdout(Stdio::piped()).spawn();
+        child.map_err(|why| format!("cannot run kubectl: {why}"))
     }
 
     /// Returns the `ChronikCluster` resource with this name.

@@ -2,10 +2,11 @@
 //! configuration and permissions.
 //!
 //! Reading order: [`kubectl`] (runs kubectl), then the commands: [`status`], [`brokers`], [`roll`],
-//! [`bundle`].
+//! [`console`], [`bundle`].
 
 mod brokers;
 mod bundle;
+mod console;
 mod kubectl;
 mod roll;
 mod status;
@@ -66,6 +67,14 @@ enum Command {
         group: Option<String>,
         #[command(flatten)]
         output: OutputArgument,
+    },
+    /// Forward a local port to the web console, and print its URL
+    Console {
+        #[command(flatten)]
+        cluster: ClusterArgument,
+        /// Local port; 0 for any free one
+        #[arg(short, long, default_value_t = console::PORT)]
+        port: u16,
     },
     /// Move leaders and replicas so that disk use, traffic and leaders of all nodes are even
     Rebalance {
@@ -227,6 +236,7 @@ fn main() -> ExitCode {
                 &["cluster", verb, &node.to_string()],
             )
         }
+        Command::Console { cluster, port } => console::forward(&kubectl, &cluster.name, port),
         Command::Roll { cluster, pool } => roll::roll(&kubectl, &cluster.name, pool.as_deref()),
         Command::Logs {
             cluster,

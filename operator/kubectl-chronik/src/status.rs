@@ -207,6 +207,7 @@ mod tests {
             name: format!("events-main-{ordinal}"),
             node_id: Some(ordinal),
             is_ready: true,
+            has_console: false,
             changed_at: None,
         };
         let resource = json!({

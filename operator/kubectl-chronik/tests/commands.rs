@@ -22,6 +22,9 @@ case "$1 $2" in
     "logs "*) echo "the log of $2" ;;
     "get chronikclusters.chronik.io") cat cluster.json ;;
     "get pods") cat pods.json ;;
+    "port-forward "*)
+        echo "Forwarding from 127.0.0.1:40000 -> 9591"
+        mv next-pods.json pods.json || echo '{}' > pods.json ;;
     "annotate pods") cat annotated ;;
 esac
 "#;
@@ -304,4 +307,37 @@ fn topics_groups_and_rebalances_use_the_admin_port_of_a_ready_pod() {
         let expected = format!("exec events-main-1 -c chronik -- /chronik {expected}");
         assert_eq!(calls.lines().last(), Some(expected.as_str()));
     }
+}
+
+#[test]
+fn the_console_moves_to_another_pod_on_the_same_port() {
+    let mut resource = cluster();
+    let kubectl = Kubectl::new(&resource, &[]);
+    let refusal = kubectl.chronik(&["console", "events"]).stderr;
+    assert!(String::from_utf8_lossy(&refusal).contains("kubectl patch chronikcluster events"));
+
+    resource["spec"]["console"] = json!({ "listener": "kafka" });
+    let kubectl = Kubectl::new(&resource, &[]);
+    let pod = |name: &str, variable: &str| {
+        json!({
+            "metadata": { "name": name },
+            "spec": { "containers": [{ "env": [{ "name": variable }] }] },
+            "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
+        })
+    };
+    let [first, second] =
+        ["events-main-1", "events-main-2"].map(|it| pod(it, "CHRONIK_CONSOLE_ADDR"));
+    let outdated = pod("events-main-0", "POD_NAME");
+    kubectl.set_items("pods.json", json!([outdated, first, second]));
+    kubectl.set_items("next-pods.json", json!([outdated, second]));
+    let output = kubectl.chronik(&["console", "events", "--port", "0"]);
+    assert_eq!(output.stdout, b"http://localhost:40000\n");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("has no pods"));
+    let calls = fs::read_to_string(kubectl.path("calls")).expect("the calls");
+    let forwards = calls.lines();
+    let forwards = forwards.filter_map(|it| it.strip_prefix("port-forward --address 127.0.0.1 "));
+    assert_eq!(
+        forwards.collect::<Vec<_>>(),
+        ["events-main-1 0:9591", "events-main-2 40000:9591"]
+    );
 }

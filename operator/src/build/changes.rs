@@ -16,7 +16,11 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
     let variables_differ = |parts: &[&str]| variables(old, parts) != variables(new, parts);
     let config_hash = |it: &Value| it["metadata"]["annotations"][CONFIG_HASH].clone();
     let of_pool = |field: &str| format!("spec.pools[{}].{field}", pool.pool.name);
-    let listeners = ["LISTENER", "CHRONIK_KAFKA_ADDR"];
+    let listeners = [
+        "CHRONIK_LISTENER",
+        "ADVERTISED_LISTENERS",
+        "CHRONIK_KAFKA_ADDR",
+    ];
     let fields = [
         ("spec.image".to_owned(), old["image"] != new["image"]),
         (
@@ -27,6 +31,10 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
         (
             "spec.authorization".to_owned(),
             variables_differ(&["AUTHORIZER", "SUPER_USERS"]),
+        ),
+        (
+            "spec.console".to_owned(),
+            variables_differ(&["CHRONIK_CONSOLE_"]),
         ),
         (of_pool("storage"), variables_differ(&["CHRONIK_LOG_DIRS"])),
         (of_pool("resources"), resources_differ(old, new)),

@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde_json::{Value, json};
 
+use super::console::DesiredConsole;
 use super::listener_settings::{self, CERTIFICATES_PATH};
 use super::{DesiredCluster, DesiredPool, config};
 use crate::crd::{DataVolume, PoolTemplate};
@@ -213,5 +214,9 @@ fn environment(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
         listen("CHRONIK_HTTP_ADDR", names::HTTP_PORT),
         listen("CHRONIK_WAL_RECEIVER_ADDR", names::WAL_PORT),
     ]);
+    if let Some(console) = DesiredConsole::of(desired) {
+        let settings = console.variables(any_address).into_iter();
+        variables.extend(settings.map(|(name, it)| value(name, it)));
+    }
     variables
 }

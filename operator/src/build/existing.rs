@@ -10,9 +10,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use serde_json::Value;
 
-use super::Kind;
 use super::containers::{ANY_IPV4, broker_container};
 use super::layout::{Layout, ListenerPort};
+use super::{Kind, console};
 use crate::certificates::listeners::CLIENTS_CA;
 use crate::names;
 
@@ -25,6 +25,8 @@ pub struct ExistingObjects {
     template_hashes: BTreeSet<String>,
     /// The different listeners of StatefulSets, and then those of pods.
     layouts: Vec<Layout>,
+    /// The listeners of the brokers' consoles. `None` stands for an only listener without a name.
+    console_listeners: BTreeSet<Option<String>>,
     /// The rules of the NetworkPolicy.
     ingress_rules: Vec<Value>,
     /// The images of brokers that listen on IPv4 addresses only.
@@ -94,6 +96,11 @@ impl ExistingObjects {
         if !self.layouts.contains(&layout) {
             self.layouts.push(layout);
         }
+        let variable = |name| broker.env.iter().flatten().find(|it| it.name == name);
+        if variable(console::ADDRESS_VARIABLE).is_some() {
+            let listener = variable(console::LISTENER_VARIABLE).and_then(|it| it.value.clone());
+            self.console_listeners.insert(listener);
+        }
         let mut variables = broker.env.iter().flatten();
         let is_ipv4 = variables.any(|variable| {
             let address = variable.value.as_deref().unwrap_or_default();
@@ -144,6 +151,16 @@ impl ExistingObjects {
             .iter()
             .find(has_port)
             .map(|rule| &rule["from"])
+    }
+
+    pub(super) fn has_console(&self) -> bool {
+        !self.console_listeners.is_empty()
+    }
+
+    /// Whether a broker's console has the logins of another listener than this one.
+    pub(super) fn has_other_console(&self, listener: Option<&str>) -> bool {
+        let mut listeners = self.console_listeners.iter();
+        listeners.any(|it| it.as_deref() != listener)
     }
 
     pub(super) fn pods(&self) -> i32 {

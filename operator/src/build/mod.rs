@@ -3,6 +3,7 @@
 
 mod changes;
 pub mod config;
+mod console;
 mod containers;
 mod earlier;
 mod existing;
@@ -199,6 +200,7 @@ pub fn build(desired: &DesiredCluster) -> Vec<Object> {
     // These come last, because the nodes can run even if a quota or a webhook refuses one.
     objects.extend(external::services(desired));
     objects.extend(routes::objects(desired));
+    objects.extend(console::service(desired));
     objects
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::console::DesiredConsole;
 use super::{DesiredCluster, Kind, Object};
 use crate::names;
 
@@ -36,6 +37,7 @@ pub(super) fn network_policy(desired: &DesiredCluster) -> Object {
             "ports": [port(names::GRPC_PORT)],
         }),
     ]);
+    rules.extend(console_rule(desired, &nodes));
     let value = json!({
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
@@ -62,11 +64,28 @@ fn kafka_rules(desired: &DesiredCluster, nodes: &Value) -> Vec<Value> {
             None => groups.push((peers, vec![port(number)])),
         }
     }
-    let rule = |(peers, ports): (Value, Vec<Value>)| match peers {
+    let rules = groups.into_iter().map(|(peers, ports)| rule(peers, ports));
+    rules.collect()
+}
+
+/// Allows the peers of the console's listener. While pods have the logins of another listener, the
+/// former peers stay, and a closed port stays closed.
+fn console_rule(desired: &DesiredCluster, nodes: &Value) -> Option<Value> {
+    let console = DesiredConsole::of(desired).filter(DesiredConsole::is_exposed)?;
+    let existing = &desired.existing;
+    let peers = if existing.has_other_console(console.listener_name.as_deref()) {
+        existing.allowed_peers(names::CONSOLE_PORT)?.clone()
+    } else {
+        allowed_peers(desired, console.listener.port, nodes)
+    };
+    Some(rule(peers, vec![port(names::CONSOLE_PORT)]))
+}
+
+fn rule(peers: Value, ports: Vec<Value>) -> Value {
+    match peers {
         Value::Null => json!({ "ports": ports }),
         peers => json!({ "from": peers, "ports": ports }),
-    };
-    groups.into_iter().map(rule).collect()
+    }
 }
 
 /// The peers that may connect to a port; `null` for all. A port keeps its peers while a pod serves it in

@@ -61,7 +61,7 @@ fn kafka_ports(desired: &DesiredCluster) -> Vec<Value> {
 
 /// The target is a number, because pods may have another name for the port until they are replaced.
 /// Service meshes use `protocol` instead of guessing it from the name. Ports with TLS are opaque to them.
-fn port(name: &str, number: i32, protocol: &str) -> Value {
+pub(super) fn port(name: &str, number: i32, protocol: &str) -> Value {
     json!({
         "name": name,
         "port": number,

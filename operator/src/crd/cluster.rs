@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::balancing::{Balancing, Rebalance};
+use super::console::Console;
 use super::listener::{Authorization, Listener, SecretRef};
 use super::metadata::InheritedMetadata;
 use super::pool::Pool;
@@ -81,6 +82,10 @@ use super::status::ChronikClusterStatus;
         .message("The last node id of a pool would be above 2147483647. Lower its firstNodeId."),
     validation = Rule::new("self.pools.map(p, p.?replicas.orValue(self.?replicas.orValue(0))).sum() >= self.metadataVoters")
         .message("The pools have fewer replicas than metadataVoters. Add replicas, or lower metadataVoters (1, 3 or 5)."),
+    validation = Rule::new("!has(self.console) || self.listeners.exists(l, l.name == self.console.listener)")
+        .message("console.listener must be the name of a listener. The default listener is called kafka."),
+    validation = Rule::new("!has(self.console) || self.listeners.all(l, l.port != 9591 && l.name != 'console')")
+        .message("With a console, no listener can have its port 9591, or be called console."),
 )]
 pub struct ChronikClusterSpec {
     /// Pools of identical nodes. Each pool is one StatefulSet. A pool that is removed from this
@@ -153,6 +158,11 @@ pub struct ChronikClusterSpec {
     /// certificates in `ca.crt`. Defaults to a CA that the operator creates and rotates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listeners_ca: Option<SecretRef>,
+
+    /// Turns the web console on. A change restarts the nodes one after the other. It waits until all
+    /// nodes run a release after 0.2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<Console>,
 
     /// Container image of the brokers. A change replaces the nodes one after the other. Defaults to
     /// the operator's default image at the time when the cluster is created. That image is kept in

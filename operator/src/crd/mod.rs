@@ -9,6 +9,7 @@ mod balancing;
 mod bounds;
 mod cluster;
 mod config;
+mod console;
 mod endpoint;
 mod external;
 mod listener;
@@ -32,6 +33,7 @@ pub use acl::{
 pub use balancing::{Balancing, Rebalance, RebalanceStatus};
 pub use cluster::{ChronikCluster, ChronikClusterSpec, DeletionPolicy};
 pub use config::setting_text;
+pub use console::Console;
 pub use endpoint::Endpoint;
 pub use external::{
     AddressType, BootstrapOverride, IpFamily, IpFamilyPolicy, NodeOverride, ParentRef,

@@ -174,19 +174,18 @@ impl Cluster {
 
     /// Runs `kubectl chronik COMMAND CLUSTER ARGUMENTS…` of this build, and returns its output.
     pub fn plugin(&self, arguments: &[&str]) -> String {
-        let test = std::env::current_exe().expect("the test has a path");
-        let build = test
-            .ancestors()
-            .nth(2)
-            .expect("tests are in the directory deps");
-        let plugin = build.join("kubectl-chronik").display().to_string();
         let cluster = [
             "--namespace",
             self.namespace.name(),
             arguments[0],
             &self.name,
         ];
-        run(&plugin, &[&cluster[..], &arguments[1..]].concat(), "").expect("kubectl chronik")
+        run(
+            &crate::tool::plugin(),
+            &[&cluster[..], &arguments[1..]].concat(),
+            "",
+        )
+        .expect("kubectl chronik")
     }
 
     /// The messages of the events about the resource.

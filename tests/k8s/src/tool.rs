@@ -62,3 +62,13 @@ pub fn repository() -> PathBuf {
 pub fn path(relative: &str) -> String {
     repository().join(relative).to_string_lossy().into_owned()
 }
+
+/// The path of `kubectl-chronik` of this build.
+pub fn plugin() -> String {
+    let test = std::env::current_exe().expect("the test has a path");
+    let build = test
+        .ancestors()
+        .nth(2)
+        .expect("tests are in the directory deps");
+    build.join("kubectl-chronik").display().to_string()
+}

@@ -1,5 +1,6 @@
 //! The objects of a cluster.
 
+mod console;
 mod listeners;
 mod overrides;
 mod released;

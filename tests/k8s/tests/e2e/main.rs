@@ -6,6 +6,7 @@
 
 mod access;
 mod balancing;
+mod console;
 mod deletion;
 mod install;
 mod links;

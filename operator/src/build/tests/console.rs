@@ -1,0 +1,75 @@
+//! The web console's settings, Service and rule in the NetworkPolicy.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+
+use super::*;
+
+fn with_console(console: &Value) -> DesiredCluster {
+    let office = json!({ "ipBlock": { "cidr": "192.0.2.0/24" } });
+    let mut cluster = desired(json!({
+        "pools": [main_pool()],
+        "listeners": [
+            { "name": "plain", "port": 9092, "allowedPeers": [office] },
+            { "name": "with-tls", "port": 9093, "tls": true, "authentication": { "type": "scram-sha-512" } },
+        ],
+        "console": console,
+    }));
+    cluster.cluster_version = Some(4);
+    cluster
+}
+
+fn exposed(listener: &str) -> DesiredCluster {
+    with_console(&json!({ "listener": listener, "url": "https://kafka.example.com" }))
+}
+
+fn has_service(cluster: &DesiredCluster) -> bool {
+    build(cluster).iter().any(|it| it.name == "events-console")
+}
+
+fn rule(cluster: &DesiredCluster) -> Option<Value> {
+    let policy = object(cluster, Kind::NetworkPolicy, "events-nodes");
+    let mut rules = policy["spec"]["ingress"].as_array().expect("rules").iter();
+    rules.find(|it| it["ports"][0]["port"] == 9591).cloned()
+}
+
+#[test]
+fn without_a_url_the_console_is_only_on_the_loopback_address() {
+    let cluster = with_console(&json!({ "listener": "with-tls", "readOnly": true }));
+    assert_eq!(variable(&cluster, "CHRONIK_CONSOLE_ADDR"), "127.0.0.1:9591");
+    assert_eq!(variable(&cluster, "CHRONIK_CONSOLE_LISTENER"), "WITH_TLS");
+    assert_eq!(variable(&cluster, "CHRONIK_CONSOLE_READ_ONLY"), "true");
+    assert!(!has_service(&cluster) && rule(&cluster).is_none());
+}
+
+#[test]
+fn a_url_opens_the_console_to_the_peers_of_its_listener() {
+    let cluster = exposed("plain");
+    assert_eq!(variable(&cluster, "CHRONIK_CONSOLE_ADDR"), "[::]:9591");
+    let url = variable(&cluster, "CHRONIK_CONSOLE_URL");
+    assert_eq!(url, "https://kafka.example.com");
+    let peers = &rule(&cluster).expect("a rule")["from"];
+    assert_eq!(peers[0]["ipBlock"]["cidr"], "192.0.2.0/24");
+    let service = object(&exposed("with-tls"), Kind::Service, "events-console");
+    assert_eq!(service["spec"]["ports"][0]["appProtocol"], "https");
+}
+
+#[test]
+fn the_former_peers_stay_while_pods_have_the_logins_of_another_listener() {
+    let before = exposed("plain");
+    let set = object(&before, Kind::StatefulSet, "events-main");
+    let set: StatefulSet = serde_json::from_value(set).expect("a StatefulSet");
+    let policy = object(&before, Kind::NetworkPolicy, "events-nodes");
+    let mut after = exposed("with-tls");
+    assert!(rule(&after).expect("a rule")["from"].is_null());
+    after.existing = ExistingObjects::new("events", [].iter(), [&set].into_iter(), &[])
+        .with_network_policy(Some(&policy));
+    assert_eq!(rule(&after), rule(&before));
+}
+
+#[test]
+fn brokers_of_older_releases_get_no_console() {
+    let mut cluster = exposed("plain");
+    cluster.cluster_version = Some(3);
+    assert!(!template_of(&cluster).to_string().contains("CONSOLE"));
+    assert!(!has_service(&cluster) && rule(&cluster).is_none());
+}
