@@ -10,7 +10,8 @@
 //! 6. [`share_partition`] keeps track of the records that are delivered to share groups.
 //! 7. [`admin_port`] answers the requests that administrators send without a listener.
 //!
-//! [`metrics`] counts requests and connections. No other module imports a handler from [`api`].
+//! [`metrics`] counts requests and connections, and [`diagnostics`] follows clients for the web
+//! console. No other module imports a handler from [`api`].
 
 pub mod admin_port;
 pub mod api;
@@ -19,6 +20,7 @@ mod authentication;
 pub mod authorization;
 mod broker;
 pub mod common;
+pub mod diagnostics;
 pub mod metrics;
 pub mod network;
 mod request_context;
@@ -33,6 +35,7 @@ pub mod testing;
 mod tests;
 pub mod throttling;
 
+pub use self::authentication::{WebAuthenticator, WebLogin, WebLoginError};
 pub use self::broker::Broker;
 pub use self::network::serve;
 pub use self::request_context::RequestContext;
