@@ -76,11 +76,7 @@ impl<'a> Brokers<'a> {
             | Code::FailedPrecondition
             | Code::AlreadyExists
             | Code::OutOfRange => {
-                let message = format!(
-                    "The brokers refuse to change {what}: {}.",
-                    root_cause(&status)
-                );
-                return Err(Outcome::failed("Refused", message));
+                return Err(refused(what, &status));
             }
             Code::Unimplemented => {
                 let message = format!(
@@ -104,10 +100,38 @@ impl<'a> Brokers<'a> {
     }
 }
 
+/// The messages that the brokers share with Apache Kafka end with a full stop, and the others don't.
+fn refused(what: &str, status: &Status) -> Outcome {
+    let why = root_cause(status);
+    let why = why.trim_end_matches('.');
+    Outcome::failed(
+        "Refused",
+        format!("The brokers refuse to change {what}: {why}."),
+    )
+}
+
 fn unavailable(status: &Status) -> Outcome {
     let why = root_cause(status);
     Outcome::waiting(
         "BrokersUnavailable",
         format!("A request to the brokers failed, and is repeated: {why}."),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_ends_with_one_full_stop() {
+        for why in [
+            "only 1 broker(s) are registered.",
+            "only 1 broker(s) are registered",
+        ] {
+            assert_eq!(
+                refused("the topic", &Status::invalid_argument(why)).message,
+                "The brokers refuse to change the topic: only 1 broker(s) are registered."
+            );
+        }
+    }
 }
