@@ -63,10 +63,12 @@ impl Partition {
         let known_leader = self.state.lock().known_leader();
         let acks = session.begin_truncation(known_leader, id)?;
         let offsets = self.log.offsets();
-        if resume_point.truncate_to < offsets.high_watermark {
+        // Records below either log's start were deleted on purpose, so none of them is lost here.
+        let first_needed = offsets.log_start.max(resume_point.start_at);
+        if first_needed < offsets.high_watermark {
             tracing::warn!(
                 topic = %self.topic, partition = %self.index(), high_watermark = %offsets.high_watermark,
-                to = %resume_point.truncate_to, "the log is truncated below its high watermark, because it differs from the leader's, or is too far behind it"
+                to = %resume_point.truncate_to, "the log is truncated below its high watermark, because it differs from the leader's"
             );
         }
         self.truncate(id, resume_point)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset, ProducerEpoch, ProducerId};
+use chronik_base::logging::testing::CapturedLog;
 use chronik_base::record::{BatchBuilder, Compression};
 
 use super::*;
@@ -846,21 +847,54 @@ fn a_read_that_outlasts_the_leadership_returns_nothing() {
     assert_eq!(read, Err(NotLeading));
 }
 
+struct DiscardAcks;
+
+impl AckSink for DiscardAcks {
+    fn flushed(&self, _partition: TopicPartition, _session: SessionId, _offsets: FollowerOffsets) {}
+    fn rejected(&self, _partition: TopicPartition, _session: SessionId, _why: RejectReason) {}
+}
+
+#[test]
+fn a_truncation_warns_only_if_it_removes_committed_records_that_were_not_deleted() {
+    // Four records are committed. The follower shares no epoch with its leader, and starts over.
+    for (own_start, leader_start, warns) in
+        [(4, 4, false), (0, 4, false), (4, 0, false), (0, 2, true)]
+    {
+        let node = TestNode::running();
+        let partition = node.partition("t");
+        follow_on(&partition, 0, placed(4, 0, 0)).expect("it continues");
+        node.wal.sync_all().expect("synced");
+        partition.log().advance_high_watermark(Offset::new(4));
+        (partition.log().delete_records(Offset::new(own_start))).expect("they are committed");
+        let led_by_1 = PartitionRegistration {
+            leader: Some(NodeId::new(1)),
+            ..registration(7, &[0, 1], &[1])
+        };
+        follow(&partition, &led_by_1);
+        let session = SessionId {
+            epoch: LeaderEpoch::new(7),
+            number: 0,
+        };
+        let acks: Arc<dyn AckSink> = Arc::new(DiscardAcks);
+        partition
+            .open_session(NodeId::new(1), session, Arc::downgrade(&acks))
+            .expect("it comes from the leader");
+        let resume_point = ResumePoint {
+            epochs: Vec::new(),
+            truncate_to: Offset::FIRST,
+            start_at: Offset::new(leader_start),
+        };
+        let log = CapturedLog::json();
+        partition
+            .resume_session(session, &resume_point)
+            .expect("truncated");
+        let has_warned = log.text().contains("truncated below its high watermark");
+        assert_eq!(has_warned, warns, "{own_start}, {leader_start}");
+    }
+}
+
 #[test]
 fn rule_4_a_cut_within_a_hole_takes_what_follows_in_older_epochs() {
-    struct DiscardAcks;
-
-    impl AckSink for DiscardAcks {
-        fn flushed(
-            &self,
-            _partition: TopicPartition,
-            _session: SessionId,
-            _offsets: FollowerOffsets,
-        ) {
-        }
-        fn rejected(&self, _partition: TopicPartition, _session: SessionId, _why: RejectReason) {}
-    }
-
     // With and without records before the offset to which the log is truncated.
     for first in [1, 9] {
         let node = TestNode::running();
