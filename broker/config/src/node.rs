@@ -103,6 +103,8 @@ pub struct NodeConfig {
     pub durability: Durability,
     /// How long a disk operation may take before the disk counts as stalled.
     pub disk_stall_timeout: Duration,
+    /// The time over which the traffic of each replica is averaged.
+    pub load_window: Duration,
     /// Size limit of a produced batch's records after decompression.
     pub max_decompressed_batch_bytes: u32,
     /// The cores and the memory of the machine, or those that the settings give.
@@ -338,6 +340,13 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "fsync",
         documentation: "When a write is acknowledged: `fsync` after it is flushed to disk, `os` after it is in the page \
                         cache of the operating system, as in Apache Kafka.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.load.window.ms",
+        default: "300000",
+        documentation: "The time over which the traffic of each partition is averaged for \
+                        [balancing](../operate/balancing.md), 1000 at least. It should be the same on all nodes.",
         synonyms: &[],
     },
     NodeSetting {

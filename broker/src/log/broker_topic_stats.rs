@@ -49,6 +49,25 @@ impl TopicTotals {
     }
 }
 
+/// The bytes that clients have written to one log and read from it, since they were last taken.
+#[derive(Debug, Default)]
+pub struct ClientBytes([AtomicU64; 2]);
+
+impl ClientBytes {
+    pub(crate) fn add_in(&self, bytes: u64) {
+        self.0[0].fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn add_out(&self, bytes: u64) {
+        self.0[1].fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the bytes in and out, and starts again at zero.
+    pub(crate) fn take(&self) -> [u64; 2] {
+        self.0.each_ref().map(|it| it.swap(0, Ordering::Relaxed))
+    }
+}
+
 /// The counters of a topic, and the number of its logs.
 type CountedTopic = (Arc<BrokerTopicMetrics>, usize);
 

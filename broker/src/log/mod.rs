@@ -47,7 +47,7 @@ mod tests;
 mod types;
 pub mod validation;
 
-pub use broker_topic_stats::{BrokerTopicMetrics, TopicCounter, TopicTotals};
+pub use broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter, TopicTotals};
 pub use config::{CleanupPolicy, LogConfig, LogManagerOptions, TopicCompression};
 pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
 pub use dirs::{

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
+use super::rebalance::RebalanceCommand;
 use super::topology::{ClusterVersion, ConfigResource, Node};
 
 /// A topic to create. The proposer places the replicas; `apply` checks the placement.
@@ -188,6 +189,8 @@ pub enum Command {
     BeginDrain(NodeId),
     /// Ends a drain and cancels the reassignments that move replicas away from the node.
     CancelDrain(NodeId),
+    /// Begins, advances or cancels a rebalance.
+    Rebalance(RebalanceCommand),
     /// Sets and removes dynamic settings. Either all changes apply or none.
     SetConfigs {
         resource: ConfigResource,
@@ -289,6 +292,7 @@ impl Command {
             })
             | Self::RegisterWithDirectories { .. }
             | Self::SetOfflineReplicas { .. }
+            | Self::Rebalance(_)
             | Self::RenewLeaderEpoch { .. } => ClusterVersion::OPERATIONS,
             Self::SetEndpoints { .. }
             | Self::AlterAcls { .. }

@@ -19,6 +19,7 @@ use super::election::Candidate;
 use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
 use super::membership::{Member, TargetRole, VotingRole};
+use super::rebalance::Rebalance;
 use super::topology::{
     ClusterVersion, ConfigResource, Drain, Node, OperatorLease, PartitionRegistration, StopGrant,
     Topic,
@@ -61,6 +62,8 @@ pub struct Image {
     pub(super) stop: Option<StopGrant>,
     pub(super) operator: Option<OperatorLease>,
     pub(super) throttle: Option<u64>,
+    /// The running rebalance, or else the last one.
+    pub(super) rebalance: Option<Rebalance>,
     /// The members of the Raft group, and those that are joining or leaving.
     pub(super) members: OrdMap<NodeId, Arc<Member>>,
     /// The voters and learners in Raft's configuration. Not part of the encoded snapshot, because
@@ -110,6 +113,7 @@ impl Image {
             stop: None,
             operator: None,
             throttle: None,
+            rebalance: None,
             members: OrdMap::new(),
             voting_roles: OrdMap::new(),
         }

@@ -15,6 +15,7 @@
 //! - [`membership`] and [`quorum`]: the members of the Raft group
 //! - [`codec`] and [`snapshot`]: the encoding of commands and of the whole state
 //! - [`safety`], [`placement`] and [`fill`]: decisions that are made before a command is proposed
+//! - [`balance`] and [`rebalance`]: a plan that balances the load, and its state while it is executed
 //! - [`heartbeat`] and [`controller`]: failure detection, elections and drains
 //! - [`replication_quota`]: the rate limits of replication, which are dynamic settings
 //!
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use chronik_base::ids::NodeId;
 
 pub mod audit;
+pub mod balance;
 pub mod codec;
 pub mod command;
 pub mod controller;
@@ -42,6 +44,7 @@ pub mod placement;
 pub mod propose;
 mod proto;
 pub mod quorum;
+pub mod rebalance;
 pub mod replication_quota;
 pub mod safety;
 pub mod snapshot;

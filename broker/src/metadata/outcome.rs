@@ -127,6 +127,9 @@ pub enum Refused {
     TooFewNodes,
     #[error("the node is not being drained")]
     NotDraining,
+    /// The command's rebalance has ended, or another one has begun since the proposer read the image.
+    #[error("a rebalance has begun or ended in the meantime")]
+    RebalanceChanged,
     /// `ElectLeaders`: the preferred replica already leads, or, for an unclean election, the
     /// partition has a leader.
     #[error("the election is not needed")]

@@ -7,6 +7,7 @@ use chronik_base::ids::{BrokerEpoch, NodeId};
 use prost::Message as _;
 use uuid::Uuid;
 
+use super::codec::rebalance::{rebalance_from, rebalance_to};
 use super::codec::security::{
     acl_from, acl_to, mock_salt_key_from, quota_from, quota_to, scram_from, scram_to,
 };
@@ -83,6 +84,7 @@ pub fn encode(image: &Image) -> Vec<u8> {
         stop: image.stop.map(stop_to),
         operator: image.operator.as_ref().map(lease_to),
         throttle: image.throttle,
+        rebalance: image.rebalance().map(rebalance_to),
         members: image.all_members().map(member_to).collect(),
     };
     snapshot.encode_to_vec()
@@ -105,6 +107,7 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
         holder: lease.holder,
     });
     image.throttle = snapshot.throttle;
+    image.rebalance = snapshot.rebalance.map(rebalance_from).transpose()?;
     for node in snapshot.endpoints {
         let endpoints = Arc::new(endpoints_from(node.endpoints)?);
         let id = node.node.try_into()?;

@@ -5,6 +5,7 @@
 //! - A `Partition` is one replica. As the leader it appends records, moves the high watermark and
 //!   acknowledges. As a follower it obeys the sessions of its leader.
 //! - `links` carries records between nodes. `replication` is the interface between the two.
+//! - `LoadMeter` measures the traffic of each replica, for balancing.
 //!
 //! The modules that decide do no I/O: `isr` (the high watermark), `isr_planner` (which followers
 //! join and leave the ISR), `resume_point` (where a follower truncates its log), `follower_session`
@@ -17,6 +18,7 @@ mod isr;
 mod isr_maintenance;
 mod isr_planner;
 pub mod links;
+mod load_meter;
 mod partition;
 mod replica_manager;
 pub mod replication;
@@ -33,6 +35,7 @@ use std::sync::Arc;
 use chronik_base::ids::{LeaderEpoch, PartitionIndex};
 pub use error::PartitionError;
 pub use isr_maintenance::maintain_isrs;
+pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
 pub use partition::{Acks, AppendReceipt, AppendRequest, Partition, ReadRequest};
 pub use replica_manager::{
     ReplicaManager, move_replicas, report_directories, resign_offline_replicas,

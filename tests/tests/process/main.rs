@@ -31,6 +31,7 @@ mod mixed;
 mod offsets_topic;
 mod partitions;
 mod portable_io;
+mod rebalance;
 mod records;
 mod sasl;
 mod secured_commands;

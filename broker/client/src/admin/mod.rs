@@ -17,6 +17,7 @@ mod offset_deletion;
 mod offset_files;
 mod offset_reset;
 mod partitions;
+mod quorum;
 mod quotas;
 mod record_deletion;
 mod share_groups;
@@ -52,6 +53,7 @@ pub use offset_reset::{
     GroupOffsets, OffsetReset, ResetTarget, group_offsets, plan_offset_reset, reset_offsets,
 };
 pub use partitions::{PartitionSelection, select_partitions};
+pub use quorum::voter_addresses;
 pub use quotas::{Quotas, alter_quotas, list_quotas};
 pub use record_deletion::{DeletionBound, RecordDeletion, delete_records, plan_record_deletion};
 pub use share_groups::{ShareOffsets, alter_share_offsets, share_offsets};

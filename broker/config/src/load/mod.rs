@@ -248,6 +248,7 @@ fn build_config(
         authorizer,
         durability: setting(&settings, "chronik.durability", parse::durability)?,
         disk_stall_timeout: setting(&settings, "chronik.disk.stall.timeout.ms", parse::timeout)?,
+        load_window: setting(&settings, "chronik.load.window.ms", parse::timeout)?,
         max_decompressed_batch_bytes: setting(
             &settings,
             "chronik.max.decompressed.batch.bytes",

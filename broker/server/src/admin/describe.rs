@@ -12,6 +12,7 @@ use chronik_core::metadata::{
 use super::health;
 use super::progress::{self, partitions};
 use super::proto::{self, RaftRole};
+use super::rebalance_reports::describe_rebalance;
 use super::replica_sizes::ReplicaSizes;
 use super::service::AdminService;
 
@@ -161,12 +162,12 @@ pub fn stop_grant(image: &Image) -> Option<proto::StopGrant> {
 }
 
 impl AdminService {
-    /// Describes the whole cluster, including its drains.
+    /// Describes the whole cluster, including its drains and its rebalance.
     pub(super) async fn cluster_description(&self) -> proto::DescribeClusterResponse {
         let status = self.options.quorum.describe().await;
         let image = self.image();
-        // Only drains need the sizes, for which other nodes must be asked.
-        let sizes = if image.drains().next().is_some() {
+        // Only drains and rebalances need the sizes, for which other nodes must be asked.
+        let sizes = if image.drains().next().is_some() || image.running_rebalance().is_some() {
             self.replica_sizes(&image).await
         } else {
             ReplicaSizes::default()
@@ -191,7 +192,7 @@ impl AdminService {
             }),
             throttle_bytes_per_second: image.reassignment_throttle(),
             widest_topic: widest_topic(&image),
-            rebalance: None,
+            rebalance: describe_rebalance(&image, &sizes),
         }
     }
 

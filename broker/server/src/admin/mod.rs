@@ -15,6 +15,8 @@
 //! - `topics`, `users` and [`acls`] change topics, passwords, quotas and ACLs. [`replica_plan`] plans
 //!   another replication factor.
 //! - `kafka_requests` passes requests that describe topics and groups on to Kafka's APIs.
+//! - `rebalance` plans, starts and cancels rebalances, with the `load_reports` of all nodes.
+//!   `rebalance_reports` describes them.
 //! - `proposals` proposes the commands, `refusal` explains errors to people.
 //! - [`nodes`], [`replica_sizes`] and [`quorum`] ask other nodes, `drain_watch` follows a drain.
 
@@ -25,6 +27,7 @@ pub mod describe;
 mod drain_watch;
 pub mod health;
 mod kafka_requests;
+mod load_reports;
 mod members;
 pub mod nodes;
 pub mod partition_requests;
@@ -32,6 +35,8 @@ pub mod progress;
 mod proposals;
 pub mod proto;
 pub mod quorum;
+mod rebalance;
+mod rebalance_reports;
 mod refusal;
 pub mod replica_plan;
 pub mod replica_sizes;

@@ -17,7 +17,8 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use super::caller::ClaimedIdentity;
 use super::proto::admin_client::AdminClient;
 use super::proto::{
-    DescribeRaftRequest, DescribeReplicasRequest, DescribeReplicasResponse, RaftGroup,
+    DescribeLoadRequest, DescribeLoadResponse, DescribeRaftRequest, DescribeReplicasRequest,
+    DescribeReplicasResponse, RaftGroup,
 };
 
 /// The timeout of a request to another node. It is short, because a description of the cluster must
@@ -44,6 +45,13 @@ pub trait OtherNodes: Send + Sync + 'static {
         node: NodeId,
         address: &'a str,
     ) -> ResponseFuture<'a, DescribeReplicasResponse>;
+
+    /// Asks a node for the sizes and the traffic of all its replicas.
+    fn load<'a>(
+        &'a self,
+        node: NodeId,
+        address: &'a str,
+    ) -> ResponseFuture<'a, DescribeLoadResponse>;
 }
 
 /// Asks other nodes over gRPC, and keeps the connections open. With mutual TLS, only the intended
@@ -97,6 +105,20 @@ impl GrpcNodes {
 }
 
 impl OtherNodes for GrpcNodes {
+    fn load<'a>(
+        &'a self,
+        node: NodeId,
+        address: &'a str,
+    ) -> ResponseFuture<'a, DescribeLoadResponse> {
+        Box::pin(async move {
+            let mut client = self.client(node, address)?;
+            Ok(client
+                .describe_load(DescribeLoadRequest {})
+                .await?
+                .into_inner())
+        })
+    }
+
     fn raft<'a>(&'a self, node: NodeId, address: &'a str) -> ResponseFuture<'a, RaftGroup> {
         Box::pin(async move {
             let response = self

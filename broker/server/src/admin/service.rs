@@ -11,7 +11,9 @@ use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::metadata::{
     ClusterVersion, Command, ConfigResource, Image, Membership, Outcome, Refused,
 };
+use chronik_core::stream::LoadSource;
 use futures::Stream;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -25,7 +27,7 @@ use super::proto;
 use super::proto::admin_server::Admin;
 use super::refusal::{check_cluster_version, drain_refusal, membership_error, refusal};
 use super::replica_sizes::LocalReplicas;
-use super::{configs, describe, health, progress, stops};
+use super::{configs, describe, health, load_reports, progress, stops};
 
 /// The longest name of an operator, in bytes.
 const MAX_HOLDER_BYTES: usize = 256;
@@ -42,6 +44,7 @@ pub struct AdminOptions {
     /// Asks the Raft leader how far the members are.
     pub quorum: Arc<dyn QuorumView>,
     pub replicas: Arc<dyn LocalReplicas>,
+    pub load: Arc<dyn LoadSource>,
     pub nodes: Arc<dyn OtherNodes>,
     pub settings: Arc<Settings>,
     /// The variables of the process, with which a configuration file is checked.
@@ -55,6 +58,8 @@ pub struct AdminOptions {
 pub struct AdminService {
     pub(super) options: Arc<AdminOptions>,
     pub(super) kafka: Arc<OnceLock<Arc<dyn KafkaResponder>>>,
+    /// Held while a rebalance is being planned.
+    pub(super) planning: Arc<Mutex<()>>,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -69,6 +74,7 @@ impl AdminService {
         Self {
             options: Arc::new(options),
             kafka: Arc::default(),
+            planning: Arc::default(),
         }
     }
 
@@ -275,30 +281,32 @@ impl Admin for AdminService {
 
     async fn plan_rebalance(
         &self,
-        _request: Request<proto::PlanRebalanceRequest>,
+        request: Request<proto::PlanRebalanceRequest>,
     ) -> Answer<proto::RebalancePlan> {
-        Err(Status::unimplemented("this node can't rebalance"))
+        answer(self.dry_run(request.into_inner()).await?)
     }
 
     async fn start_rebalance(
         &self,
-        _request: Request<proto::StartRebalanceRequest>,
+        request: Request<proto::StartRebalanceRequest>,
     ) -> Answer<proto::StartRebalanceResponse> {
-        Err(Status::unimplemented("this node can't rebalance"))
+        answer(self.begin_rebalance(request.into_inner()).await?)
     }
 
     async fn cancel_rebalance(
         &self,
-        _request: Request<proto::CancelRebalanceRequest>,
+        request: Request<proto::CancelRebalanceRequest>,
     ) -> Answer<proto::CancelRebalanceResponse> {
-        Err(Status::unimplemented("this node can't rebalance"))
+        let rebalance = self.end_rebalance(request.into_inner()).await?;
+        answer(proto::CancelRebalanceResponse { rebalance })
     }
 
     async fn describe_load(
         &self,
         _request: Request<proto::DescribeLoadRequest>,
     ) -> Answer<proto::DescribeLoadResponse> {
-        Err(Status::unimplemented("this node can't rebalance"))
+        let report = self.options.load.report();
+        answer(load_reports::report_to(self.options.node, &report))
     }
 
     async fn elect_leaders(

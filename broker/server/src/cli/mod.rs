@@ -119,6 +119,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     cli.global.has_default_bootstrap =
         matches.value_source("bootstrap") == Some(ValueSource::DefaultValue);
+    if let (Command::Cluster(args), Some((_, arguments))) = (&mut cli.command, matches.subcommand())
+    {
+        args.admin_source = cluster::AdminSource::of(arguments);
+    }
     let flags = AddressFlags {
         bootstrap: cli.global.bootstrap_flag(),
         admin: match &cli.command {

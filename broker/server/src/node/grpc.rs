@@ -20,7 +20,7 @@ use chronik_coordinator::share_state::ShareCoordinator;
 use chronik_coordinator::transaction::TransactionService;
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::raft::{LocalNode, PeersService, RaftNode};
-use chronik_core::stream::ReplicaManager;
+use chronik_core::stream::{LoadMeter, ReplicaManager};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
@@ -132,6 +132,7 @@ impl GrpcServer {
         raft: &Arc<RaftNode>,
         partitions: &Arc<ReplicaManager>,
         settings: &Arc<Settings>,
+        load: Arc<LoadMeter>,
     ) -> (AdminService, Arc<dyn QuorumView>) {
         let nodes = Arc::new(GrpcNodes::new(
             io.network.clone(),
@@ -146,6 +147,7 @@ impl GrpcServer {
             metadata: raft.clone(),
             quorum: quorum.clone(),
             replicas: partitions.clone(),
+            load,
             nodes,
             settings: settings.clone(),
             environment: chronik_config::environment().collect(),
@@ -236,6 +238,7 @@ mod tests {
     use chronik_core::metadata::testing::TestMember;
     use chronik_core::metadata::testing::{InMemoryMetadata, node};
     use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic};
+    use chronik_core::stream::{LoadReport, LoadSource};
     use tokio::time::timeout;
     use tonic::Code;
     use uuid::Uuid;
@@ -248,6 +251,12 @@ mod tests {
     const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
     struct NoReplicas;
+
+    impl LoadSource for NoReplicas {
+        fn report(&self) -> LoadReport {
+            LoadReport::default()
+        }
+    }
 
     impl LocalReplicas for NoReplicas {
         fn bytes(&self, _: &TopicPartition) -> Option<u64> {
@@ -306,6 +315,7 @@ mod tests {
             metadata: member.clone(),
             quorum: member,
             replicas: Arc::new(NoReplicas),
+            load: Arc::new(NoReplicas),
             environment: Vec::new(),
             nodes: Arc::new(GrpcNodes::new(
                 network.clone(),

@@ -53,7 +53,7 @@ use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::metadata::{Image, ListenerEndpoints, MetadataPlane};
 use chronik_core::raft::{LocalNode, ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
 use chronik_core::stream::links::LinkMetrics;
-use chronik_core::stream::{ReplicaManager, move_replicas};
+use chronik_core::stream::{LoadMeter, ReplicaManager, move_replicas};
 use chronik_core::wal::{self, WalOptions};
 use chronik_kafka::Broker;
 use chronik_kafka::authorization::AuditLog;
@@ -290,6 +290,13 @@ impl Planes {
         replica_tasks.spawn("move replicas between data directories", |stop| {
             move_replicas(partitions.clone(), stop).err_into()
         });
+        let window = settings.config().load_window;
+        let load = Arc::new(LoadMeter::new(partitions.clone(), io.clock.clone(), window));
+        let meter = load.clone();
+        replica_tasks.spawn("measure the traffic of the replicas", |stop| async move {
+            stop.run_until_cancelled(meter.run()).await;
+            Ok(())
+        });
         let mut link_tasks = TaskGroup::new();
         let link_metrics = LinkMetrics::default();
         let replication = replication::ReplicationServices {
@@ -320,7 +327,7 @@ impl Planes {
         let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
         grpc_server.serve_coordinators(&local_node, &coordinators);
         let (admin, quorum) =
-            grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings);
+            grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings, load);
         Ok(Self {
             node: local_node.node,
             epoch,

@@ -129,6 +129,7 @@ impl Log {
         }
         let metrics = self.topic_metrics();
         metrics.add(TopicCounter::BytesIn, data.len() as u64);
+        self.client_bytes.add_in(data.len() as u64);
         metrics.add(TopicCounter::MessagesIn, state.log_end().since(base));
         self.context.wal.append(
             &write.file,

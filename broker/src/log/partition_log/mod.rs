@@ -28,7 +28,7 @@ pub use follow::trim_empty_batch;
 pub(crate) use metadata_file::PartitionMetadataFile;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
-use super::broker_topic_stats::BrokerTopicMetrics;
+use super::broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter};
 use super::config::LogConfig;
 use super::context::{LogContext, LogCounters};
 use super::error::ReadError;
@@ -44,6 +44,7 @@ pub struct Log {
     id: TopicPartition,
     topic: Arc<str>,
     topic_metrics: Arc<BrokerTopicMetrics>,
+    client_bytes: Arc<ClientBytes>,
     /// `topic-partition`, for messages.
     name: Box<str>,
     folder: PathBuf,
@@ -84,6 +85,7 @@ impl Log {
             id,
             topic: topic.into(),
             topic_metrics: context.topic_stats.topic(topic),
+            client_bytes: Arc::default(),
             name: format!("{topic}-{}", id.partition).into(),
             folder,
             context,
@@ -116,6 +118,16 @@ impl Log {
     /// The counters of the topic's traffic on this node.
     pub fn topic_metrics(&self) -> &BrokerTopicMetrics {
         &self.topic_metrics
+    }
+
+    pub(crate) fn client_bytes(&self) -> &Arc<ClientBytes> {
+        &self.client_bytes
+    }
+
+    /// Counts bytes that are sent to a consumer, for the topic's metrics and for balancing.
+    pub fn count_bytes_out(&self, bytes: u64) {
+        self.topic_metrics.add(TopicCounter::BytesOut, bytes);
+        self.client_bytes.add_out(bytes);
     }
 
     /// `topic-partition`, for messages.

@@ -15,8 +15,8 @@ use super::security::{
 };
 use super::{
     DecodeError, directory_from, directory_to, endpoints_from, endpoints_to, feature_level_from,
-    feature_level_to, node_from, node_to, replicas_from, replicas_to, resource_from, resource_to,
-    setting_to, settings_from, topic_id_from, topic_id_to, topic_partition_from,
+    feature_level_to, node_from, node_to, rebalance, replicas_from, replicas_to, resource_from,
+    resource_to, setting_to, settings_from, topic_id_from, topic_id_to, topic_partition_from,
     topic_partition_to, version_from,
 };
 use crate::metadata::command::{AlterPartition, Command, ElectionKind, Move, NewTopic};
@@ -143,6 +143,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         ),
         Kind::BeginDrain(message) => Command::BeginDrain(message.node.try_into()?),
         Kind::CancelDrain(message) => Command::CancelDrain(message.node.try_into()?),
+        Kind::Rebalance(message) => Command::Rebalance(rebalance::command_from(message)?),
         Kind::AcquireOperatorLease(message) => Command::AcquireOperatorLease {
             holder: message.holder,
         },
@@ -354,6 +355,7 @@ fn kind_of(command: &Command) -> proto::command::Kind {
         }
         Command::BeginDrain(node) => Kind::BeginDrain(proto::BeginDrain { node: node.get() }),
         Command::CancelDrain(node) => Kind::CancelDrain(proto::CancelDrain { node: node.get() }),
+        Command::Rebalance(command) => Kind::Rebalance(rebalance::command_to(command)),
         Command::AcquireOperatorLease { holder } => {
             Kind::AcquireOperatorLease(proto::AcquireOperatorLease {
                 holder: holder.clone(),

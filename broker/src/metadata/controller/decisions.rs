@@ -13,6 +13,7 @@ use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
 use super::ControllerOptions;
 use super::drain_planner::next_drain_moves;
 use super::heartbeat_sessions::{HeartbeatSessions, ProbeResult, SessionAction};
+use super::rebalance_schedule::RebalanceSchedule;
 use super::stalled_disks::{StallAction, StalledDisks};
 use crate::metadata::command::{Command, ElectionKind};
 use crate::metadata::election;
@@ -46,6 +47,8 @@ pub enum ControllerTask {
     CompleteReassignment(TopicPartition),
     /// Move replicas away from drained nodes.
     MoveDrained,
+    /// Finish and begin moves of the running rebalance.
+    Rebalance,
     /// Make preferred replicas the leaders again.
     ElectPreferred,
     /// Elect leaders for partitions without one, where the topic's settings accept data loss.
@@ -84,6 +87,7 @@ pub struct Controller {
     next_drain_plan: Duration,
     /// The index of the image from which drains were last planned.
     drains_planned_at: Option<u64>,
+    rebalance: RebalanceSchedule,
     next_preferred_election: Duration,
     /// The last partition of the preferred election in progress, if there may be more partitions
     /// after it than one command can have.
@@ -108,6 +112,7 @@ impl Controller {
             next_check: now,
             next_drain_plan: now,
             drains_planned_at: None,
+            rebalance: RebalanceSchedule::new(&image, now),
             next_preferred_election: now + options.preferred_election_interval.unwrap_or_default(),
             preferred_elected_up_to: None,
             options,
@@ -197,6 +202,7 @@ impl Controller {
             self.next_drain_plan = now + DRAIN_PLAN_INTERVAL;
             self.plan_drains(&mut actions);
         }
+        self.advance_rebalance(&mut actions, now);
         self.elect_preferred_leaders(&mut actions, now);
         actions
     }
@@ -361,6 +367,20 @@ impl Controller {
                 actions,
                 ControllerTask::MoveDrained,
                 Command::BeginReassignment(moves),
+            );
+        }
+    }
+
+    fn advance_rebalance(&mut self, actions: &mut Vec<ControllerAction>, now: Duration) {
+        if self.pending_tasks.contains(&ControllerTask::Rebalance) {
+            return;
+        }
+        let full_disks = || self.sessions.full_disks();
+        if let Some(command) = self.rebalance.next_command(&self.image, full_disks, now) {
+            self.propose(
+                actions,
+                ControllerTask::Rebalance,
+                Command::Rebalance(command),
             );
         }
     }

@@ -15,7 +15,9 @@ use super::ControllerOptions;
 use super::decisions::{Controller, ControllerAction, ControllerTask};
 use super::heartbeat_sessions::ProbeResult;
 use crate::metadata::heartbeat::{Heartbeat, HeartbeatReply, HeartbeatSink};
+use crate::metadata::image::Image;
 use crate::metadata::outcome::Outcome;
+use crate::metadata::rebalance::RebalanceState;
 use crate::metadata::topology::Node;
 use crate::metadata::{MetadataPlane, ProposeError};
 
@@ -219,6 +221,9 @@ impl ControllerService {
             TaskResult::Proposed(_, Err(ProposeError::LeaderChanged)) => {}
             TaskResult::Proposed(task, outcome) => {
                 log_outcome(task, &outcome);
+                if task == ControllerTask::Rebalance && outcome == Ok(Outcome::Done) {
+                    log_end_of_rebalance(&self.plane.image());
+                }
                 // Update the image first. Otherwise the task would still seem necessary and would
                 // be proposed again.
                 self.with_controller(|controller, now| {
@@ -227,6 +232,25 @@ impl ControllerService {
                 });
             }
         }
+    }
+}
+
+/// Logs if the controller's last step has ended the rebalance.
+fn log_end_of_rebalance(image: &Image) {
+    let Some(rebalance) = image.rebalance() else {
+        return;
+    };
+    let (id, done, skipped) = (rebalance.id, rebalance.done, rebalance.skipped);
+    match rebalance.state {
+        RebalanceState::Done => tracing::info!(id, done, skipped, "a rebalance has finished"),
+        RebalanceState::Expired => {
+            tracing::warn!(
+                id,
+                done,
+                "a rebalance has expired, because it was on hold for too long"
+            );
+        }
+        RebalanceState::Running | RebalanceState::Cancelled => {}
     }
 }
 

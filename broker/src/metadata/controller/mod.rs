@@ -6,6 +6,7 @@
 //! - [`heartbeat_sessions`]: which nodes are alive
 //! - `stalled_disks`: when a node that is alive is fenced for its disk
 //! - [`drain_planner`]: where the replicas of drained nodes go
+//! - `rebalance_schedule`: when the moves of a rebalance begin
 //! - [`decisions`]: all decisions, in [`Controller`]
 //! - [`driver`]: runs the controller with the clock, heartbeats and proposals
 //! - [`broker_lifecycle`]: the other side of the protocol, which runs on every node
@@ -17,6 +18,7 @@ pub mod decisions;
 pub mod drain_planner;
 pub mod driver;
 pub mod heartbeat_sessions;
+mod rebalance_schedule;
 mod stalled_disks;
 #[cfg(test)]
 mod tests;

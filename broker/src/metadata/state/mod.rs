@@ -24,6 +24,7 @@ mod drain;
 mod nodes;
 mod partitions;
 mod reassignment;
+mod rebalance;
 mod security;
 mod stop;
 mod topics;
@@ -127,6 +128,7 @@ impl State {
             Command::CancelReassignment(partitions) => Ok(self.cancel_reassignments(&partitions)),
             Command::BeginDrain(node) => self.begin_drain(node),
             Command::CancelDrain(node) => self.cancel_drain(node),
+            Command::Rebalance(command) => self.change_rebalance(command),
             Command::AllocateProducerIds { node, epoch } => self.allocate_producer_ids(node, epoch),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),

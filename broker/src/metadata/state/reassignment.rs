@@ -22,7 +22,7 @@ impl State {
         )
     }
 
-    fn begin_reassignment(&mut self, wanted: Move) -> Result<(), Refused> {
+    pub(super) fn begin_reassignment(&mut self, wanted: Move) -> Result<(), Refused> {
         let Move {
             partition,
             target,

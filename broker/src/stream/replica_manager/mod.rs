@@ -32,7 +32,7 @@ use crate::metadata::{ClusterVersion, Image};
 pub struct ReplicaManager {
     node: NodeId,
     pub(super) broker_epoch: BrokerEpoch,
-    logs: Arc<LogDirs>,
+    pub(super) logs: Arc<LogDirs>,
     settings: Arc<dyn TopicSettings>,
     replicas: ArcSwap<ReplicaMap>,
     /// Locked while an image is applied, so that new listeners neither miss a leadership nor get it

@@ -161,7 +161,7 @@ fn count_request(partition: &Partition, data: &PartitionData) {
     metrics.add(TopicCounter::FetchRequests, 1);
     let bytes = data.size();
     if bytes > 0 {
-        metrics.add(TopicCounter::BytesOut, bytes as u64);
+        partition.log().count_bytes_out(bytes as u64);
     }
     if !matches!(
         data.error,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::Offset;
-use chronik_core::log::{LogOffsets, ReadBatches, ReadError, TopicCounter};
+use chronik_core::log::{LogOffsets, ReadBatches, ReadError};
 use chronik_core::stream::{PartitionError, ReadRequest};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::response_memory::{MAX_READ_BYTES, ResponseReservation};
@@ -77,8 +77,7 @@ impl ShareFetchTarget {
                 self.records.push(bytes);
             }
         }
-        let metrics = self.partition.replica().log().topic_metrics();
-        metrics.add(TopicCounter::BytesOut, kept as u64);
+        self.partition.replica().log().count_bytes_out(kept as u64);
         Ok(kept)
     }
 }

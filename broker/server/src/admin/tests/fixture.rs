@@ -1,7 +1,7 @@
 //! A cluster of admin services without a network or a disk.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
 use chronik_base::io::clock::SystemClock;
@@ -11,6 +11,7 @@ use chronik_core::metadata::testing::{InMemoryMetadata, TestMember, node};
 use chronik_core::metadata::{
     AlterPartition, Command, Endpoint, Image, MetadataPlane, NewTopic, Outcome,
 };
+use chronik_core::stream::{LoadReport, LoadSource};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
@@ -23,21 +24,27 @@ use super::super::proto::*;
 use super::super::replica_sizes::{LocalReplicas, ReplicaTotals};
 use super::super::service::{AdminOptions, AdminService};
 
-/// The replicas of a node, with the sizes that a test sets.
+/// The replicas of a node, with the sizes and rates that a test sets.
 #[derive(Default)]
-struct TestReplicas(Mutex<BTreeMap<TopicPartition, u64>>);
+struct TestReplicas(Mutex<LoadReport>);
+
+impl LoadSource for TestReplicas {
+    fn report(&self) -> LoadReport {
+        self.0.lock().clone()
+    }
+}
 
 impl LocalReplicas for TestReplicas {
     fn bytes(&self, partition: &TopicPartition) -> Option<u64> {
-        self.0.lock().get(partition).copied()
+        self.0.lock().replicas.get(partition)?.bytes
     }
 
     fn totals(&self) -> ReplicaTotals {
-        let logs = self.0.lock();
+        let logs = &self.0.lock().replicas;
         ReplicaTotals {
             replicas: logs.len() as u32,
             leaders: 0,
-            bytes: logs.values().sum(),
+            bytes: logs.values().filter_map(|load| load.bytes).sum(),
         }
     }
 }
@@ -62,6 +69,21 @@ impl DirectCalls {
 }
 
 impl OtherNodes for DirectCalls {
+    fn load<'a>(
+        &'a self,
+        _node: NodeId,
+        address: &'a str,
+    ) -> ResponseFuture<'a, DescribeLoadResponse> {
+        Box::pin(async move {
+            let request = Request::new(DescribeLoadRequest {});
+            Ok(self
+                .service(address)?
+                .describe_load(request)
+                .await?
+                .into_inner())
+        })
+    }
+
     fn raft<'a>(&'a self, _node: NodeId, address: &'a str) -> ResponseFuture<'a, RaftGroup> {
         Box::pin(async move {
             Ok(self
@@ -141,6 +163,7 @@ impl Cluster {
                     quorum: Arc::new(LeaderView::new(member.clone(), nodes.clone())),
                     metadata: member,
                     replicas: replicas.clone(),
+                    load: replicas.clone(),
                     nodes: nodes.clone(),
                     settings: Arc::new(Settings::new(
                         load(None, [], []).expect("the defaults are valid"),
@@ -207,10 +230,21 @@ impl Cluster {
 
     /// Sets the size of a replica of topic `t`.
     pub(super) fn set_size(&self, node: i32, partition: i32, bytes: u64) {
-        self.replicas[node as usize]
-            .0
-            .lock()
-            .insert(self.partition(partition), bytes);
+        let replicas = &mut self.replicas[node as usize].0.lock().replicas;
+        replicas.entry(self.partition(partition)).or_default().bytes = Some(bytes);
+    }
+
+    /// Sets how fast producers have written to a partition of topic `t` through a node.
+    pub(super) fn set_rate(&self, node: i32, partition: i32, bytes_per_second: u64) {
+        let replicas = &mut self.replicas[node as usize].0.lock().replicas;
+        replicas
+            .entry(self.partition(partition))
+            .or_default()
+            .bytes_in = bytes_per_second;
+    }
+
+    pub(super) fn set_warm_up(&self, node: i32, left: Duration) {
+        self.replicas[node as usize].0.lock().warm_up = left;
     }
 
     pub(super) fn partition(&self, index: i32) -> TopicPartition {

@@ -8,6 +8,7 @@ mod fixture;
 mod members;
 mod nodes;
 mod partition_requests;
+mod rebalance;
 mod replica_sizes;
 mod stops;
 mod topics;

@@ -25,6 +25,8 @@ use crate::cli::exit::{note, status_text};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(100);
 /// The time for one address to answer the first request.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to try other nodes after the connection was lost.
+pub(super) const RECONNECT_TIMEOUT: Duration = Duration::from_mins(1);
 /// After this time, the user sees what a command waits for.
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
 /// The maximum size of a response: a list of 100,000 partitions fits.
@@ -33,7 +35,8 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// The flags of all `chronik cluster` commands.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct AdminArgs {
-    /// gRPC addresses of one or more nodes; the first that answers is used
+    /// gRPC addresses of one or more nodes; the first that answers is used; if only --bootstrap is given,
+    /// the cluster there is asked for them
     #[arg(
         long,
         global = true,

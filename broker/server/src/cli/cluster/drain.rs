@@ -8,14 +8,12 @@ use indicatif::HumanDuration;
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use super::connect::{AdminConnection, send_command};
+use super::connect::{AdminConnection, RECONNECT_TIMEOUT, send_command};
 use crate::admin::proto::{Drain, DrainNodeRequest, DrainState, WatchDrainRequest};
 use crate::cli::Failure;
 use crate::cli::output::Output;
 use crate::cli::replica_moves::{MoveProgress, wait_unless_interrupted};
 
-/// How long to try other nodes after the connection was lost.
-const RECONNECT_TIMEOUT: Duration = Duration::from_mins(1);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 /// A node reports the progress of a drain every second. One that is silent for this time hangs.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,10 +1,12 @@
 //! `chronik cluster`: shows and administers the cluster through the gRPC port of any node.
 
 mod connect;
+mod discover;
 mod drain;
 mod elect;
 mod nodes;
 mod reassign;
+mod rebalance;
 mod status;
 mod upgrade;
 mod voters;
@@ -12,6 +14,7 @@ mod voters;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Subcommand};
 pub(super) use connect::{AdminArgs, send_command};
+pub(super) use discover::AdminSource;
 pub(super) use upgrade::upgrade_cluster;
 
 use super::Failure;
@@ -23,6 +26,8 @@ use crate::admin::proto::PartitionResult;
 pub(super) struct ClusterArgs {
     #[command(flatten)]
     admin: AdminArgs,
+    #[arg(skip)]
+    pub(super) admin_source: AdminSource,
     #[command(subcommand)]
     command: ClusterCommand,
 }
@@ -46,6 +51,8 @@ enum ClusterCommand {
     Undrain(nodes::NodeArgs),
     /// Move a fair share of replicas and leaders to new or empty nodes
     Fill(nodes::FillArgs),
+    /// Move leaders and replicas until the nodes' disk use, traffic and leaders are even
+    Rebalance(rebalance::RebalanceArgs),
     /// Remove a node from the cluster; it must be stopped and hold no replicas
     Remove(nodes::NodeArgs),
     /// Check whether a node can be stopped now, or should wait for other replicas or voters (exit
@@ -62,23 +69,16 @@ enum ClusterCommand {
     Upgrade,
 }
 
-/// Refuses `--bootstrap` with the address of another machine, unless there is `--admin`. The command would
-/// go to the admin service on this machine, which may belong to another cluster.
+/// Refuses `--bootstrap` with the address of another machine beside an `--admin` without an address. The
+/// command would go to the admin service on this machine, which may belong to another cluster.
 pub(super) fn check_address(matches: &ArgMatches) -> Result<(), Failure> {
-    let Some((command @ ("cluster" | "user" | "acl"), arguments)) = matches.subcommand() else {
+    let Some(("user" | "acl", arguments)) = matches.subcommand() else {
         return Ok(());
     };
     let source = |name: &str| arguments.value_source(name);
-    let (subject, has_default_admin) = if command == "cluster" {
-        (
-            "chronik cluster",
-            source("admin").is_none_or(|it| it == ValueSource::DefaultValue),
-        )
-    } else {
-        let has_no_address = arguments.get_one::<String>("admin").is_none()
-            && std::env::var_os("CHRONIK_ADMIN").is_none();
-        ("--admin", source("admin").is_some() && has_no_address)
-    };
+    let has_default_admin = source("admin").is_some()
+        && arguments.get_one::<String>("admin").is_none()
+        && std::env::var_os("CHRONIK_ADMIN").is_none();
     let is_remote = |addresses: &String| {
         let mut addresses = addresses.split(',').map(str::trim);
         addresses.any(|it| {
@@ -91,15 +91,14 @@ pub(super) fn check_address(matches: &ArgMatches) -> Result<(), Failure> {
         && has_default_admin
         && arguments.get_one("bootstrap").is_some_and(is_remote)
     {
-        return Err(Failure::Usage(format!(
-            "{subject} does not use --bootstrap: give the address of an admin service, --admin HOST:9391"
-        )));
+        return Err(Failure::Usage("--admin does not use --bootstrap: give the address of an admin service, --admin HOST:9391".to_owned()));
     }
     Ok(())
 }
 
 pub(super) async fn run(args: ClusterArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let connection = args.admin.connect().await?;
+    let admin = args.admin_source.resolve(args.admin, global).await?;
+    let connection = admin.connect().await?;
     let out = global.stdout();
     match args.command {
         ClusterCommand::Status => status::show(&connection, out).await,
@@ -107,6 +106,7 @@ pub(super) async fn run(args: ClusterArgs, global: &GlobalArgs) -> Result<(), Fa
         ClusterCommand::Drain(args) => drain::run(&args, &connection, out).await,
         ClusterCommand::Undrain(args) => nodes::undrain(args, &connection, out).await,
         ClusterCommand::Fill(args) => nodes::fill(args, &connection, out).await,
+        ClusterCommand::Rebalance(args) => rebalance::run(&args, &connection, global).await,
         ClusterCommand::Remove(args) => nodes::remove(args, &connection, out).await,
         ClusterCommand::CanStop(args) => nodes::can_stop(args, &connection, out).await,
         ClusterCommand::Reassign(args) => reassign::run(args, &connection, out).await,
@@ -220,13 +220,6 @@ mod tests {
             let matches = crate::cli::command().try_get_matches_from(arguments);
             check_address(&matches.expect("valid")).is_ok()
         };
-        assert!(!check("chronik cluster drain 2 --bootstrap prod:9092"));
-        assert!(!check("chronik --bootstrap prod:9092 cluster status"));
-        assert!(check(
-            "chronik cluster drain 2 --bootstrap prod:9092 --admin prod:9391"
-        ));
-        assert!(check("chronik --bootstrap localhost:9092 cluster status"));
-        assert!(check("chronik cluster status"));
         assert!(!check("chronik user list --bootstrap prod:9092 --admin"));
         assert!(check("chronik user list --bootstrap prod:9092"));
         assert!(check(

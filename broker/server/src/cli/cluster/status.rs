@@ -7,6 +7,7 @@ use super::connect::AdminConnection;
 use super::drain::{DrainRow, format_bytes};
 use super::nodes::{NodeRow, nodes_table};
 use super::reassign::{MoveRow, list_moves};
+use super::rebalance::RebalanceRow;
 use super::upgrade::available_version;
 use super::voters::{self, RaftGroupStatus};
 use crate::admin::proto::{
@@ -42,6 +43,8 @@ struct ClusterStatus {
     /// The number of all unhealthy partitions.
     unhealthy_total: u32,
     drains: Vec<DrainRow>,
+    /// The running rebalance, or else the last one.
+    rebalance: Option<RebalanceRow>,
     moves: Vec<MoveRow>,
     stop_granted_to: Option<i32>,
     operator: Option<String>,
@@ -118,6 +121,7 @@ impl ClusterStatus {
             unhealthy_total: unhealthy.total,
             moves,
             drains: answer.drains.into_iter().map(DrainRow::from).collect(),
+            rebalance: answer.rebalance.map(RebalanceRow::from),
             stop_granted_to: answer.stop.map(|stop| stop.node),
             operator: answer.operator.map(|lease| lease.holder),
             throttle_bytes_per_second: answer.throttle_bytes_per_second,
@@ -181,6 +185,8 @@ fn to_text(status: &ClusterStatus) -> String {
         )
     }));
     lines.extend(status.drains.iter().map(DrainRow::line));
+    let rebalance = status.rebalance.as_ref().filter(|it| it.is_running());
+    lines.extend(rebalance.map(RebalanceRow::line));
     lines.extend(status.stop_granted_to.map(|node| {
         format!("node {node} may stop: its partition leaders are moving to other nodes")
     }));

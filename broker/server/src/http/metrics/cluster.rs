@@ -12,6 +12,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::encode_gauge;
+use super::rebalance::encode_rebalance;
 
 /// Collects values from the metadata image and from this node's replicas.
 pub(super) struct ClusterCollector(Weak<Broker>);
@@ -36,6 +37,7 @@ impl Collector for ClusterCollector {
         };
         let image = broker.metadata.image();
         encode_controller(&broker, &image, &mut encoder)?;
+        encode_rebalance(&image, &mut encoder)?;
         encode_replicas(&broker, &image, &mut encoder)
     }
 }

@@ -9,6 +9,7 @@ mod groups;
 mod latest_offsets;
 mod pools;
 mod process;
+mod rebalance;
 mod series_encoder;
 mod share_groups;
 mod storage;

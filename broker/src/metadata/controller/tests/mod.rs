@@ -20,6 +20,7 @@ use crate::metadata::testing::{Cluster, InMemoryMetadata, ids, node};
 use crate::metadata::{Command, Image, MetadataPlane, Node, Outcome, Proposal, ProposeError};
 
 mod addresses;
+mod rebalance;
 mod stalled_disks;
 mod unclean;
 

@@ -1,5 +1,5 @@
-//! The rate limits of the catch-up lanes: `chronik cluster reassign throttle`, and the replication
-//! quotas of Kafka's tools.
+//! The rate limits of the catch-up lanes: `chronik cluster reassign throttle`, the throttle of a
+//! rebalance, and the replication quotas of Kafka's tools.
 
 use std::time::Duration;
 
@@ -34,12 +34,12 @@ impl FollowerThrottle {
         let Some(registration) = registration.filter(|it| !it.isr.contains(&self.follower)) else {
             return FillRates::default();
         };
-        let reassignment_rate = image
-            .reassignment_throttle()
+        let reassignment_rate = (image.reassignment_throttle().into_iter())
+            .chain(image.rebalance_throttle(partition))
             .filter(|_| registration.adding().any(|node| node == self.follower));
         let quotas = self.quotas.rates(image, partition);
         FillRates {
-            leader: reassignment_rate.into_iter().chain(quotas.leader).min(),
+            leader: reassignment_rate.chain(quotas.leader).min(),
             follower: quotas.follower,
         }
     }
