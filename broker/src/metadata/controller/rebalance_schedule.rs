@@ -79,7 +79,9 @@ fn next_step(
     let is_doomed = |planned: &PlannedMove| {
         let partition = image.partition(&planned.partition);
         let is_offline = |node| partition.is_some_and(|it| it.offline.contains(&node));
-        (planned.adding()).any(|node| full_disks.contains(&node) || is_offline(node))
+        let is_removed = |node| image.node(node).is_none();
+        (planned.adding())
+            .any(|node| full_disks.contains(&node) || is_offline(node) || is_removed(node))
     };
     let [mut finish, mut skip, mut begin]: [Vec<TopicPartition>; 3] = Default::default();
     for (id, planned) in &rebalance.moving {

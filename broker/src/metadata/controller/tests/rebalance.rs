@@ -254,6 +254,28 @@ fn a_copy_to_a_disk_that_fills_up_is_rolled_back() {
     );
 }
 
+#[test]
+fn a_copy_to_a_node_that_is_unregistered_is_rolled_back() {
+    let mut harness = begun();
+    harness.pass(ms(1000), ALL);
+    assert_eq!(harness.cluster.partition("c").replicas, ids(&[0, 3, 1]));
+    harness.change(|cluster| {
+        cluster.done(Command::UnregisterNode {
+            node: NodeId::new(3),
+            only_if_empty: false,
+        });
+    });
+    // Nothing else would end the copy: there is no hold that could expire.
+    assert_eq!(harness.cluster.image().rebalance_hold(), None);
+    for _ in 0..10 {
+        harness.change(catch_up);
+        harness.pass(ms(500), &[0, 1, 2]);
+    }
+    assert_eq!(rebalance(&harness.cluster).state, RebalanceState::Done);
+    assert_eq!(counts(&harness), (3, 2, 0));
+    assert_eq!(harness.cluster.partition("c").replicas, ids(&[0, 1]));
+}
+
 /// Runs a rebalance whose controller dies as it proposes each command with one of these numbers. The
 /// command is then lost, applied at once, or applied again and again later. The next controller
 /// starts from a snapshot. Returns how many commands were proposed.
