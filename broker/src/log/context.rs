@@ -43,6 +43,8 @@ pub(super) struct DelayedDeletion {
     /// In ms of the monotonic clock.
     pub due_ms: u64,
     pub path: PathBuf,
+    /// The size of the log, if the path is the directory of one that was deleted. Otherwise 0.
+    pub log_bytes: u64,
 }
 
 impl LogContext {
@@ -63,11 +65,12 @@ impl LogContext {
     }
 
     /// Deletes a file or directory after a delay. It was renamed before.
-    pub(super) fn delete_later(&self, path: PathBuf, delay_ms: u64) {
+    pub(super) fn delete_later(&self, path: PathBuf, delay_ms: u64, log_bytes: u64) {
         let now_ms = self.clock.monotonic().as_millis() as u64;
         self.delayed_deletions.lock().push(DelayedDeletion {
             due_ms: now_ms.saturating_add(delay_ms),
             path,
+            log_bytes,
         });
     }
 

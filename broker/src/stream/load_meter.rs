@@ -76,12 +76,16 @@ impl LoadMeter {
         replicas.map(|replica| (replica.id(), Arc::clone(replica.log().client_bytes())))
     }
 
+    /// Replicas that have just moved away count as free space, though their files are deleted only
+    /// after a delay. Otherwise the next plan would relieve the same disk again.
     fn space(&self) -> Option<DiskSpace> {
-        let dirs = self.replicas.logs.dirs().iter();
-        let spaces = dirs.filter_map(|dir| dir.space());
-        let (capacity, free) = spaces.fold((0, 0), |(capacity, free), space| {
-            (capacity + space.total_bytes, free + space.free_bytes)
-        });
+        let (mut capacity, mut free) = (0, 0);
+        for dir in self.replicas.logs.dirs() {
+            if let (Some(space), Some(logs)) = (dir.space(), dir.logs()) {
+                capacity += space.total_bytes;
+                free += (space.free_bytes + logs.deleted_log_bytes()).min(space.total_bytes);
+            }
+        }
         (capacity > 0).then_some(DiskSpace { capacity, free })
     }
 }

@@ -399,6 +399,6 @@ impl Drop for LogCopy {
     fn drop(&mut self) {
         self.target_logs
             .context()
-            .delete_later(std::mem::take(&mut self.folder), 0);
+            .delete_later(std::mem::take(&mut self.folder), 0, 0);
     }
 }

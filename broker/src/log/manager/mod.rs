@@ -349,9 +349,16 @@ impl LogManager {
             .map_err(LogError::io("renaming", folder))?;
         disk.sync_dir(parent)
             .map_err(LogError::io("syncing", parent))?;
+        let delay_ms = log.config().file_delete_delay_ms;
         self.context
-            .delete_later(renamed, log.config().file_delete_delay_ms);
+            .delete_later(renamed, delay_ms, log.size_bytes());
         Ok(())
+    }
+
+    /// The size of the deleted logs whose files stay until `file.delete.delay.ms` has passed.
+    pub fn deleted_log_bytes(&self) -> u64 {
+        let deletions = self.context.delayed_deletions.lock();
+        deletions.iter().map(|deletion| deletion.log_bytes).sum()
     }
 
     /// All logs, ordered by topic id and partition, so that background work has the same order each

@@ -119,7 +119,7 @@ impl Log {
         renamed.push(DELETED_SUFFIX);
         let disk = &*self.context.disk;
         match disk.rename(path, renamed.as_ref()) {
-            Ok(()) => self.context.delete_later(renamed.into(), delay_ms),
+            Ok(()) => self.context.delete_later(renamed.into(), delay_ms, 0),
             // Nothing was ever appended to the segment.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // Not later, because then a segment of a new log could have this name.

@@ -88,6 +88,25 @@ fn create(node: &Node, id: TopicPartition) {
 }
 
 #[test]
+fn the_bytes_of_a_deleted_log_are_known_until_its_files_are_gone() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(LogConfig {
+        file_delete_delay_ms: 60_000,
+        ..small_segments()
+    });
+    append_flushed(&node, &log, batch(&["value"]));
+    let size = log.size_bytes();
+    assert_ne!(size, 0);
+    assert_eq!(node.manager.deleted_log_bytes(), 0);
+    node.manager.delete(&id(1, 0)).expect("deleted");
+    for expected in [size, 0] {
+        node.clock.advance(40_000);
+        node.maintain();
+        assert_eq!(node.manager.deleted_log_bytes(), expected);
+    }
+}
+
+#[test]
 fn the_folder_of_a_topic_is_deleted_with_its_last_partition() {
     let node = Node::start(SimDisk::new());
     let has_folder_after_deletion = |id| {
