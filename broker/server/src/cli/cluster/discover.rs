@@ -7,6 +7,7 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 
 use super::AdminArgs;
+use super::connect::AdminConnection;
 use crate::cli::address_flags::DEFAULT_ADMIN_ADDRESS;
 use crate::cli::args::GlobalArgs;
 use crate::cli::{Failure, exit};
@@ -20,7 +21,7 @@ pub(in crate::cli) enum AdminSource {
     /// The cluster at `--bootstrap`.
     BootstrapFlag,
     /// The cluster at `CHRONIK_BOOTSTRAP`. The variable may have been set for other commands, so the
-    /// default still applies if that cluster does not answer.
+    /// default still applies if that cluster or its admin service does not answer.
     BootstrapVariable,
 }
 
@@ -38,27 +39,40 @@ impl AdminSource {
         }
     }
 
-    /// `admin` with the addresses from this source.
-    pub(super) async fn resolve(
+    /// Connects to an admin service from this source, with the credentials of `admin`.
+    pub(super) async fn connect(
         self,
-        admin: AdminArgs,
+        admin: &AdminArgs,
         global: &GlobalArgs,
-    ) -> Result<AdminArgs, Failure> {
+    ) -> Result<AdminConnection, Failure> {
         if self == Self::Admin {
-            return Ok(admin);
+            return admin.connect().await;
         }
-        let found = async { Ok::<_, Failure>(voter_addresses(&global.connect().await?).await?) };
-        match found.await {
-            Ok(addresses) => Ok(admin.at(&addresses.join(","))),
+        let voters = async { Ok::<_, Failure>(voter_addresses(&global.connect().await?).await?) };
+        let connect = |addresses: String| async move { admin.at(&addresses).connect().await };
+        self.connect_to_voters(voters.await, connect).await
+    }
+
+    /// The voters' own addresses may be unreachable from here, for example if they run in containers.
+    async fn connect_to_voters<T, F: Future<Output = Result<T, Failure>>>(
+        self,
+        voters: Result<Vec<String>, Failure>,
+        connect: impl Fn(String) -> F,
+    ) -> Result<T, Failure> {
+        let connected = match voters {
+            Ok(addresses) => connect(addresses.join(",")).await,
+            Err(why) => Err(Failure::Failed(format!(
+                "can't find the admin service through the bootstrap address: {why}; give its address instead: --admin HOST:9391"
+            ))),
+        };
+        match connected {
             Err(why) if self == Self::BootstrapVariable => {
                 exit::note(&format!(
-                    "using {DEFAULT_ADMIN_ADDRESS}, because the admin service can't be found through CHRONIK_BOOTSTRAP: {why}"
+                    "using {DEFAULT_ADMIN_ADDRESS}, not the cluster at CHRONIK_BOOTSTRAP: {why}"
                 ));
-                Ok(admin)
+                connect(DEFAULT_ADMIN_ADDRESS.to_owned()).await
             }
-            Err(why) => Err(Failure::Failed(format!(
-                "can't find the admin service through --bootstrap: {why}; give its address instead: --admin HOST:9391"
-            ))),
+            connected => connected,
         }
     }
 }
@@ -66,6 +80,33 @@ impl AdminSource {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_the_variable_falls_back_to_the_default_address() {
+        use AdminSource::{BootstrapFlag, BootstrapVariable};
+        let connect = |addresses: String| {
+            std::future::ready(if addresses == "container:9391" {
+                Err(Failure::Failed("unreachable".to_owned()))
+            } else {
+                Ok(addresses)
+            })
+        };
+        let default = Some(DEFAULT_ADMIN_ADDRESS);
+        for (source, voter, expected) in [
+            (BootstrapFlag, Some("prod:9391"), Some("prod:9391")),
+            (BootstrapFlag, Some("container:9391"), None),
+            (BootstrapFlag, None, None),
+            (BootstrapVariable, Some("prod:9391"), Some("prod:9391")),
+            (BootstrapVariable, Some("container:9391"), default),
+            (BootstrapVariable, None, default),
+        ] {
+            let voters = voter
+                .map(|address| vec![address.to_owned()])
+                .ok_or_else(|| Failure::Failed("no answer".to_owned()));
+            let used = source.connect_to_voters(voters, connect).await.ok();
+            assert_eq!(used.as_deref(), expected, "{source:?}, {voter:?}");
+        }
+    }
 
     #[test]
     fn another_bootstrap_address_is_used_unless_there_is_an_admin_address() {

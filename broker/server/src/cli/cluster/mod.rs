@@ -97,8 +97,7 @@ pub(super) fn check_address(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 pub(super) async fn run(args: ClusterArgs, global: &GlobalArgs) -> Result<(), Failure> {
-    let admin = args.admin_source.resolve(args.admin, global).await?;
-    let connection = admin.connect().await?;
+    let connection = args.admin_source.connect(&args.admin, global).await?;
     let out = global.stdout();
     match args.command {
         ClusterCommand::Status => status::show(&connection, out).await,
