@@ -10,9 +10,10 @@ use kafka_wire::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_wire::{
-    ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, FetchRequest, KafkaRequest,
-    ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest, RequestResponsePair,
-    SaslAuthenticateRequest, SaslHandshakeRequest, response_header_version_for,
+    ApiVersionsRequest, ApiVersionsResponse, DeleteTopicsRequest, DescribeConfigsRequest,
+    FetchRequest, KafkaRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    ProduceRequest, RequestResponsePair, SaslAuthenticateRequest, SaslHandshakeRequest,
+    response_header_version_for,
 };
 use kafka_wire_core::{ApiKey, ApiVersion, DecodeLimits, KafkaDecode, KafkaEncode, StrBytes};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -89,6 +90,7 @@ impl MockRequest {
         });
         self.respond::<MetadataRequest>(&message!(MetadataResponse {
             brokers: vec![broker],
+            controller_id: NODE_ID,
             topics: vec![topic],
         }))
     }
@@ -107,6 +109,7 @@ impl MockRequest {
             range::<ProduceRequest>(),
             range::<FetchRequest>(),
             range::<ListOffsetsRequest>(),
+            range::<DeleteTopicsRequest>(),
         ];
         if has_sasl {
             api_keys.extend([

@@ -189,13 +189,15 @@ fn a_topic_shows_the_transaction_that_holds_its_last_stable_offset() {
         held["open_transaction"],
         json!({"producer_id": listed[0]["producer_id"], "transactional_id": "slow"})
     );
-    let text = run(&node, "topic describe t").expect_success();
+    let described = run(&node, "topic describe t");
+    let note = &described.stderr;
     assert!(
-        text.contains("END  STABLE\n")
-            && text.contains("at offset 0")
-            && text.ends_with("id slow\n"),
-        "{text}"
+        note.contains("at offset 0") && note.ends_with("id slow\n"),
+        "{note}"
     );
+    // For a script, END is still the last column, and the last line is a partition.
+    let text = described.expect_success();
+    assert!(text.contains(" END\n") && text.ends_with(" 3\n"), "{text}");
     assert_eq!(
         run(&node, "transaction find-hanging").stderr,
         "chronik: no transaction hangs\n"
@@ -205,11 +207,7 @@ fn a_topic_shows_the_transaction_that_holds_its_last_stable_offset() {
         .commit_transaction(WAIT_TIMEOUT)
         .expect("committed");
     wait_until("the marker", || partition()["last_stable_offset"] == 4);
-    assert!(
-        !run(&node, "topic describe t")
-            .expect_success()
-            .contains("STABLE")
-    );
+    assert_eq!(run(&node, "topic describe t").stderr, "");
 }
 
 /// librdkafka would wait without a timeout for a coordinator that Metadata no longer lists.

@@ -1,19 +1,16 @@
 //! Topics: their partitions and their reassignments.
-//!
-//! Any node takes a change of a topic, and answers once it has applied it. So the change goes to the
-//! node that the next request will ask.
 
 use std::sync::Arc;
 
 use chronik_base::security::acl::{AclOperation, ResourceType};
-use chronik_protocol::message;
+use chronik_protocol::{ErrorCode, message};
 use kafka_wire::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_wire::create_partitions_request::CreatePartitionsTopic;
 use kafka_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_wire::delete_topics_request::DeleteTopicState;
 use kafka_wire::{
     AlterPartitionReassignmentsRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteTopicsRequest, ListPartitionReassignmentsRequest,
+    DeleteTopicsRequest, ListPartitionReassignmentsRequest, RequestResponsePair,
 };
 use kafka_wire_core::StrBytes;
 
@@ -31,6 +28,22 @@ pub struct TopicSpec {
     pub partitions: Option<i32>,
     pub replication_factor: Option<i16>,
     pub configs: Vec<(String, String)>,
+}
+
+/// Sends the change of a topic to the node that the next request will ask, because a node answers
+/// once it has applied the change. Kafka with ZooKeeper takes it only at its controller.
+async fn send_change<R: RequestResponsePair + Sync>(
+    client: &NetworkClient,
+    request: &R,
+    error_code: fn(&R::Response) -> Option<i16>,
+) -> Result<R::Response, ClientError> {
+    {
+        let response = client.any_broker().await?.send(request).await?;
+        if error_code(&response) != Some(ErrorCode::NotController.code()) {
+            return Ok(response);
+        }
+    }
+    client.controller().await?.send(request).await
 }
 
 /// Creates a topic. Returns its number of partitions.
@@ -54,7 +67,7 @@ pub async fn create_topic(
         topics: vec![topic],
         timeout_ms: TIMEOUT_MS
     });
-    let response = client.any_broker().await?.send(&request).await?;
+    let response = send_change(client, &request, |it| Some(it.topics.first()?.error_code)).await?;
     let attempt = || format!("create topic {}", spec.name);
     let result = single(response.topics, attempt)?;
     check(attempt, result.error_code, result.error_message.as_deref()).needs(
@@ -74,7 +87,10 @@ pub async fn delete_topic(client: &Arc<NetworkClient>, name: &str) -> Result<(),
         topics: vec![topic],
         timeout_ms: TIMEOUT_MS
     });
-    let response = client.any_broker().await?.send(&request).await?;
+    let response = send_change(client, &request, |it| {
+        Some(it.responses.first()?.error_code)
+    })
+    .await?;
     let attempt = || format!("delete topic {name}");
     let result = single(response.responses, attempt)?;
     check_topic(
@@ -109,7 +125,7 @@ pub async fn add_partitions(
         timeout_ms: TIMEOUT_MS,
         validate_only
     });
-    let response = client.any_broker().await?.send(&request).await?;
+    let response = send_change(client, &request, |it| Some(it.results.first()?.error_code)).await?;
     let result = single(response.results, attempt)?;
     check_topic(
         name,
@@ -197,4 +213,39 @@ pub async fn list_reassignments(
         removing: it.removing_replicas,
     });
     Ok(reassignments.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use kafka_wire::delete_topics_response::DeletableTopicResult;
+    use kafka_wire::{DeleteTopicsResponse, KafkaRequest};
+
+    use super::*;
+    use crate::mock_broker::MockBroker;
+
+    #[tokio::test]
+    async fn a_change_that_only_the_controller_takes_is_sent_to_it() {
+        let was_refused = AtomicBool::new(false);
+        let broker = MockBroker::start(move |request| {
+            if request.api != DeleteTopicsRequest::API_KEY {
+                return request.respond_with_metadata();
+            }
+            let code = if was_refused.swap(true, Ordering::Relaxed) {
+                ErrorCode::None
+            } else {
+                ErrorCode::NotController
+            };
+            request.respond::<DeleteTopicsRequest>(&message!(DeleteTopicsResponse {
+                responses: vec![message!(DeletableTopicResult {
+                    error_code: code.code()
+                })]
+            }))
+        })
+        .await;
+        let client = NetworkClient::connect(&broker.address()).await;
+        let deleted = delete_topic(&client.expect("connected"), "t").await;
+        deleted.expect("the controller takes it");
+    }
 }

@@ -34,6 +34,8 @@ pub enum UnitError {
     BeforeEpoch,
     #[error("must be a duration such as 500ms, 30s, 15m, 1h30m, 7d or 2w")]
     Duration,
+    #[error("write the number without a thousands separator, and 1.5s or 1500ms for a fraction")]
+    Separator,
     #[error("months and years have no fixed length; write days, such as 30d")]
     CalendarUnit,
     #[error("must be a size such as 4096, 512KiB, 100MB or 10GiB")]
@@ -154,12 +156,24 @@ pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
         return Err(UnitError::Duration);
     }
     let span: Span = text.parse().map_err(|_| UnitError::Duration)?;
+    if may_group_thousands(text) {
+        return Err(UnitError::Separator);
+    }
     if span.get_years() != 0 || span.get_months() != 0 {
         return Err(UnitError::CalendarUnit);
     }
     let signed = span.to_duration(SpanRelativeTo::days_are_24_hours());
     let duration = signed.ok().and_then(|it| Duration::try_from(it).ok());
     duration.ok_or(UnitError::Duration)
+}
+
+/// Whether a number is written like `1,440` or `1.440`, which the parser takes for a fraction.
+fn may_group_thousands(text: &str) -> bool {
+    text.match_indices([',', '.']).any(|(at, _)| {
+        let mut whole = text[..at].bytes().rev().take_while(u8::is_ascii_digit);
+        let fraction = text[at + 1..].bytes().take_while(u8::is_ascii_digit);
+        fraction.count() == 3 && whole.any(|digit| digit != b'0')
+    })
 }
 
 /// A duration as `parse_duration` takes it, to the millisecond: `7d`, `1h30m`.

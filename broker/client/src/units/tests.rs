@@ -115,3 +115,17 @@ proptest! {
         prop_assert_eq!(parse_duration(&format_duration(duration)), Ok(duration));
     }
 }
+
+/// As a retention, 1.44 minutes instead of a day would delete nearly all records.
+#[test]
+fn a_thousands_separator_is_not_taken_for_a_decimal_point() {
+    for text in ["1,440m", "1.440m", "86,400s", "PT3,600S"] {
+        assert_eq!(parse_duration(text), Err(UnitError::Separator), "{text}");
+    }
+    assert_eq!(
+        Time::parse("1,000h", Time::now()),
+        Err(UnitError::Separator)
+    );
+    assert_eq!(parse_duration("1.5s"), Ok(Duration::from_millis(1500)));
+    assert_eq!(parse_duration("0.250s"), Ok(Duration::from_millis(250)));
+}

@@ -85,6 +85,12 @@ impl Output {
         }
     }
 
+    /// Whether a person reads the output. Scripts rely on the text of earlier releases, so a table
+    /// changes its shape only for a terminal, or with a flag.
+    pub(super) fn is_terminal(&self) -> bool {
+        self.out.get_ref().is_terminal()
+    }
+
     /// Says this on standard error if a table has no rows. A terminal then gets no headings. A pipe
     /// does, because scripts skip them.
     pub(super) fn if_empty(mut self, note: &'static str) -> Self {
@@ -101,7 +107,7 @@ impl Output {
     ) -> Result<(), Failure> {
         if let (Some(note), [], OutputFormat::Table) = (self.if_empty, rows, self.format) {
             exit::note(note);
-            if self.out.get_ref().is_terminal() {
+            if self.is_terminal() {
                 return Ok(());
             }
         }

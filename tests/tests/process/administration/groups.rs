@@ -43,11 +43,11 @@ pub(super) fn a_reset_takes_times_and_refuses_seconds(cluster: &SecuredCluster) 
     assert_eq!(planned("--by-duration PT1H"), [0]);
     assert_eq!(planned("--to-timestamp -1h"), [0]);
     assert_eq!(committed(cluster, "clock"), [30]);
-    let future = reset("--to-datetime 2999-01-01").expect_success();
-    assert!(
-        future.contains("60  the end: no record is that new"),
-        "{future}"
+    let future = assert_notes(
+        reset("--to-datetime 2999-01-01"),
+        "timed-0: the end: no record is that new",
     );
+    assert!(future.ends_with(" 60\n"), "{future}");
 }
 
 pub(super) fn partitions_are_reset_singly_and_from_a_file(cluster: &SecuredCluster) {
@@ -72,15 +72,23 @@ pub(super) fn partitions_are_reset_singly_and_from_a_file(cluster: &SecuredClust
     let listed = cluster.run("group list --lag").expect_success();
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     let lines: Vec<String> = listed.lines().map(words).collect();
-    assert_eq!(lines[0], "GROUP STATE CLIENTS TYPE LAG");
+    assert_eq!(lines[0], "GROUP STATE PROTOCOL TYPE LAG");
     assert!(
         lines.contains(&"readers Empty - classic 23".to_owned()),
         "{listed}"
     );
     let described = cluster.run("group describe readers").expect_success();
     assert!(
-        described.ends_with("\nno members\n\ntotal lag: 23\n"),
+        described.ends_with("\n\nMEMBER  CLIENT  HOST  ASSIGNMENT\n"),
         "{described}"
+    );
+    assert_eq!(json(cluster, "group describe readers")["total_lag"], 23);
+    let listed = cluster.run("group list").expect_success();
+    assert!(
+        listed
+            .lines()
+            .any(|it| words(it) == "readers Empty classic"),
+        "{listed}"
     );
 
     reset("--to-latest").expect_success();

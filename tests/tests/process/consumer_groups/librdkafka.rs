@@ -96,7 +96,7 @@ fn a_group_changes_its_protocol_and_back_and_each_record_is_read_once() {
     let text = node.run(&["group", "describe", GROUP]).expect_success();
     for expected in [
         "assignor uniform",
-        " 127.0.0.1 ",
+        " /127.0.0.1 ",
         "TARGET",
         "classic\n",
         "consumer\n",

@@ -105,7 +105,9 @@ pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), F
         total_lag: offsets.iter().filter_map(|row| row.lag).sum(),
         offsets,
     };
-    global.stdout().print(&description, to_text)
+    let out = global.stdout();
+    let is_terminal = out.is_terminal();
+    out.print(&description, |it| to_text(it, is_terminal))
 }
 
 /// The end offsets of the partitions that still exist and have a leader.
@@ -136,7 +138,8 @@ fn assigned_member(members: &[MemberDescription], partition: &TopicPartition) ->
         .map(|member| member.id.clone())
 }
 
-fn to_text(group: &GroupDescription) -> String {
+/// Only a terminal gets the total lag and no empty tables, because scripts count the rows.
+fn to_text(group: &GroupDescription, is_terminal: bool) -> String {
     let offsets = group.offsets.iter().map(|offset| {
         vec![
             offset.topic.clone(),
@@ -155,7 +158,7 @@ fn to_text(group: &GroupDescription) -> String {
         };
         format!(" ({} group, epoch {epoch}{assignor})", described.group_type)
     });
-    let offsets = if group.offsets.is_empty() {
+    let offsets = if is_terminal && group.offsets.is_empty() {
         "no offsets\n".to_owned()
     } else {
         table(
@@ -167,19 +170,20 @@ fn to_text(group: &GroupDescription) -> String {
         0 => String::new(),
         count => format!(" (not known in {})", count_of(count as u64, "partition")),
     };
+    let total = is_terminal.then(|| format!("\ntotal lag: {}{unknown}\n", group.total_lag));
     format!(
-        "group {}: {}{}\n\n{offsets}\n{}\ntotal lag: {}{unknown}\n",
+        "group {}: {}{}\n\n{offsets}\n{}{}",
         escape(&group.group),
         escape(&described.state),
         escape(&details.unwrap_or_default()),
-        members_table(described),
-        group.total_lag
+        members_table(described, is_terminal),
+        total.unwrap_or_default()
     )
 }
 
 /// Members of a classic group have neither epochs nor targets.
-fn members_table(group: &admin::GroupDescription) -> String {
-    if group.members.is_empty() {
+fn members_table(group: &admin::GroupDescription, is_terminal: bool) -> String {
+    if is_terminal && group.members.is_empty() {
         return "no members\n".to_owned();
     }
     let header = [
@@ -197,10 +201,15 @@ fn members_table(group: &admin::GroupDescription) -> String {
         4
     };
     let rows = group.members.iter().map(|member| {
+        let host = if is_terminal {
+            member.address()
+        } else {
+            &member.host
+        };
         let row = [
             member.id.clone(),
             member.client.clone(),
-            member.address().to_owned(),
+            host.to_owned(),
             assignment_cell(&member.assignment),
             cell_or_dash(member.target.as_ref().map(assignment_cell)),
             cell_or_dash(member.epoch),
@@ -221,6 +230,38 @@ fn assignment_cell(assignment: &Assignment) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_terminal_gets_the_total_lag_and_the_tidier_tables() {
+        let texts = |members| {
+            let group = GroupDescription {
+                group: "g".to_owned(),
+                described: admin::GroupDescription {
+                    group_type: "classic",
+                    state: "Stable".to_owned(),
+                    protocol: String::new(),
+                    epoch: None,
+                    members,
+                },
+                offsets: Vec::new(),
+                total_lag: 0,
+            };
+            [false, true].map(|is_terminal| to_text(&group, is_terminal))
+        };
+        assert_eq!(
+            texts(Vec::new()),
+            [
+                "group g: Stable\n\nTOPIC  PARTITION  OFFSET  END  LAG  MEMBER\n\nMEMBER  CLIENT  HOST  ASSIGNMENT\n",
+                "group g: Stable\n\nno offsets\n\nno members\n\ntotal lag: 0\n"
+            ]
+        );
+        let [piped, shown] = texts(vec![MemberDescription {
+            host: "/127.0.0.1".to_owned(),
+            ..MemberDescription::default()
+        }]);
+        assert!(piped.ends_with(" /127.0.0.1\n"), "{piped}");
+        assert!(shown.contains(" 127.0.0.1\n"), "{shown}");
+    }
 
     /// As in `kafka-consumer-groups`. A new member that has not committed yet may be far behind.
     #[test]

@@ -32,11 +32,11 @@ struct GroupRow {
 }
 
 impl GroupRow {
-    fn cells(&self) -> Vec<String> {
+    fn cells(&self, with_dashes: bool) -> Vec<String> {
         let mut cells = vec![
             self.group.clone(),
             self.state.clone(),
-            cell_or_dash(Some(&self.protocol_type).filter(|it| !it.is_empty())),
+            cell_or_dash(Some(&self.protocol_type).filter(|it| !(with_dashes && it.is_empty()))),
             self.r#type.clone(),
         ];
         cells.extend(self.lag.map(cell_or_dash));
@@ -47,7 +47,11 @@ impl GroupRow {
 pub(super) async fn run(args: ListArgs, global: &GlobalArgs) -> Result<(), Failure> {
     let client = args.access.connect_to_describe(global).await?;
     let groups = admin::list_groups(&client).await?;
-    let mut headings = vec!["GROUP", "STATE", "CLIENTS", "TYPE"];
+    let out = global.stdout().if_empty("there are no groups");
+    // People take PROTOCOL for group.protocol, which is TYPE.
+    let is_terminal = out.is_terminal();
+    let clients = if is_terminal { "CLIENTS" } else { "PROTOCOL" };
+    let mut headings = vec!["GROUP", "STATE", clients, "TYPE"];
     let mut lags = GroupLags::new();
     if args.lag {
         headings.push("LAG");
@@ -66,6 +70,6 @@ pub(super) async fn run(args: ListArgs, global: &GlobalArgs) -> Result<(), Failu
         r#type: group.group_type.to_string(),
         lag: args.lag.then(|| total(&group.group_id)),
     });
-    let out = global.stdout().if_empty("there are no groups");
-    out.print_table(&headings, &rows.collect::<Vec<_>>(), GroupRow::cells)
+    let cells = |row: &GroupRow| row.cells(is_terminal || args.lag);
+    out.print_table(&headings, &rows.collect::<Vec<_>>(), cells)
 }

@@ -17,7 +17,7 @@ use super::settings::{self, SettingArgs};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupCommand {
-    /// List groups; TYPE is their group.protocol, and CLIENTS the kind of their members
+    /// List groups; TYPE is their group.protocol, and CLIENTS (in a pipe: PROTOCOL) the kind of their members
     #[command(visible_alias = "ls")]
     List(list::ListArgs),
     /// Show a group's members, committed offsets and lag

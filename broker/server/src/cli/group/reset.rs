@@ -110,9 +110,10 @@ pub(super) async fn run(args: ResetArgs, global: &GlobalArgs) -> Result<(), Fail
         exit::note(&format!("the time is {time}"));
     }
     if args.export {
-        for it in resets.iter().filter(|it| !it.note().is_empty()) {
-            exit::note(&format!("{}-{}: {}", it.topic, it.partition, it.note()));
-        }
+        resets
+            .iter()
+            .filter(|it| !it.note().is_empty())
+            .for_each(print_note);
         let to_csv = |resets: &Vec<OffsetReset>| admin::format_offsets_csv(resets);
         return global.stdout().print(&resets, to_csv);
     }
@@ -132,15 +133,36 @@ pub(super) async fn run(args: ResetArgs, global: &GlobalArgs) -> Result<(), Fail
     }
     let to = if args.dry_run { "WOULD MOVE TO" } else { "TO" };
     let headings = ["TOPIC", "PARTITION", "FROM", to, ""];
-    global.stdout().print_table(&headings, &resets, |reset| {
+    let out = global.stdout();
+    // After a reset to a time, a script may take the last field for the new offset.
+    let is_terminal = out.is_terminal();
+    let has_own_line = |it: &OffsetReset| it.after_last_record && !is_terminal;
+    resets
+        .iter()
+        .filter(|it| has_own_line(it))
+        .for_each(print_note);
+    out.print_table(&headings, &resets, |reset| {
         vec![
             reset.topic.clone(),
             reset.partition.to_string(),
             cell_or_dash(reset.from),
             reset.to.to_string(),
-            reset.note(),
+            if has_own_line(reset) {
+                String::new()
+            } else {
+                reset.note()
+            },
         ]
     })
+}
+
+fn print_note(reset: &OffsetReset) {
+    exit::note(&format!(
+        "{}-{}: {}",
+        reset.topic,
+        reset.partition,
+        reset.note()
+    ));
 }
 
 /// A typo in the name would create a group, and leave the one that was meant as it is.

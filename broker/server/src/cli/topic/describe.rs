@@ -70,6 +70,25 @@ impl PartitionRow {
         self.last_stable_offset
             .filter(|it| Some(*it) < self.end_offset)
     }
+
+    /// Says who holds the last stable offset, if it is before the end.
+    fn transaction_note(&self, bootstrap_flag: &str) -> Option<String> {
+        let offset = self.held_offset()?;
+        let holder = match &self.open_transaction {
+            None => String::new(),
+            Some(TransactionRow {
+                producer_id,
+                transactional_id: Some(id),
+            }) => format!(" of producer {producer_id}, transactional id {id}"),
+            Some(TransactionRow { producer_id, .. }) => format!(
+                " of producer {producer_id} (see: chronik transaction find-hanging{bootstrap_flag})"
+            ),
+        };
+        Some(format!(
+            "partition {}: read_committed consumers wait at offset {offset} for an open transaction{holder}",
+            self.partition
+        ))
+    }
 }
 
 pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), Failure> {
@@ -98,8 +117,15 @@ pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), F
         partitions,
         name: topic.name,
     };
-    let to_text = |it: &TopicDescription| to_text(it, args.size, &global.bootstrap_flag());
-    global.stdout().print(&description, to_text)
+    let out = global.stdout();
+    let is_terminal = out.is_terminal();
+    out.print(&description, |it| to_text(it, args.size, is_terminal))?;
+    for row in &description.partitions {
+        if let Some(note) = row.transaction_note(&global.bootstrap_flag()) {
+            exit::note(&note);
+        }
+    }
+    Ok(())
 }
 
 async fn partition_rows(
@@ -155,42 +181,19 @@ async fn add_open_transactions(
     }
 }
 
-fn to_text(topic: &TopicDescription, with_size: bool, bootstrap_flag: &str) -> String {
+fn to_text(topic: &TopicDescription, with_size: bool, is_terminal: bool) -> String {
     let mut text = format!("topic {} ({})\n", topic.name, topic.id);
     for setting in topic.settings.iter().flatten() {
         let value = setting.value.as_deref().unwrap_or_default();
         let _ = writeln!(text, "  {}={}", escape(&setting.name), escape(value));
     }
     text.push('\n');
-    text += &partition_table(&topic.partitions, with_size);
-    let held = topic.partitions.iter();
-    let held = held.filter_map(|row| Some((row, row.held_offset()?)));
-    for (position, (row, offset)) in held.enumerate() {
-        let holder = match &row.open_transaction {
-            None => String::new(),
-            Some(TransactionRow {
-                producer_id,
-                transactional_id: Some(id),
-            }) => format!(
-                " of producer {producer_id}, transactional id {}",
-                escape(id)
-            ),
-            Some(TransactionRow { producer_id, .. }) => format!(
-                " of producer {producer_id} (see: chronik transaction find-hanging{bootstrap_flag})"
-            ),
-        };
-        let _ = writeln!(
-            text,
-            "{}partition {}: read_committed consumers wait at offset {offset} for an open transaction{holder}",
-            if position == 0 { "\n" } else { "" },
-            row.partition
-        );
-    }
-    text
+    text + &partition_table(&topic.partitions, with_size, is_terminal)
 }
 
-fn partition_table(rows: &[PartitionRow], with_size: bool) -> String {
-    let with_stable = rows.iter().any(|row| row.held_offset().is_some());
+fn partition_table(rows: &[PartitionRow], with_size: bool, is_terminal: bool) -> String {
+    // A script may take the last column for END.
+    let with_stable = is_terminal && rows.iter().any(|row| row.held_offset().is_some());
     let mut headings = vec![
         "PARTITION",
         "LEADER",
@@ -218,4 +221,30 @@ fn partition_table(rows: &[PartitionRow], with_size: bool) -> String {
         cells
     });
     table(&headings, cells)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_terminal_gets_a_column_for_a_held_stable_offset() {
+        let has_column = |last_stable_offset, is_terminal| {
+            let row = PartitionRow {
+                partition: 0,
+                leader: Some(1),
+                leader_epoch: 0,
+                replicas: vec![1],
+                isr: vec![1],
+                start_offset: Some(0),
+                end_offset: Some(3),
+                last_stable_offset: Some(last_stable_offset),
+                open_transaction: None,
+                size: None,
+            };
+            partition_table(&[row], false, is_terminal).contains("END  STABLE\n")
+        };
+        assert!(has_column(2, true));
+        assert!(!has_column(3, true) && !has_column(2, false));
+    }
 }
