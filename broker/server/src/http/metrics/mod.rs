@@ -8,6 +8,7 @@ mod format;
 mod groups;
 mod pools;
 mod process;
+mod rebalance;
 mod series_encoder;
 mod share_groups;
 mod storage;
