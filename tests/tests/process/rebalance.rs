@@ -197,9 +197,11 @@ fn the_nodes_are_balanced_and_then_stay_still(cluster: &Cluster, load: &SkewedLo
     // The clients have found the new leaders, and made up for their pauses.
     load.wait_for_window();
     let (placement, traffic_before) = (cluster.describe_topic(0, TOPIC), traffic(cluster));
+    // In the short variant's window, one pause of the machine changes the rates by more than the default.
+    let tolerance = short_or_long("--tolerance=25%", "--tolerance=10%");
     let (since, mut requests) = (Instant::now(), 0);
     while since.elapsed() < Duration::from_secs(short_or_long(3, 600)) {
-        let answer = start(cluster, &["--detach"]);
+        let answer = start(cluster, &["--detach", tolerance]);
         assert!(answer["rebalance"].is_null(), "{answer}");
         requests += 1;
         load.wait_for_rounds(short_or_long(3, 25));

@@ -138,7 +138,7 @@ fn explain(imbalance: Imbalance) -> String {
             resource,
             percent,
         } => format!(
-            "node {node} is {} % {} its share of {}, but large partitions, racks or free space allow nothing much better",
+            "node {node} is {} % {} its share of {}, but large partitions, racks or disks near the disk limit allow nothing much better",
             percent.abs(),
             if percent < 0 { "below" } else { "above" },
             match resource {

@@ -18,6 +18,7 @@ mod dump;
 mod escape;
 mod exit;
 mod group;
+mod kafka_flags;
 mod man;
 mod output;
 mod produce;
@@ -115,7 +116,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
     let (mut cli, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(usage) => return exit::print_usage(&usage),
+        Err(usage) => return exit::print_usage(&kafka_flags::explain(usage)),
     };
     cli.global.has_default_bootstrap =
         matches.value_source("bootstrap") == Some(ValueSource::DefaultValue);

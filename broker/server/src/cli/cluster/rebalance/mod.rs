@@ -47,10 +47,10 @@ pub(super) struct RebalanceArgs {
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["status", "cancel"])]
     max_moves: Option<u32>,
     /// How far a node may be from its share before anything moves (default: 10)
-    #[arg(long, value_name = "PERCENT", conflicts_with_all = ["status", "cancel"])]
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent, conflicts_with_all = ["status", "cancel"])]
     tolerance: Option<u32>,
     /// Relieve disks that are fuller than this first (default: 85)
-    #[arg(long, value_name = "PERCENT", conflicts_with_all = ["status", "cancel"])]
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent, conflicts_with_all = ["status", "cancel"])]
     disk_limit: Option<u32>,
     /// Always tolerate this difference from a node's share of the stored bytes (default: 100MiB)
     #[arg(long, value_name = "SIZE", value_parser = parse_size, conflicts_with_all = ["status", "cancel"])]
@@ -58,6 +58,11 @@ pub(super) struct RebalanceArgs {
     /// Always tolerate this difference from a node's share of the traffic, per second (default: 100KiB)
     #[arg(long, value_name = "SIZE", value_parser = parse_size, conflicts_with_all = ["status", "cancel"])]
     min_traffic: Option<u64>,
+}
+
+fn parse_percent(text: &str) -> Result<u32, &'static str> {
+    let number = text.strip_suffix('%').unwrap_or(text).trim_end().parse();
+    number.map_err(|_| "give a whole number of percent, such as 10")
 }
 
 impl RebalanceArgs {
