@@ -40,8 +40,8 @@ impl Cluster {
         let mut nodes: Vec<Node> = (0..node_count)
             .map(|id| configure(id, node_builder(id)).build())
             .collect();
-        for (node, port) in nodes.iter_mut().zip(free_ports(node_count)) {
-            node.set_grpc_port(port);
+        for node in &mut nodes {
+            node.choose_ports();
         }
         let voters: Vec<String> = nodes
             .iter()

@@ -359,9 +359,12 @@ impl Node {
         self.builder.binary = binary;
     }
 
-    /// Sets the gRPC port before the first start, for settings of other nodes that name it.
-    pub(crate) fn set_grpc_port(&mut self, port: u16) {
-        self.ports.grpc = port;
+    /// Chooses the ports before the first start. Other nodes' settings name the gRPC port, and no other
+    /// process may get a port while this node is down.
+    pub(crate) fn choose_ports(&mut self) {
+        let free = crate::cluster::free_ports(4);
+        let ports = &mut self.ports;
+        (ports.kafka, ports.wal, ports.grpc, ports.http) = (free[0], free[1], free[2], free[3]);
     }
 
     /// Sets the WAL port before the first start, for settings of other nodes that name it.
