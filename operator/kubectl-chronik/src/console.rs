@@ -59,7 +59,7 @@ fn scheme(resource: &Value, cluster: &str) -> Result<&'static str, String> {
         ));
     };
     let needs_certificate =
-        listeners.any(|it| it["name"] == name && it["authentication"]["type"] == "tls");
+        listeners.any(|it| it["name"] == name && it["authentication"]["type"] == "Tls");
     Ok(if needs_certificate { "https" } else { "http" })
 }
 
@@ -91,4 +91,18 @@ fn forward_to(
             "cannot forward port {port} to pod {pod}: if it is in use, choose another with --port"
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn only_client_certificates_need_https() {
+        for (login, expected) in [("Tls", "https"), ("ScramSha512", "http")] {
+            let listener = json!({ "name": "a", "tls": true, "authentication": { "type": login } });
+            let spec = json!({ "console": { "listener": "a" }, "listeners": [listener] });
+            assert_eq!(super::scheme(&json!({ "spec": spec }), "c"), Ok(expected));
+        }
+    }
 }

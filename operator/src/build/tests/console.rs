@@ -10,7 +10,7 @@ fn with_console(console: &Value) -> DesiredCluster {
         "pools": [main_pool()],
         "listeners": [
             { "name": "plain", "port": 9092, "allowedPeers": [office] },
-            { "name": "with-tls", "port": 9093, "tls": true, "authentication": { "type": "scram-sha-512" } },
+            { "name": "with-tls", "port": 9093, "tls": true, "authentication": { "type": "ScramSha512" } },
         ],
         "console": console,
     }));
