@@ -1,7 +1,7 @@
 //! Dynamic settings: changed in all running brokers at once, without a restart.
 
 use super::decision::{Decision, Step};
-use super::kinds::CONFIGURE;
+use super::kinds::{CONFIGURE, FORM};
 use super::recommendation::{Activity, Recommendation};
 use super::state::{ClusterState, ConfigChanges};
 
@@ -18,7 +18,10 @@ pub(super) fn update(state: &ClusterState) -> Recommendation {
         reset: reset.clone(),
     };
     let message = format!("Changing {}", names.join(", "));
-    Recommendation::step_unless_refused(state, CONFIGURE, message, step)
+    // The first settings are made before all nodes are ready. Those nodes have not gone down.
+    let is_forming = state.previous_kind() == Some(FORM);
+    let kind = if is_forming { FORM } else { CONFIGURE };
+    Recommendation::step_unless_refused(state, kind, message, step)
 }
 
 /// Changes settings while a roll waits. That may be the only way to end the wait: if a disk is full, its replicas

@@ -26,6 +26,15 @@ fn with_changed_setting(mut state: ClusterState) -> ClusterState {
 }
 
 #[test]
+fn the_first_settings_are_a_part_of_the_first_start() {
+    let mut state = with_changed_setting(settled(3));
+    state.previous_operation = Some("Form".to_owned());
+    let decision = decide(&state);
+    assert!(matches!(decision.step, Some(Step::SetConfigs { .. })));
+    assert_eq!(decision.operation.expect("an operation").kind, "Form");
+}
+
+#[test]
 fn a_refused_setting_holds_up_no_scaling() {
     let mut state = with_changed_setting(settled(5));
     state.pools[0].desired_replicas = 4;
