@@ -62,7 +62,9 @@ pub async fn start_offsets(
                 ));
             }
             let mut starts = list(OffsetSpec::Earliest, isolation).await?;
-            starts.values_mut().for_each(|it| *it = offset.max(*it));
+            for start in starts.values_mut() {
+                *start = offset.max(*start);
+            }
             Ok(starts)
         }
         Start::Last(count) => {
@@ -90,7 +92,9 @@ pub async fn end_offsets(
     };
     let mut ends = list_visible_offsets(client, partitions, spec, isolation).await?;
     if let End::Offset(offset) = end {
-        ends.values_mut().for_each(|it| *it = offset.min(*it));
+        for end in ends.values_mut() {
+            *end = offset.min(*end);
+        }
     }
     Ok(ends)
 }
@@ -203,7 +207,9 @@ mod tests {
             };
             let mut search = TailSearch::new(first, end, count);
             while let Some((from, to)) = search.next_range() {
-                records(from, to).into_iter().for_each(|offset| search.found(offset));
+                for offset in records(from, to) {
+                    search.found(offset);
+                }
             }
             prop_assert_eq!(search.next_range(), None);
             let all = records(first, end);

@@ -29,7 +29,7 @@ pub fn certificate(data: &[u8]) {
                     trust: Arc::new(TrustStore::new(vec![trusted])),
                     required: true,
                 };
-                let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_893_456_000));
+                let now = UnixTime::since_unix_epoch(std::time::Duration::from_hours(525_960));
                 drop(verifier.verify_client_cert(&der, std::slice::from_ref(&der), now));
             }
         }

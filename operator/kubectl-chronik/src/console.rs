@@ -13,7 +13,7 @@ use crate::kubectl::Kubectl;
 pub(crate) const PORT: u16 = 9591;
 
 /// How long the command looks for another pod, and how often.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is interrupted, or no pod is left. With `port` 0, kubectl chooses one.

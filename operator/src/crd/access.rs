@@ -1,6 +1,7 @@
 //! `ChronikAccess`: an application's request for the Secret that connects it to a cluster.
 
 #![allow(unreachable_pub, reason = "what KubeSchema generates is pub")]
+#![allow(clippy::duplicated_attributes, reason = "columns have the same type")]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{CustomResource, KubeSchema};

@@ -58,10 +58,13 @@ pub(super) fn add_step(state: &ClusterState, decision: &mut Decision) {
                 "Cancelling the rebalance in progress".clone_into(&mut operation.step);
             }
         }
-        (running, None) if is_idle && is_healthy(state) && state.balancing.is_check_due => {
-            if running.is_none_or(|running| !running.follows(&options)) {
-                decision.step = Some(Step::StartRebalance(options));
-            }
+        (running, None)
+            if is_idle
+                && is_healthy(state)
+                && state.balancing.is_check_due
+                && running.is_none_or(|running| !running.follows(&options)) =>
+        {
+            decision.step = Some(Step::StartRebalance(options));
         }
         _ => {}
     }

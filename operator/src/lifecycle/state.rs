@@ -9,6 +9,7 @@ use crate::crd::DeletionPolicy;
 use crate::names;
 
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ClusterState {
     /// The cluster id that every broker must report.
     pub cluster_id: String,

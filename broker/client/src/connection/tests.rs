@@ -27,7 +27,7 @@ async fn a_request_without_a_response_is_sent_only_when_it_is_written() {
 /// The broker hangs after it has named a throttle time that is longer than any timeout.
 #[tokio::test]
 async fn a_throttle_time_is_reported_waited_for_and_not_part_of_the_timeout() {
-    const THROTTLE_TIME: Duration = Duration::from_secs(120);
+    const THROTTLE_TIME: Duration = Duration::from_mins(2);
     let requests = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&requests);
     let broker = MockBroker::start(move |request| {

@@ -173,9 +173,9 @@ impl Sender {
             // The next iteration sends all batches in flight again. The leader ignores those that
             // it has already stored, because the producer is idempotent.
             drop(responses);
-            in_flight
-                .iter_mut()
-                .for_each(|batch| batch.is_in_doubt = true);
+            for batch in &mut *in_flight {
+                batch.is_in_doubt = true;
+            }
             let since = *failing_since.get_or_insert_with(Instant::now);
             connection = self.find_leader(since, error).await?;
         }

@@ -26,14 +26,13 @@ pub(crate) fn button(
     needs: &[(AclOperation, Resource<'_>)],
 ) -> Markup {
     let content = html! { @if emphasis == Emphasis::Primary { (Icon::Plus) } (label) };
-    match cx.obstacle(needs) {
-        Some(why) => html! {
+    html! {
+        @if let Some(why) = cx.obstacle(needs) {
             button.button type="button" aria-disabled="true" title=(text::escaped(&why)) { (content) }
-        },
-        None => html! {
+        } @else {
             a.button.primary[emphasis == Emphasis::Primary].danger[emphasis == Emphasis::Danger]
                 href=(url) data-sheet { (content) }
-        },
+        }
     }
 }
 

@@ -136,10 +136,10 @@ pub(crate) fn tile(label: &str, figure: Markup, note: Markup, sparkline: Markup)
 
 /// A number with its unit in smaller type.
 pub(crate) fn figure(unit: Unit, value: Option<f64>) -> Markup {
-    match value.map(|it| unit.parts(it)) {
-        Some((number, unit)) => html! { (number) @if !unit.is_empty() { small { (unit) } } },
-        None => html! { span.muted { (UNKNOWN) } },
-    }
+    let Some((number, unit)) = value.map(|it| unit.parts(it)) else {
+        return html! { span.muted { (UNKNOWN) } };
+    };
+    html! { (number) @if !unit.is_empty() { small { (unit) } } }
 }
 
 /// A duration with its units in smaller type.

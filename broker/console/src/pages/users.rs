@@ -174,7 +174,7 @@ impl Action for SetPassword {
             (false, true) => {
                 credentials = ScramMechanism::VALUES
                     .map(|it| (it, *ITERATIONS.start()))
-                    .to_vec()
+                    .to_vec();
             }
             (true, false) => {}
         }

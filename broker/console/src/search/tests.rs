@@ -67,7 +67,7 @@ fn step(search: &Search, logs: &Logs, bytes: usize) -> Step {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();
-    let deadline = Instant::now() + Duration::from_secs(3600);
+    let deadline = Instant::now() + Duration::from_hours(1);
     let step = search.step_within(logs, Budget { deadline, bytes });
     runtime.unwrap().block_on(step).unwrap()
 }

@@ -152,7 +152,7 @@ fn read_params(request: &Request<Bytes>) -> Result<Params, Failure> {
     match request.body() {
         body if body.is_empty() => {}
         body if content_type.is_some_and(|it| it.starts_with(b"application/json")) => {
-            params.add_json(body)?
+            params.add_json(body)?;
         }
         body => params.add_form(body)?,
     }

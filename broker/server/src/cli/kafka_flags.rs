@@ -38,7 +38,10 @@ mod tests {
         ] {
             let parsed = crate::cli::command().try_get_matches_from(arguments.split(' '));
             let text = super::explain(parsed.expect_err("it is unknown")).to_string();
-            assert!(text.contains(tip) && text.matches("tip:").count() == 1, "{text}");
+            assert!(
+                text.contains(tip) && text.matches("tip:").count() == 1,
+                "{text}"
+            );
         }
     }
 }

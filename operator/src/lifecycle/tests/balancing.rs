@@ -25,7 +25,7 @@ fn nothing_is_balanced_while_the_cluster_is_unhealthy_or_changing() {
         ("a pod is outdated", |it| it.pod_mut(1).template_hash = None),
         ("another node may stop", |it| *it = it.clone().granted(100)),
         ("a node is being added", |it| {
-            it.pools[0].desired_replicas = 4
+            it.pools[0].desired_replicas = 4;
         }),
         ("there is no Raft leader", |it| it.metadata = None),
         ("it is suspended", |it| it.suspended = true),

@@ -89,7 +89,7 @@ async fn a_node_port_has_the_preferred_address_of_its_machine() {
         json!({ "metadata": { "name": "m" }, "status": { "addresses": all } }),
     );
     change(&server, "pods", "events-main-0", |it| {
-        it["spec"]["nodeName"] = json!("m")
+        it["spec"]["nodeName"] = json!("m");
     });
     for (mut fields, host) in [
         (json!({ "preferredAddressType": "InternalIP" }), "10.0.0.7"),

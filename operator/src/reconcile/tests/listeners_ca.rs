@@ -55,7 +55,7 @@ async fn the_truststore_has_all_trusted_cas_and_is_written_only_when_they_change
     };
     let first = secret_data(&server, TRUST);
     assert_eq!(
-        Vec::from_iter(first.keys()),
+        first.keys().collect::<Vec<_>>(),
         ["ca.crt", "ca.p12", "ca.password"]
     );
     assert_eq!(certificates(&first), 1);

@@ -142,7 +142,7 @@ async fn listeners_are_ready_once_their_routes_are_accepted() {
         let answer = |name: &str, status: &str| {
             let condition = json!({ "type": accepted, "status": status, "reason": "Why", "message": "Not here." });
             change(&server, plural, name, |it| {
-                it["status"][proxies] = json!([{ "conditions": [condition] }])
+                it["status"][proxies] = json!([{ "conditions": [condition] }]);
             });
         };
         for name in ROUTES {

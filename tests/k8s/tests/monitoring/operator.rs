@@ -25,7 +25,7 @@ fn firing(page: &str) -> Vec<String> {
         for (labels, _) in series.unwrap_or_else(|why| panic!("{name}: {why}")) {
             alerts.push(format!(
                 "{name} {}",
-                Vec::from_iter(labels.into_values()).join(" ")
+                labels.into_values().collect::<Vec<_>>().join(" ")
             ));
         }
     }

@@ -85,6 +85,10 @@ fn is_encrypted_key(der: &[u8]) -> bool {
         reader.read_sequence(|fields| {
             let algorithm = fields.next().read_sequence(|algorithm| {
                 let id = algorithm.next().read_oid()?;
+                #[allow(
+                    clippy::redundant_closure_for_method_calls,
+                    reason = "the method fits only one lifetime"
+                )]
                 algorithm.read_optional(|parameters| parameters.read_null())?;
                 Ok(id)
             })?;

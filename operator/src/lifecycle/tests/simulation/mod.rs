@@ -75,6 +75,7 @@ pub(super) struct Round {
 }
 
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::enum_variant_names, reason = "they name moments")]
 pub(super) enum Crash {
     BeforeWrites,
     BeforeStep,

@@ -17,10 +17,10 @@ const ABSENCE: SignedDuration = SignedDuration::from_mins(1);
 /// How long a problem may last before it is `Stalled`. `None` if it is not transient.
 fn grace_period(reason: &str) -> Option<SignedDuration> {
     match reason {
-        // Kubernetes retries after a few seconds.
-        "PodCannotStart" | FAILED_CREATE | FORMER_OBJECT => Some(SignedDuration::from_mins(1)),
-        // A disk that has stalled may answer again.
-        VOLUME_OFFLINE => Some(SignedDuration::from_mins(1)),
+        // Kubernetes retries after a few seconds, and a disk that has stalled may answer again.
+        "PodCannotStart" | FAILED_CREATE | FORMER_OBJECT | VOLUME_OFFLINE => {
+            Some(SignedDuration::from_mins(1))
+        }
         // An autoscaler may add a machine.
         FAILED_SCHEDULING => Some(SignedDuration::from_mins(10)),
         _ => None,

@@ -33,7 +33,6 @@ pub(super) fn load(
     let (kind, public) = (KeyKind::of(public), &*public.subject_public_key.data);
     let loaded = match kind {
         KeyKind::Ec(curve) => ec_key(key, curve, public),
-        KeyKind::Ed25519 => ring_key(key, public),
         // ring signs only with these, and verifies more.
         KeyKind::Rsa { bits } | KeyKind::RsaPss { bits }
             if !matches!(bits.next_multiple_of(8), 2048 | 3072 | 4096) =>
@@ -44,7 +43,7 @@ pub(super) fn load(
             let name = "RSA with an exponent below 65537";
             return Err(KeyError::Unsupported(name.to_owned()));
         }
-        KeyKind::Rsa { .. } => ring_key(key, public),
+        KeyKind::Ed25519 | KeyKind::Rsa { .. } => ring_key(key, public),
         KeyKind::RsaPss { .. } => without_pkcs8(key)
             .and_then(|key| ring_key(&PrivatePkcs1KeyDer::from(key).into(), public))
             .map(|key| Arc::new(PssKey(key)) as Arc<dyn SigningKey>),
@@ -99,6 +98,10 @@ fn without_pkcs8(key: &PrivateKeyDer<'_>) -> Option<Vec<u8>> {
 }
 
 /// Returns a field of an ASN.1 sequence.
+#[allow(
+    clippy::redundant_closure_for_method_calls,
+    reason = "the method fits only one lifetime"
+)]
 fn octet_string(sequence: &[u8], index: usize) -> Option<Vec<u8>> {
     let fields = yasna::parse_der(sequence, |it| it.collect_sequence_of(|it| it.read_der()));
     yasna::parse_der(fields.ok()?.get(index)?, |it| it.read_bytes()).ok()

@@ -136,6 +136,10 @@ impl SignatureVerificationAlgorithm for ForOriginals<'_> {
 
 /// No policy is asked for, so any is acceptable (RFC 5280, 6.1.1). The extensions that would demand one,
 /// such as `policyConstraints`, stay, and webpki refuses them if they are critical.
+#[allow(
+    clippy::redundant_closure_for_method_calls,
+    reason = "the method fits only one lifetime"
+)]
 fn without_policies(field: &[u8]) -> Option<Vec<u8>> {
     let list = yasna::parse_der(field, |it| {
         it.read_tagged(EXTENSIONS_TAG, |it| it.read_der())
@@ -170,6 +174,10 @@ fn pss_parameters(algorithm: &[u8]) -> Option<PssParameters> {
 }
 
 /// The items of an ASN.1 sequence, each in DER.
+#[allow(
+    clippy::redundant_closure_for_method_calls,
+    reason = "the method fits only one lifetime"
+)]
 pub(super) fn items(sequence: &[u8]) -> Option<Vec<Vec<u8>>> {
     yasna::parse_der(sequence, |it| it.collect_sequence_of(|it| it.read_der())).ok()
 }
