@@ -184,6 +184,35 @@ spec:
                 x-kubernetes-validations:
                 - message: Node ids, racks, listeners and folders are the operator's. Remove node.id, broker.id, broker.rack, listeners, advertised.listeners, log.dir and log.dirs from config.
                   rule: '!has(self.node__dot__id) && !has(self.broker__dot__id) && !has(self.broker__dot__rack) && !has(self.listeners) && !has(self.advertised__dot__listeners) && !has(self.log__dot__dir) && !has(self.log__dot__dirs)'
+              console:
+                description: |-
+                  Turns the web console on. A change restarts the nodes one after the other. It waits until all
+                  nodes run a release after 0.2.
+                nullable: true
+                properties:
+                  listener:
+                    description: Name of the listener whose logins and certificate the console uses.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                  readOnly:
+                    description: |-
+                      Whether the console refuses all changes. By default it does so only if there is a `url` and
+                      the listener has no authentication.
+                    nullable: true
+                    type: boolean
+                  url:
+                    description: |-
+                      URL at which browsers reach the console, as `https://HOST[:PORT]`. It opens the console's
+                      port 9591 to the listener's `allowedPeers`, and adds the Service `CLUSTER-console` for your
+                      Ingress. Without it, only `kubectl chronik console` reaches the console.
+                    maxLength: 270
+                    nullable: true
+                    pattern: ^https?://[A-Za-z0-9]([-.A-Za-z0-9]*[A-Za-z0-9])?(:[1-9][0-9]{0,4})?/?$
+                    type: string
+                required:
+                - listener
+                type: object
               deletionPolicy:
                 default: Retain
                 description: |-
@@ -3605,6 +3634,10 @@ spec:
               rule: self.pools.all(p, p.firstNodeId + p.?replicas.orValue(self.?replicas.orValue(0)) <= 2147483647)
             - message: The pools have fewer replicas than metadataVoters. Add replicas, or lower metadataVoters (1, 3 or 5).
               rule: self.pools.map(p, p.?replicas.orValue(self.?replicas.orValue(0))).sum() >= self.metadataVoters
+            - message: console.listener must be the name of a listener. The default listener is called kafka.
+              rule: '!has(self.console) || self.listeners.exists(l, l.name == self.console.listener)'
+            - message: With a console, no listener can have its port 9591, or be called console.
+              rule: '!has(self.console) || self.listeners.all(l, l.port != 9591 && l.name != ''console'')'
           status:
             default:
               conditions:
