@@ -57,7 +57,9 @@ pub(super) fn end_roll(state: &ClusterState) -> Recommendation {
     }
     elect(state, kind).or_else(|| {
         let lagging = lacking_leaders(state, |member| member.out_of_sync > 0);
-        if lagging.is_empty() {
+        // A replica of a partition without a leader can't catch up, and the status must name that.
+        let has_offline = state.metadata.as_ref().is_some_and(|it| it.offline > 0);
+        if lagging.is_empty() || has_offline {
             return Recommendation::Nothing;
         }
         let members = lagging.iter().filter_map(|id| state.member(*id));

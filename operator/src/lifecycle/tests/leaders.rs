@@ -43,6 +43,16 @@ fn a_roll_ends_when_its_last_node_is_in_sync_and_leads_again() {
 }
 
 #[test]
+fn a_roll_does_not_wait_for_a_partition_without_a_leader() {
+    let mut state = settled(3);
+    state.previous_operation = Some("Roll".to_owned());
+    state.metadata_mut().offline = 1;
+    let member = state.member_mut(0);
+    (member.leaders, member.out_of_sync) = (0, 1);
+    assert!(decide(&state).operation.is_none());
+}
+
+#[test]
 fn the_last_node_of_a_roll_holds_up_no_other_change_while_it_lags() {
     let lagging = |replicas| {
         let mut state = settled(replicas);
