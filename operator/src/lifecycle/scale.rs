@@ -3,9 +3,10 @@
 //! (see [`super::replicas`]), it is removed from the cluster, and its volume is kept or deleted.
 
 use super::decision::Step;
-use super::kinds::{FORM, SCALE_DOWN, SCALE_UP};
+use super::kinds::{SCALE_DOWN, SCALE_UP};
 use super::recommendation::Recommendation;
 use super::state::{ClusterState, NodeState, PoolState};
+use super::wait::kind_unless_forming;
 use crate::crd::DeletionPolicy;
 use crate::text::count;
 
@@ -206,7 +207,6 @@ pub(super) fn await_new_nodes(state: &ClusterState) -> Recommendation {
     }
     let missing = count(desired - joined, "node");
     let message = format!("Waiting for {missing} to join");
-    let is_forming = state.previous_kind() == Some(FORM);
-    let kind = if is_forming { FORM } else { SCALE_UP };
+    let kind = kind_unless_forming(state, SCALE_UP);
     Recommendation::in_progress(kind, message).with_progress(joined, desired)
 }

@@ -1,9 +1,10 @@
 //! Dynamic settings: changed in all running brokers at once, without a restart.
 
 use super::decision::{Decision, Step};
-use super::kinds::{CONFIGURE, FORM};
+use super::kinds::CONFIGURE;
 use super::recommendation::{Activity, Recommendation};
 use super::state::{ClusterState, ConfigChanges};
+use super::wait::kind_unless_forming;
 
 pub(super) fn update(state: &ClusterState) -> Recommendation {
     let Some(ConfigChanges { values, reset }) = &state.config_changes else {
@@ -19,8 +20,7 @@ pub(super) fn update(state: &ClusterState) -> Recommendation {
     };
     let message = format!("Changing {}", names.join(", "));
     // The first settings are made before all nodes are ready. Those nodes have not gone down.
-    let is_forming = state.previous_kind() == Some(FORM);
-    let kind = if is_forming { FORM } else { CONFIGURE };
+    let kind = kind_unless_forming(state, CONFIGURE);
     Recommendation::step_unless_refused(state, kind, message, step)
 }
 

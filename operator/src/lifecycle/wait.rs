@@ -41,6 +41,15 @@ pub(super) fn kind_of_wait(state: &ClusterState) -> &'static str {
     }
 }
 
+/// The kind of a step that is also a part of a new cluster's first start, and then counts as that.
+pub(super) fn kind_unless_forming(state: &ClusterState, kind: &'static str) -> &'static str {
+    if state.previous_kind() == Some(FORM) {
+        FORM
+    } else {
+        kind
+    }
+}
+
 /// Chooses the node to wait for: the first one that the spec asks for, or else the first one.
 pub(super) fn first_to_await(state: &ClusterState, down: &BTreeSet<i32>) -> Option<i32> {
     let is_surplus = |id: &i32| !state.is_desired(*id);

@@ -38,6 +38,10 @@ pub async fn find_hanging_transactions(
     client: &NetworkClient,
     topic: Option<&str>,
 ) -> Result<Vec<OpenTransaction>, ClientError> {
+    if let Some(name) = topic {
+        // A wrong name must not look like a topic without hanging transactions.
+        client.topic(name).await?;
+    }
     retry(client, || async {
         let mut topics = client.topics().await?;
         let coordinators = coordinator_epochs(&topics)?;

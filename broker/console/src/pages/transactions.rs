@@ -265,11 +265,11 @@ impl From<OpenTransaction> for HangingRow {
 
 /// Of the parameter `topic`, or of all topics.
 async fn find_hanging(cx: &Context<'_>) -> Result<Vec<OpenTransaction>, Failure> {
-    let topic = cx.params().get("topic");
-    if topic.is_some() {
-        // A wrong name must not look like a topic without hanging transactions.
-        cx.viewer.client.topic(cx.params().name("topic")?).await?;
-    }
+    let params = cx.params();
+    let topic = params
+        .get("topic")
+        .map(|_| params.name("topic"))
+        .transpose()?;
     Ok(admin::find_hanging_transactions(&cx.viewer.client, topic).await?)
 }
 

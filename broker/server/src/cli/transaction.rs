@@ -60,9 +60,10 @@ pub(super) async fn run(command: TransactionCommand, global: &GlobalArgs) -> Res
     match command {
         TransactionCommand::List { open } => list(&client, open, global).await,
         TransactionCommand::Describe { id } => describe(&client, id, global).await,
-        TransactionCommand::FindHanging { topic } => {
-            print_hanging(find_hanging(&client, topic.as_deref()).await?, global)
-        }
+        TransactionCommand::FindHanging { topic } => print_hanging(
+            admin::find_hanging_transactions(&client, topic.as_deref()).await?,
+            global,
+        ),
         TransactionCommand::Abort(args) => {
             let result = match &args.id {
                 Some(id) => abort(&client, id, args.dry_run).await?,
@@ -181,17 +182,6 @@ async fn abort(client: &NetworkClient, id: &str, dry_run: bool) -> Result<Action
     Ok(ActionResult::new("fenced", "producer", id).with_detail(detail))
 }
 
-async fn find_hanging(
-    client: &NetworkClient,
-    topic: Option<&str>,
-) -> Result<Vec<OpenTransaction>, Failure> {
-    if let Some(name) = topic {
-        // A wrong name must not look like a topic without hanging transactions.
-        client.topic(name).await?;
-    }
-    Ok(admin::find_hanging_transactions(client, topic).await?)
-}
-
 #[derive(Serialize)]
 struct HangingRow {
     topic: String,
@@ -233,7 +223,7 @@ async fn abort_hanging(
     args: &AbortArgs,
     global: &GlobalArgs,
 ) -> Result<ActionResult, Failure> {
-    let hanging = find_hanging(client, args.topic.as_deref()).await?;
+    let hanging = admin::find_hanging_transactions(client, args.topic.as_deref()).await?;
     let is_named = |open: &&OpenTransaction| {
         args.partition == Some(open.partition)
             && args.start_offset == Some(open.producer.current_txn_start_offset)
