@@ -12,7 +12,7 @@ pub struct ConsoleConfig {
     /// The index of the listener whose authentication and TLS settings apply.
     pub listener: usize,
     pub url: Option<ConsoleUrl>,
-    /// `None` leaves it to who asks, and from where.
+    /// `None`: read-only for anonymous users, unless the console is reachable only on loopback.
     pub read_only: Option<bool>,
 }
 

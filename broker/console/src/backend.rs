@@ -56,7 +56,7 @@ pub enum Credentials {
     Token(String),
 }
 
-/// Why nobody is logged in.
+/// Why a login failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoginError {
     /// The credentials are wrong, or the session has ended. The cause is for administrators only.

@@ -2,7 +2,7 @@
 //! through queries that the nodes authorize. In reading order:
 //!
 //! 1. [`backend`] is what the node provides: clients, logins, sessions, and answers to queries.
-//! 2. [`Gate`] guards each request, and finds out who has sent it.
+//! 2. [`Gate`] checks and authenticates each request.
 //! 3. [`Viewer`] is what a page gets: the person, a client, and the [`facts`] that Kafka's APIs lack.
 //! 4. [`site`] has the routes, which lead to the `pages`.
 

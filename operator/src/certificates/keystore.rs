@@ -2,7 +2,7 @@
 //!
 //! A file has random salts, so it differs each time that it is written. It is therefore kept while the
 //! entries that it was made from stay the same. A checksum shows whether somebody else has changed any of
-//! them. Files are never read: whoever can write a Secret could make that take minutes.
+//! them. Stored files are never parsed, because a high iteration count in one could stall the operator.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `spec.rebalance: Continuous`: lets the brokers balance their load while nothing else goes on.
+//! `spec.rebalance: Continuous`: lets the brokers balance their load while no other operation runs.
 //!
 //! A rebalance is part of the cluster's metadata, and the controller executes it. The operator only
 //! starts and cancels it, so neither its death nor that of the controller loses anything. It is not an
@@ -43,7 +43,7 @@ pub(super) fn add_step(state: &ClusterState, decision: &mut Decision) {
         return;
     };
     let Some(options) = state.balancing.options else {
-        // A person's rebalance goes on.
+        // A manually started rebalance is not cancelled.
         if decision.step.is_none() && metadata.rebalance.is_some_and(|it| it.by_operator) {
             decision.step = Some(Step::CancelRebalance);
         }

@@ -113,7 +113,7 @@ fn check_name(property: &Property) -> Result<(), String> {
     }
     Err(format!(
         "line {line} does not begin with the name of a setting; begin a comment with #, and end a line with \\ if its \
-         value goes on"
+         value continues"
     ))
 }
 

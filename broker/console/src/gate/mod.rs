@@ -165,7 +165,7 @@ impl Gate {
         }
     }
 
-    /// Returns who has sent a request, and whether they have a session. `None` if they must log in.
+    /// Authenticates a request. Returns its user and whether it has a session; `None` if a login is required.
     async fn identify(
         &self,
         request: &Parts,

@@ -55,19 +55,19 @@ pub(super) struct EntityArgs {
     /// Name of a user, without "User:"
     #[arg(short, long, value_name = "NAME", value_parser = parse_name)]
     user: Option<String>,
-    /// Each user who has no quota of their own
+    /// The default quota for users
     #[arg(long, conflicts_with = "user")]
     default_user: bool,
     /// A client id
     #[arg(short, long, value_name = "ID", value_parser = parse_name)]
     client_id: Option<String>,
-    /// Each client id that has no quota of its own
+    /// The default quota for client ids
     #[arg(long, conflicts_with = "client_id")]
     default_client_id: bool,
     /// An IP address
     #[arg(long, value_name = "ADDRESS", value_parser = parse_name)]
     ip: Option<String>,
-    /// Each address that has no quota of its own
+    /// The default quota for IP addresses
     #[arg(long, conflicts_with = "ip")]
     default_ip: bool,
 }
@@ -96,7 +96,7 @@ impl EntityArgs {
     }
 }
 
-/// Refuses names that brokers would accept, but that would limit nobody.
+/// Refuses names that brokers would accept, but that would match no client.
 fn parse_name(text: &str) -> Result<String, String> {
     match text.strip_prefix("User:") {
         Some(name) => Err(format!("only ACLs have the prefix User:, so write {name}")),

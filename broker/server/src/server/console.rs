@@ -64,7 +64,7 @@ impl ConsolePort {
         self.address.ip().to_canonical().is_loopback()
     }
 
-    /// On loopback nobody can listen in, and the certificate rarely names `localhost`.
+    /// Loopback traffic stays on the host, and the certificate rarely names `localhost`.
     fn accepts_plain_http(&self) -> bool {
         self.listener.tls.as_ref().is_none_or(|tls| {
             let client_auth = tls.acceptor.client_auth.as_ref();
