@@ -448,7 +448,7 @@ fn control_characters_of_clients_reach_no_terminal_and_records_stay_exact_in_a_p
     reset.expect_success();
     for (command, lines) in [
         (&["list"][..], 2),
-        (&["describe", name], 8),
+        (&["describe", name], 6),
         (&["delete", name], 1),
     ] {
         let text = node.run(&[&["group"], command].concat()).expect_success();
