@@ -1,0 +1,1 @@
+//! Object storage: uploads, reads of tiered topics, backups and restore.
