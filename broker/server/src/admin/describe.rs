@@ -193,6 +193,7 @@ impl AdminService {
             throttle_bytes_per_second: image.reassignment_throttle(),
             widest_topic: widest_topic(&image),
             rebalance: describe_rebalance(&image, &sizes),
+            object_storage: None,
         }
     }
 
