@@ -22,7 +22,7 @@ pub struct Settings {
 
 /// The settings that were computed from one image.
 struct CachedSettings {
-    image_index: u64,
+    image_revision: u64,
     layers: Arc<ConfigLayers>,
     broker: Arc<BrokerConfig>,
     /// The settings of groups that set none themselves.
@@ -100,14 +100,14 @@ impl Settings {
         let mut cache = self.cache.lock();
         if let Some(current) = cache
             .as_mut()
-            .filter(|cache| cache.image_index == image.index())
+            .filter(|cache| cache.image_revision == image.revision())
         {
             return read(current);
         }
         let layers = Arc::new(self.static_layers.with_image(image, self.config.node_id));
         let broker = Arc::new(layers.broker_config());
         read(cache.insert(CachedSettings {
-            image_index: image.index(),
+            image_revision: image.revision(),
             default_group: layers.group_config(|_| None),
             layers,
             broker,

@@ -13,6 +13,8 @@ use uuid::Uuid;
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
 use super::rebalance::RebalanceCommand;
+use super::remote::{RemoteChange, RemoteCommit};
+use super::timeline::{BackupRecord, TimelineCommand};
 use super::topology::{ClusterVersion, ConfigResource, Node};
 
 /// A topic to create. The proposer places the replicas; `apply` checks the placement.
@@ -26,6 +28,14 @@ pub struct NewTopic {
     pub assignment: Vec<Vec<NodeId>>,
     /// Dynamic settings, already validated.
     pub configs: Vec<(String, String)>,
+}
+
+/// The replicas of a restored topic. The controller chooses them; `apply` checks them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicPlacement {
+    pub topic: TopicId,
+    /// The replicas of each partition.
+    pub assignment: Vec<Vec<NodeId>>,
 }
 
 /// A new ISR for a partition, proposed by the partition's leader.
@@ -191,6 +201,15 @@ pub enum Command {
     CancelDrain(NodeId),
     /// Begins, advances or cancels a rebalance.
     Rebalance(RebalanceCommand),
+    /// Changes what is known about partitions' logs in the object store. Returns a result for each
+    /// partition.
+    CommitRemoteLogs(Vec<RemoteCommit>),
+    /// Notes a backup that is in the store, so that every node can show it.
+    RecordBackup(BackupRecord),
+    /// Changes the cluster's claim to its prefix in the object store.
+    Timeline(TimelineCommand),
+    /// Gives topics of a restored cluster their replicas and leaders.
+    PlaceRestoredTopics(Vec<TopicPlacement>),
     /// Sets and removes dynamic settings. Either all changes apply or none.
     SetConfigs {
         resource: ConfigResource,
@@ -293,12 +312,30 @@ impl Command {
             | Self::RegisterWithDirectories { .. }
             | Self::SetOfflineReplicas { .. }
             | Self::Rebalance(_)
+            | Self::CommitRemoteLogs(_)
+            | Self::RecordBackup(_)
+            | Self::Timeline(_)
+            | Self::PlaceRestoredTopics(_)
             | Self::RenewLeaderEpoch { .. } => ClusterVersion::OPERATIONS,
             Self::SetEndpoints { .. }
             | Self::AlterAcls { .. }
             | Self::AlterScramCredentials { .. }
             | Self::AlterClientQuotas(_) => ClusterVersion::SECURITY,
             _ => ClusterVersion::FIRST,
+        }
+    }
+
+    /// Whether the command leaves `Image::revision` as it is.
+    pub(super) fn keeps_revision(&self) -> bool {
+        match self {
+            Self::CommitRemoteLogs(commits) => commits.iter().all(|commit| {
+                matches!(
+                    commit.change,
+                    RemoteChange::Upload { .. } | RemoteChange::LogStart(_)
+                )
+            }),
+            Self::RecordBackup(_) => true,
+            _ => false,
         }
     }
 }

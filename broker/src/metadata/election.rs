@@ -6,6 +6,7 @@
 use chronik_base::ids::{BrokerEpoch, NodeId};
 
 use super::outcome::Refused;
+use super::remote::LeaderRecovery;
 use super::topology::PartitionRegistration;
 
 /// A node that is not fenced, as a candidate for elections.
@@ -54,12 +55,13 @@ pub(super) fn initial_registration(
         last_leader: Some(leader),
         lost_leader: None,
         reassignment: None,
+        recovery: None,
     })
 }
 
 /// Chooses the next leader: the first replica in the ISR that is alive, or else in the ELR. If both
 /// are empty, the last leader may lead again, provided that it still has its data directory.
-/// Otherwise there is no leader.
+/// Otherwise there is no leader, unless the partition is being restored: then any replica will do.
 ///
 /// A node that is stopping or awaits addresses is elected only if there is no better candidate. Among
 /// such nodes of the same rank, the current leader stays.
@@ -85,6 +87,10 @@ fn next_leader(
         .or_else(|| {
             let nobody_eligible = partition.isr.is_empty() && partition.elr.is_empty();
             candidate(partition.last_leader.as_slice()).filter(|_| nobody_eligible)
+        })
+        .or_else(|| {
+            let is_restoring = partition.recovery == Some(LeaderRecovery::Restore);
+            candidate(&partition.replicas).filter(|_| is_restoring)
         });
     elected.map(|(leader, candidate)| (leader, candidate.epoch))
 }
@@ -182,7 +188,8 @@ pub(super) fn elect_unclean(
 }
 
 /// Starts a new leader epoch, with or without a leader. A leader from outside the ISR becomes the
-/// only member of the ISR.
+/// only member of the ISR. One from outside the ELR too must recover; the caller removes that mark if
+/// the partition has no remote log.
 fn lead(partition: &mut PartitionRegistration, elected: Option<(NodeId, BrokerEpoch)>) {
     partition.leader = elected.map(|(leader, _)| leader);
     partition.leader_broker_epoch = elected.map(|(_, epoch)| epoch);
@@ -191,6 +198,11 @@ fn lead(partition: &mut PartitionRegistration, elected: Option<(NodeId, BrokerEp
         partition.last_leader = Some(leader);
         partition.lost_leader = None;
         if !partition.isr.contains(&leader) {
+            if !partition.elr.contains(&leader) {
+                partition.recovery.get_or_insert(LeaderRecovery::Unclean);
+                // Only a restore gets here with an ELR: a former leader that had not recovered.
+                partition.elr.clear();
+            }
             partition.isr = vec![leader];
             partition.elr.retain(|&eligible| eligible != leader);
         }

@@ -20,6 +20,9 @@ use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
 use super::membership::{Member, TargetRole, VotingRole};
 use super::rebalance::Rebalance;
+use super::remote::RemoteLog;
+use super::restore::Restore;
+use super::timeline::{BackupRecord, TimelineClaim};
 use super::topology::{
     ClusterVersion, ConfigResource, Drain, Node, OperatorLease, PartitionRegistration, StopGrant,
     Topic,
@@ -39,6 +42,8 @@ pub(super) const MAX_DELETED_TOPICS: usize = 10_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
     pub(super) index: u64,
+    /// `index` minus the revision.
+    pub(super) since_revision: u64,
     pub(super) cluster_id: Arc<str>,
     pub(super) nodes: OrdMap<NodeId, Arc<Node>>,
     /// Only of nodes with named listeners. They outlast a registration, so that a node that
@@ -64,6 +69,11 @@ pub struct Image {
     pub(super) throttle: Option<u64>,
     /// The running rebalance, or else the last one.
     pub(super) rebalance: Option<Rebalance>,
+    pub(super) remote_logs: OrdMap<TopicPartition, RemoteLog>,
+    pub(super) claim: Option<TimelineClaim>,
+    pub(super) last_backup: Option<BackupRecord>,
+    pub(super) last_complete_backup: Option<BackupRecord>,
+    pub(super) restore: Restore,
     /// The members of the Raft group, and those that are joining or leaving.
     pub(super) members: OrdMap<NodeId, Arc<Member>>,
     /// The voters and learners in Raft's configuration. Not part of the encoded snapshot, because
@@ -95,6 +105,7 @@ impl Image {
     pub fn empty_at(cluster_id: &str, cluster_version: ClusterVersion) -> Self {
         Self {
             index: 0,
+            since_revision: 0,
             cluster_id: cluster_id.into(),
             nodes: OrdMap::new(),
             endpoints: OrdMap::new(),
@@ -114,6 +125,11 @@ impl Image {
             operator: None,
             throttle: None,
             rebalance: None,
+            remote_logs: OrdMap::new(),
+            claim: None,
+            last_backup: None,
+            last_complete_backup: None,
+            restore: Restore::default(),
             members: OrdMap::new(),
             voting_roles: OrdMap::new(),
         }
@@ -122,6 +138,12 @@ impl Image {
     /// The Raft index of the last applied command.
     pub fn index(&self) -> u64 {
         self.index
+    }
+
+    /// The index of the last command that did more than record uploads or a backup. Those come every
+    /// second, so caches of anything else should be valid for a revision, not for an index.
+    pub fn revision(&self) -> u64 {
+        self.index - self.since_revision
     }
 
     /// The cluster id that Kafka clients see.

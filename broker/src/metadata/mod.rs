@@ -13,6 +13,8 @@
 //! - [`endpoints`]: the addresses of the nodes for the clients of each listener
 //! - [`features`]: the feature levels, by which clients choose their protocol
 //! - [`membership`] and [`quorum`]: the members of the Raft group
+//! - [`timeline`], [`remote`] and [`restore`]: backups, the logs in the object store, and the image
+//!   that is made from a backup
 //! - [`codec`] and [`snapshot`]: the encoding of commands and of the whole state
 //! - [`safety`], [`placement`] and [`fill`]: decisions that are made before a command is proposed
 //! - [`balance`] and [`rebalance`]: a plan that balances the load, and its state while it is executed
@@ -45,7 +47,9 @@ pub mod propose;
 mod proto;
 pub mod quorum;
 pub mod rebalance;
+pub mod remote;
 pub mod replication_quota;
+pub mod restore;
 pub mod safety;
 pub mod snapshot;
 pub mod state;
@@ -53,11 +57,13 @@ pub mod state;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod timeline;
 pub mod topic_names;
 pub mod topology;
 
 pub use command::{
     AlterPartition, Command, ConfigChange, DirectoryReport, ElectionKind, Move, NewTopic,
+    TopicPlacement,
 };
 pub use endpoints::{ListenerEndpoints, ListenerId};
 pub use features::{Feature, FeatureUpdate};
@@ -70,8 +76,13 @@ pub use membership::{
     VotingRole,
 };
 pub use outcome::{Outcome, Refused};
+pub use remote::{
+    LeaderRecovery, MAX_REMOTE_COMMITS, ManifestLocation, ObjectId, RemoteChange, RemoteCommit,
+    RemoteLog,
+};
 pub use safety::{QuorumSafety, StopSafety, is_safe_to_stop, leaders_left};
 pub use state::State;
+pub use timeline::{BackupId, BackupRecord, ClaimState, Timeline, TimelineClaim, TimelineCommand};
 pub use topology::{
     ClusterVersion, ConfigResource, Drain, Endpoint, Node, OperatorLease, PartitionRegistration,
     Reassignment, StopGrant, Topic,

@@ -145,6 +145,20 @@ pub enum Refused {
     /// Too few of the remaining replicas are in sync.
     #[error("the replicas that would be left are not in sync")]
     NotEnoughInSync,
+    /// `CommitRemoteLogs`: another upload was committed since the proposer read the image.
+    #[error("the partition has another manifest by now")]
+    ManifestChanged,
+    /// `CommitRemoteLogs`: the upload has no manifest, an older one, or a lower remote end.
+    #[error("the upload does not continue the remote log")]
+    InvalidRemoteLog,
+    /// The cluster may not write in the command's timeline, or has another claim by now.
+    #[error("the cluster does not have that timeline in the object store")]
+    WrongTimeline,
+    #[error("the leader has not yet recovered its log from the object store")]
+    LeaderRecovering,
+    /// The cluster can't forget its objects, because a topic may have records only there.
+    #[error("a topic is tiered")]
+    TopicTiered,
     /// The Raft group has no such member, or the member has another data directory.
     #[error("the node is not a member of the metadata plane, or has another data directory")]
     UnknownMember,

@@ -53,6 +53,7 @@ pub async fn propose_each(
 fn partition_count(command: &Command) -> usize {
     match command {
         Command::BeginReassignment(moves) => moves.len(),
+        Command::CommitRemoteLogs(commits) => commits.len(),
         Command::CancelReassignment(partitions) | Command::ElectLeaders { partitions, .. } => {
             partitions.len()
         }

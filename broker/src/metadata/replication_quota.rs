@@ -36,7 +36,7 @@ pub struct ReplicationQuotas {
     leader: NodeId,
     follower: NodeId,
     /// The image that the other fields are from.
-    image_index: Option<u64>,
+    image_revision: Option<u64>,
     rates: FillRates,
     topics: HashMap<TopicId, ThrottledPartitions>,
 }
@@ -59,7 +59,7 @@ impl ReplicationQuotas {
         Self {
             leader,
             follower,
-            image_index: None,
+            image_revision: None,
             rates: FillRates::default(),
             topics: HashMap::new(),
         }
@@ -67,7 +67,7 @@ impl ReplicationQuotas {
 
     /// Returns the rates for a partition while the follower is not in sync.
     pub fn rates(&mut self, image: &Image, partition: &TopicPartition) -> FillRates {
-        if self.image_index != Some(image.index()) {
+        if self.image_revision != Some(image.revision()) {
             self.update(image);
         }
         if self.rates == FillRates::default() {
@@ -100,7 +100,7 @@ impl ReplicationQuotas {
     }
 
     fn update(&mut self, image: &Image) {
-        self.image_index = Some(image.index());
+        self.image_revision = Some(image.revision());
         self.topics.clear();
         // With a rate of 0 the replicas would never be in sync.
         let share = |rate: u64| (rate / leaders_that_fill(image, self.follower)).max(1);

@@ -8,6 +8,7 @@ use prost::Message as _;
 use uuid::Uuid;
 
 use super::codec::rebalance::{rebalance_from, rebalance_to};
+use super::codec::remote::{self, recovery_from, recovery_to};
 use super::codec::security::{
     acl_from, acl_to, mock_salt_key_from, quota_from, quota_to, scram_from, scram_to,
 };
@@ -85,6 +86,7 @@ pub fn encode(image: &Image) -> Vec<u8> {
         operator: image.operator.as_ref().map(lease_to),
         throttle: image.throttle,
         rebalance: image.rebalance().map(rebalance_to),
+        remote: remote::state_to(image),
         members: image.all_members().map(member_to).collect(),
     };
     snapshot.encode_to_vec()
@@ -108,6 +110,7 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     });
     image.throttle = snapshot.throttle;
     image.rebalance = snapshot.rebalance.map(rebalance_from).transpose()?;
+    remote::load_state(&mut image, snapshot.remote.unwrap_or_default())?;
     for node in snapshot.endpoints {
         let endpoints = Arc::new(endpoints_from(node.endpoints)?);
         let id = node.node.try_into()?;
@@ -254,6 +257,7 @@ fn partition_to(partition: &PartitionRegistration) -> proto::Partition {
         isr: replicas_to(&partition.isr),
         elr: replicas_to(&partition.elr),
         offline: replicas_to(&partition.offline),
+        recovery: partition.recovery.map(recovery_to),
         leader: partition.leader.map(NodeId::get),
         leader_broker_epoch: partition.leader_broker_epoch.map(BrokerEpoch::get),
         leader_epoch: partition.leader_epoch.get(),
@@ -281,6 +285,7 @@ fn partition_from(message: &proto::Partition) -> Result<PartitionRegistration, D
         isr: replicas_from(&message.isr)?,
         elr: replicas_from(&message.elr)?,
         offline: replicas_from(&message.offline)?,
+        recovery: message.recovery.map(recovery_from).transpose()?,
         leader: message.leader.map(TryInto::try_into).transpose()?,
         leader_broker_epoch: message
             .leader_broker_epoch

@@ -31,6 +31,11 @@ pub fn is_internal(name: &str) -> bool {
     [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&name)
 }
 
+/// Whether the topic stores the positions of groups in other topics.
+pub fn has_group_offsets(name: &str) -> bool {
+    [OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&name)
+}
+
 pub fn check_name(name: &str) -> Result<(), TopicNameError> {
     let invalid = |why: String| Err(TopicNameError::Invalid(why));
     if name.is_empty() {

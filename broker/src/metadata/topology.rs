@@ -9,6 +9,7 @@ use chronik_base::ids::{
 use uuid::Uuid;
 
 use super::partitions::Partitions;
+use super::remote::LeaderRecovery;
 
 /// The version of the formats that nodes use between each other and in the metadata log. An
 /// operator raises it once every node runs software that understands it.
@@ -156,6 +157,8 @@ pub struct PartitionRegistration {
     pub lost_leader: Option<(NodeId, Uuid)>,
     /// The reassignment in progress.
     pub reassignment: Option<Box<Reassignment>>,
+    /// Set while the leader must bring its log in line with the object store, and may not serve.
+    pub recovery: Option<LeaderRecovery>,
 }
 
 impl PartitionRegistration {

@@ -243,6 +243,7 @@ pub fn registration(epoch: i32, replicas: &[i32], isr: &[i32]) -> PartitionRegis
         partition_epoch: PartitionEpoch::new(epoch),
         last_leader: None,
         lost_leader: None,
+        recovery: None,
         reassignment: None,
     }
 }

@@ -15,9 +15,9 @@ use super::security::{
 };
 use super::{
     DecodeError, directory_from, directory_to, endpoints_from, endpoints_to, feature_level_from,
-    feature_level_to, node_from, node_to, rebalance, replicas_from, replicas_to, resource_from,
-    resource_to, setting_to, settings_from, topic_id_from, topic_id_to, topic_partition_from,
-    topic_partition_to, version_from,
+    feature_level_to, node_from, node_to, rebalance, remote, replicas_from, replicas_to,
+    resource_from, resource_to, setting_to, settings_from, topic_id_from, topic_id_to,
+    topic_partition_from, topic_partition_to, version_from,
 };
 use crate::metadata::command::{AlterPartition, Command, ElectionKind, Move, NewTopic};
 use crate::metadata::features::FeatureUpdate;
@@ -144,6 +144,14 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::BeginDrain(message) => Command::BeginDrain(message.node.try_into()?),
         Kind::CancelDrain(message) => Command::CancelDrain(message.node.try_into()?),
         Kind::Rebalance(message) => Command::Rebalance(rebalance::command_from(message)?),
+        Kind::CommitRemoteLogs(message) => {
+            Command::CommitRemoteLogs(each_from(message.commits, remote::commit_from)?)
+        }
+        Kind::RecordBackup(message) => Command::RecordBackup(remote::backup_from(message)?),
+        Kind::Timeline(message) => Command::Timeline(remote::timeline_command_from(message)?),
+        Kind::PlaceRestoredTopics(message) => {
+            Command::PlaceRestoredTopics(each_from(message.topics, remote::placement_from)?)
+        }
         Kind::AcquireOperatorLease(message) => Command::AcquireOperatorLease {
             holder: message.holder,
         },
@@ -356,6 +364,16 @@ fn kind_of(command: &Command) -> proto::command::Kind {
         Command::BeginDrain(node) => Kind::BeginDrain(proto::BeginDrain { node: node.get() }),
         Command::CancelDrain(node) => Kind::CancelDrain(proto::CancelDrain { node: node.get() }),
         Command::Rebalance(command) => Kind::Rebalance(rebalance::command_to(command)),
+        Command::CommitRemoteLogs(commits) => Kind::CommitRemoteLogs(proto::CommitRemoteLogs {
+            commits: commits.iter().map(remote::commit_to).collect(),
+        }),
+        Command::RecordBackup(backup) => Kind::RecordBackup(remote::backup_to(*backup)),
+        Command::Timeline(command) => Kind::Timeline(remote::timeline_command_to(*command)),
+        Command::PlaceRestoredTopics(topics) => {
+            Kind::PlaceRestoredTopics(proto::PlaceRestoredTopics {
+                topics: topics.iter().map(remote::placement_to).collect(),
+            })
+        }
         Command::AcquireOperatorLease { holder } => {
             Kind::AcquireOperatorLease(proto::AcquireOperatorLease {
                 holder: holder.clone(),
@@ -469,7 +487,7 @@ pub(super) fn required_partition(
     topic_partition_from(message.ok_or(DecodeError::Missing("partition"))?)
 }
 
-fn assignment_to(assignment: &[Vec<NodeId>]) -> Vec<proto::Replicas> {
+pub(super) fn assignment_to(assignment: &[Vec<NodeId>]) -> Vec<proto::Replicas> {
     assignment
         .iter()
         .map(|replicas| proto::Replicas {
@@ -478,7 +496,9 @@ fn assignment_to(assignment: &[Vec<NodeId>]) -> Vec<proto::Replicas> {
         .collect()
 }
 
-fn assignment_from(assignment: Vec<proto::Replicas>) -> Result<Vec<Vec<NodeId>>, DecodeError> {
+pub(super) fn assignment_from(
+    assignment: Vec<proto::Replicas>,
+) -> Result<Vec<Vec<NodeId>>, DecodeError> {
     assignment
         .iter()
         .map(|replicas| replicas_from(&replicas.nodes))

@@ -16,6 +16,7 @@ mod command;
 mod directories;
 mod heartbeat;
 pub(super) mod rebalance;
+pub(super) mod remote;
 pub(super) mod security;
 #[cfg(test)]
 mod tests;

@@ -14,6 +14,7 @@ use super::ControllerOptions;
 use super::drain_planner::next_drain_moves;
 use super::heartbeat_sessions::{HeartbeatSessions, ProbeResult, SessionAction};
 use super::rebalance_schedule::RebalanceSchedule;
+use super::restore_placement::RestorePlacement;
 use super::stalled_disks::{StallAction, StalledDisks};
 use crate::metadata::command::{Command, ElectionKind};
 use crate::metadata::election;
@@ -53,6 +54,8 @@ pub enum ControllerTask {
     ElectPreferred,
     /// Elect leaders for partitions without one, where the topic's settings accept data loss.
     ElectUnclean,
+    /// Give the topics of a restored cluster their replicas.
+    PlaceRestored,
 }
 
 /// An action for the driver.
@@ -85,9 +88,10 @@ pub struct Controller {
     pending_tasks: BTreeSet<ControllerTask>,
     next_check: Duration,
     next_drain_plan: Duration,
-    /// The index of the image from which drains were last planned.
+    /// The revision of the image from which drains were last planned.
     drains_planned_at: Option<u64>,
     rebalance: RebalanceSchedule,
+    restore: RestorePlacement,
     next_preferred_election: Duration,
     /// The last partition of the preferred election in progress, if there may be more partitions
     /// after it than one command can have.
@@ -113,6 +117,7 @@ impl Controller {
             next_drain_plan: now,
             drains_planned_at: None,
             rebalance: RebalanceSchedule::new(&image, now),
+            restore: RestorePlacement::default(),
             next_preferred_election: now + options.preferred_election_interval.unwrap_or_default(),
             preferred_elected_up_to: None,
             options,
@@ -197,8 +202,9 @@ impl Controller {
             self.complete_reassignments(&mut actions);
             self.end_overdue_stops(&mut actions, now);
             self.elect_unclean_leaders(&mut actions);
+            self.place_restored_topics(&mut actions, now);
         }
-        if now >= self.next_drain_plan && self.drains_planned_at != Some(self.image.index()) {
+        if now >= self.next_drain_plan && self.drains_planned_at != Some(self.image.revision()) {
             self.next_drain_plan = now + DRAIN_PLAN_INTERVAL;
             self.plan_drains(&mut actions);
         }
@@ -350,13 +356,25 @@ impl Controller {
             .unwrap_or(self.options.unclean_leader_election)
     }
 
+    fn place_restored_topics(&mut self, actions: &mut Vec<ControllerAction>, now: Duration) {
+        let task = ControllerTask::PlaceRestored;
+        if !self.image.is_restoring() || self.pending_tasks.contains(&task) {
+            return;
+        }
+        let full_disks = self.sessions.full_disks();
+        let topics = self.restore.next_topics(&self.image, &full_disks, now);
+        if !topics.is_empty() {
+            self.propose(actions, task, Command::PlaceRestoredTopics(topics));
+        }
+    }
+
     fn plan_drains(&mut self, actions: &mut Vec<ControllerAction>) {
         if self.image.drains().next().is_none()
             || self.pending_tasks.contains(&ControllerTask::MoveDrained)
         {
             return;
         }
-        self.drains_planned_at = Some(self.image.index());
+        self.drains_planned_at = Some(self.image.revision());
         let moves = next_drain_moves(
             &self.image,
             &self.sessions.full_disks(),

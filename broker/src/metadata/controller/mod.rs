@@ -7,6 +7,7 @@
 //! - `stalled_disks`: when a node that is alive is fenced for its disk
 //! - [`drain_planner`]: where the replicas of drained nodes go
 //! - `rebalance_schedule`: when the moves of a rebalance begin
+//! - `restore_placement`: when and where restored topics get their replicas
 //! - [`decisions`]: all decisions, in [`Controller`]
 //! - [`driver`]: runs the controller with the clock, heartbeats and proposals
 //! - [`broker_lifecycle`]: the other side of the protocol, which runs on every node
@@ -19,6 +20,7 @@ pub mod drain_planner;
 pub mod driver;
 pub mod heartbeat_sessions;
 mod rebalance_schedule;
+mod restore_placement;
 mod stalled_disks;
 #[cfg(test)]
 mod tests;

@@ -25,6 +25,8 @@ mod nodes;
 mod partitions;
 mod reassignment;
 mod rebalance;
+mod remote;
+mod restore;
 mod security;
 mod stop;
 mod topics;
@@ -61,6 +63,7 @@ impl State {
             self.image.index
         );
         self.image.index = index;
+        self.image.since_revision = 0;
     }
 
     /// Stores the voters and learners of Raft's configuration, as of the last applied entry.
@@ -73,7 +76,11 @@ impl State {
 
     /// Applies the command of the log entry at `index`.
     pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
+        let revision = self.image.revision();
         self.skip(index);
+        if command.keeps_revision() && self.image.allows(&command) {
+            self.image.since_revision = index - revision;
+        }
         self.execute(command)
             .unwrap_or_else(|why| Outcome::Refused { why, index })
     }
@@ -129,6 +136,10 @@ impl State {
             Command::BeginDrain(node) => self.begin_drain(node),
             Command::CancelDrain(node) => self.cancel_drain(node),
             Command::Rebalance(command) => self.change_rebalance(command),
+            Command::CommitRemoteLogs(commits) => Ok(self.commit_remote_logs(&commits)),
+            Command::RecordBackup(backup) => self.record_backup(backup),
+            Command::Timeline(command) => self.change_timeline(command),
+            Command::PlaceRestoredTopics(topics) => self.place_restored_topics(&topics),
             Command::AllocateProducerIds { node, epoch } => self.allocate_producer_ids(node, epoch),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),
@@ -190,6 +201,14 @@ impl State {
         self.image.topics_by_id.insert(topic.id, topic);
     }
 
+    /// A new leader has nothing to recover from if the partition has no remote log. Nor can it get
+    /// one from an earlier leader.
+    fn skip_needless_recovery(&self, id: TopicPartition, partition: &mut PartitionRegistration) {
+        partition.recovery = partition
+            .recovery
+            .filter(|_| self.image.remote_log(&id).is_some());
+    }
+
     /// Calls `update` for each partition that `concerns` selects, and increments the partition
     /// epoch of those that it changed. `update` also gets the image and the partition's minimum ISR.
     /// `concerns` is called for every partition, so it should be cheap.
@@ -220,6 +239,7 @@ impl State {
                     self.image.minimum_isr(topic, before),
                     &mut after,
                 );
+                self.skip_needless_recovery(id, &mut after);
                 if after != **before {
                     after.partition_epoch = after.partition_epoch.next();
                     updated
@@ -259,6 +279,7 @@ impl State {
             self.image.min_insync_replicas(&topic.name),
             &mut after,
         )?;
+        self.skip_needless_recovery(id, &mut after);
         if after != **before {
             after.partition_epoch = before.partition_epoch.next();
             let mut topic = Topic::clone(topic);

@@ -39,6 +39,7 @@ impl State {
         // The simulation can plant a bug here, to see whether it finds it.
         #[cfg(any(test, feature = "testing"))]
         let wiped = wiped && !crate::metadata::testing::WIPED_ELECTABLE.get();
+        let is_new = before.is_none();
         let lost = before.map(|before| before.directory).filter(|_| wiped);
         let (id, directory) = (node.id, node.directory);
         let epoch = BrokerEpoch::new(self.image.index as i64);
@@ -80,6 +81,9 @@ impl State {
                 }
             },
         );
+        if is_new {
+            self.widen_restored_topics();
+        }
         Ok(Outcome::Registered(epoch))
     }
 

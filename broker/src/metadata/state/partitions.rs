@@ -35,6 +35,9 @@ impl State {
             if isr.is_empty() || distinct.len() != isr.len() || !all_replicas {
                 return Err(Refused::InvalidIsr);
             }
+            if partition.recovery.is_some() && isr != [change.leader] {
+                return Err(Refused::LeaderRecovering);
+            }
             if change.isr.iter().any(|&(node, epoch)| {
                 image.active_epoch(node) != Some(epoch) || partition.offline.contains(&node)
             }) {

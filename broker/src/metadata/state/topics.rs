@@ -14,7 +14,9 @@ use crate::metadata::topology::{ConfigResource, PartitionRegistration, Topic};
 
 impl State {
     pub(super) fn create_topic(&mut self, new: NewTopic) -> Result<Outcome, Refused> {
+        let mut unplaced = self.image.restore.unplaced.iter();
         if self.image.topics_by_name.contains_key(new.name.as_str())
+            || unplaced.any(|(id, topic)| *id == new.id || *topic.name == new.name)
             || self.image.topics_by_id.contains_key(&new.id)
         {
             return Err(Refused::TopicExists);
@@ -45,6 +47,10 @@ impl State {
         self.image
             .configs
             .remove(&ConfigResource::Topic(Arc::clone(&topic.name)));
+        for (partition, _) in topic.indexed() {
+            self.image.remote_logs.remove(&partition);
+        }
+        self.image.restore.narrowed.remove(&id);
         self.image.deleted_topics.push_back(id);
         if self.image.deleted_topics.len() > MAX_DELETED_TOPICS {
             self.image.deleted_topics.pop_front();
@@ -76,7 +82,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn initial_registrations(
+    pub(super) fn initial_registrations(
         &self,
         assignment: &[Vec<NodeId>],
     ) -> Result<Vec<Arc<PartitionRegistration>>, Refused> {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::metadata::{
     AlterPartition, ClusterVersion, Command, Feature, FeatureUpdate, Image, MetadataPlane, Move,
-    NewTopic, Node, Outcome, PartitionRegistration, Proposal, State,
+    NewTopic, Node, Outcome, PartitionRegistration, Proposal, State, Timeline, TimelineCommand,
 };
 
 mod leaderless;
@@ -26,6 +26,8 @@ thread_local! {
     /// A bug that the simulation can plant: a node that registers with a new data directory stays in
     /// the ISRs.
     pub static WIPED_ELECTABLE: Cell<bool> = const { Cell::new(false) };
+    /// Another one: `CommitRemoteLogs` is accepted from a deposed leader.
+    pub static NO_UPLOAD_EPOCH_CHECK: Cell<bool> = const { Cell::new(false) };
 }
 
 /// A metadata plane without Raft, which applies each command at once.
@@ -50,6 +52,11 @@ impl InMemoryMetadata {
                 acked_may_be_lost: false,
             },
         );
+        Self::with_state(state)
+    }
+
+    /// A cluster that continues from this state.
+    pub fn with_state(state: State) -> Arc<Self> {
         Arc::new(Self {
             images: watch::Sender::new(state.image()),
             state: Mutex::new(state),
@@ -109,6 +116,16 @@ pub fn downgrade(feature: Feature, level: i16) -> Command {
         level,
         downgrade: true,
     }])
+}
+
+/// The commands that give a cluster the first timeline.
+pub fn claim_commands() -> [Command; 2] {
+    let (token, object) = (uuid::Uuid::from_u128(0xc1), uuid::Uuid::from_u128(0xc2));
+    let begin = TimelineCommand::Begin {
+        token,
+        replaces: None,
+    };
+    [begin, TimelineCommand::Confirm { token, object }].map(Command::Timeline)
 }
 
 pub fn ids(nodes: &[i32]) -> Vec<NodeId> {
@@ -212,6 +229,14 @@ impl Cluster {
             endpoints: [("INNER".into(), crate::metadata::Endpoint { host, port })].into(),
             awaits_addresses,
         });
+    }
+
+    /// Claims the first timeline, so that uploads and backups are accepted.
+    pub fn own_store(&mut self) -> Timeline {
+        for command in claim_commands() {
+            self.done(command);
+        }
+        Timeline::FIRST
     }
 
     /// Makes these nodes the only voters of the Raft group.

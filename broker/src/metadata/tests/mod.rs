@@ -7,5 +7,8 @@ mod operations;
 mod partitions;
 mod properties;
 mod recorded_log;
+mod remote;
+mod remote_properties;
+mod restore;
 mod security;
 mod versions;

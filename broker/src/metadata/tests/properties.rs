@@ -14,7 +14,7 @@ use crate::metadata::{
 };
 
 /// Random numbers from which [`command`] makes a command that has a chance to succeed.
-type Choice = [u8; 8];
+pub(super) type Choice = [u8; 8];
 
 fn choices() -> impl Strategy<Value = Vec<Choice>> {
     prop::collection::vec(any::<Choice>(), 0..60)
@@ -71,7 +71,7 @@ fn alter_partition(image: &Image, choice: Choice) -> AlterPartition {
     }
 }
 
-fn command(image: &Image, choice: Choice) -> Command {
+pub(super) fn command(image: &Image, choice: Choice) -> Command {
     let [kind, a, b, c, d, ..] = choice;
     let id = NodeId::new(i32::from(a % 4));
     match kind % 30 {
@@ -220,7 +220,7 @@ fn run(choices: &[Choice]) -> (Vec<Command>, State) {
     (commands, state)
 }
 
-fn assert_invariants(image: &Image) {
+pub(super) fn assert_invariants(image: &Image) {
     for (feature, level) in &image.feature_levels {
         assert!(image.cluster_version() >= ClusterVersion::COORDINATORS);
         assert!((0..=feature.max_level()).contains(level));

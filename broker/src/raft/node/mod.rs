@@ -101,8 +101,13 @@ impl RaftNode {
     /// caller must do this only once for each data directory: if a formed directory is empty later,
     /// its data is lost.
     pub fn form(options: &RaftOptions, version: ClusterVersion) -> Result<(), RaftError> {
+        Self::form_from(options, Image::empty_at(&options.local.cluster_id, version))
+    }
+
+    /// Like [`Self::form`], but the group begins with this image, which is at index 0 and has no members.
+    pub fn form_from(options: &RaftOptions, image: Image) -> Result<(), RaftError> {
         let local = &options.local;
-        let mut state = State::new(Image::empty_at(&local.cluster_id, version));
+        let mut state = State::new(image);
         let admitted = state.apply(
             RaftWalStorage::first_snapshot_index(),
             Command::AdmitMember {

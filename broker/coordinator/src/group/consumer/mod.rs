@@ -101,7 +101,7 @@ pub(crate) struct ConsumerGroup {
     owners: Counts<PartitionId>,
     /// The compiled regular expressions. They are not in the log.
     matchers: BTreeMap<Arc<str>, RegexMatcher>,
-    /// The index of the last image that the subscribed topics were looked up in.
+    /// The revision of the last image that the subscribed topics were looked up in.
     checked_image: Option<u64>,
 }
 

@@ -60,7 +60,7 @@ impl ConsumerGroup {
 
     /// Notices changes of the subscribed topics, and computes a new target assignment if one is due.
     pub(super) fn update_target(&mut self, cx: &mut ModernContext<'_>) {
-        let image = cx.image.index();
+        let image = cx.image.revision();
         if self.checked_image.replace(image) != Some(image)
             && self.look_up_topics(cx) != self.metadata.metadata_hash
         {

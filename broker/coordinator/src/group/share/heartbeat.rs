@@ -67,7 +67,7 @@ impl ShareGroup {
         }
         let has_new_topics = self.update_member(cx, request)?;
         let mut state_change = None;
-        if has_new_topics || self.checked_image != Some(cx.image.index()) {
+        if has_new_topics || self.checked_image != Some(cx.image.revision()) {
             if has_new_topics || self.is_epoch_outdated(cx.image) {
                 self.bump_epoch(cx);
             }

@@ -51,7 +51,7 @@ pub struct ShareGroup {
     state_change_deadline: Option<Duration>,
     /// Whether that change replaces the state of partitions. Not stored.
     is_resetting: bool,
-    /// The index of an image for which the epoch and the share state are up to date. Not stored.
+    /// The revision of an image for which the epoch and the share state are up to date. Not stored.
     checked_image: Option<u64>,
 }
 

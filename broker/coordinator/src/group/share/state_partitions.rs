@@ -114,7 +114,7 @@ impl ShareGroup {
                 }
             }
         }
-        self.checked_image = Some(cx.image.index());
+        self.checked_image = Some(cx.image.revision());
         None
     }
 

@@ -18,7 +18,7 @@ use crate::group::records::TargetMetadata;
 /// The configured topology for one metadata image.
 #[derive(Debug, Clone)]
 pub(super) struct TopologyCache {
-    image_index: u64,
+    image_revision: u64,
     metadata_hash: i64,
     pub configured: Arc<ConfiguredTopology>,
 }
@@ -47,11 +47,11 @@ impl StreamsGroup {
         topology: &Topology,
         image: &Image,
     ) -> Result<TopologyCache, GroupError> {
-        let image_index = image.index();
+        let image_revision = image.revision();
         if let Some(cache) = self
             .cache
             .as_ref()
-            .filter(|it| it.image_index == image_index)
+            .filter(|it| it.image_revision == image_revision)
         {
             return Ok(cache.clone());
         }
@@ -71,7 +71,7 @@ impl StreamsGroup {
             )?),
         };
         Ok(TopologyCache {
-            image_index,
+            image_revision,
             metadata_hash,
             configured,
         })

@@ -1,0 +1,322 @@
+//! Encodes and decodes the commands and the state of object storage.
+
+use chronik_base::ids::LeaderEpoch;
+
+use super::command::required_partition;
+use super::{
+    DecodeError, directory_from, directory_to, replicas_from, replicas_to, topic_id_from,
+    topic_id_to, topic_partition_to,
+};
+use crate::metadata::command::TopicPlacement;
+use crate::metadata::image::Image;
+use crate::metadata::proto;
+use crate::metadata::remote::{
+    LeaderRecovery, ManifestLocation, ObjectId, RemoteChange, RemoteCommit, RemoteLog,
+};
+use crate::metadata::restore::{Restore, UnplacedTopic};
+use crate::metadata::timeline::{
+    BackupId, BackupRecord, ClaimState, Timeline, TimelineClaim, TimelineCommand,
+};
+
+fn timeline_from(number: u32) -> Result<Timeline, DecodeError> {
+    Timeline::new(number).ok_or_else(|| DecodeError::Invalid("timeline 0".to_owned()))
+}
+
+fn object_to(object: ObjectId) -> proto::ObjectId {
+    proto::ObjectId {
+        timeline: object.timeline.get(),
+        leader_epoch: object.leader_epoch.get(),
+        sequence: object.sequence,
+    }
+}
+
+fn object_from(message: proto::ObjectId) -> Result<ObjectId, DecodeError> {
+    Ok(ObjectId {
+        timeline: timeline_from(message.timeline)?,
+        leader_epoch: message.leader_epoch.try_into()?,
+        sequence: message.sequence,
+    })
+}
+
+fn log_to(log: &RemoteLog) -> proto::RemoteLog {
+    proto::RemoteLog {
+        log_start: log.log_start.get(),
+        end: log.end.get(),
+        last_epoch: log.last_epoch.map(LeaderEpoch::get),
+        bytes: log.bytes,
+        manifest: log.manifest.map(|manifest| proto::ManifestLocation {
+            object: Some(object_to(manifest.object)),
+            position: manifest.position,
+            len: manifest.len,
+        }),
+    }
+}
+
+fn log_from(message: Option<proto::RemoteLog>) -> Result<RemoteLog, DecodeError> {
+    let message = message.ok_or(DecodeError::Missing("remote log"))?;
+    Ok(RemoteLog {
+        log_start: message.log_start.try_into()?,
+        end: message.end.try_into()?,
+        last_epoch: message.last_epoch.map(TryInto::try_into).transpose()?,
+        bytes: message.bytes,
+        manifest: message.manifest.map(manifest_from).transpose()?,
+    })
+}
+
+fn manifest_from(message: proto::ManifestLocation) -> Result<ManifestLocation, DecodeError> {
+    Ok(ManifestLocation {
+        object: object_from(message.object.ok_or(DecodeError::Missing("object"))?)?,
+        position: message.position,
+        len: message.len,
+    })
+}
+
+pub(super) fn commit_to(commit: &RemoteCommit) -> proto::RemoteCommit {
+    use proto::remote_commit::Change;
+    let change = match commit.change {
+        RemoteChange::Upload { previous, log } => Change::Upload(proto::RemoteUpload {
+            previous: previous.map(object_to),
+            log: Some(log_to(&log)),
+        }),
+        RemoteChange::LogStart(offset) => Change::LogStart(offset.get()),
+        RemoteChange::Drop {
+            previous,
+            log_start,
+        } => Change::Drop(proto::RemoteDrop {
+            previous: previous.map(object_to),
+            log_start: log_start.get(),
+        }),
+        RemoteChange::Recovered => Change::Recovered(proto::LeaderRecovered {}),
+    };
+    proto::RemoteCommit {
+        partition: Some(topic_partition_to(commit.partition)),
+        leader_epoch: commit.leader_epoch.get(),
+        change: Some(change),
+    }
+}
+
+pub(super) fn commit_from(message: proto::RemoteCommit) -> Result<RemoteCommit, DecodeError> {
+    use proto::remote_commit::Change;
+    let change = match message.change.ok_or(DecodeError::UnknownKind)? {
+        Change::Upload(upload) => RemoteChange::Upload {
+            previous: upload.previous.map(object_from).transpose()?,
+            log: log_from(upload.log)?,
+        },
+        Change::LogStart(offset) => RemoteChange::LogStart(offset.try_into()?),
+        Change::Drop(drop) => RemoteChange::Drop {
+            previous: drop.previous.map(object_from).transpose()?,
+            log_start: drop.log_start.try_into()?,
+        },
+        Change::Recovered(proto::LeaderRecovered {}) => RemoteChange::Recovered,
+    };
+    Ok(RemoteCommit {
+        partition: required_partition(message.partition.as_ref())?,
+        leader_epoch: message.leader_epoch.try_into()?,
+        change,
+    })
+}
+
+pub(in crate::metadata) fn recovery_to(recovery: LeaderRecovery) -> i32 {
+    i32::from(match recovery {
+        LeaderRecovery::Unclean => proto::LeaderRecovery::Unclean,
+        LeaderRecovery::Restore => proto::LeaderRecovery::Restore,
+    })
+}
+
+pub(in crate::metadata) fn recovery_from(number: i32) -> Result<LeaderRecovery, DecodeError> {
+    match proto::LeaderRecovery::try_from(number) {
+        Ok(proto::LeaderRecovery::Unclean) => Ok(LeaderRecovery::Unclean),
+        Ok(proto::LeaderRecovery::Restore) => Ok(LeaderRecovery::Restore),
+        Ok(proto::LeaderRecovery::Unspecified) | Err(_) => Err(DecodeError::UnknownKind),
+    }
+}
+
+fn backup_id_to(id: BackupId) -> proto::BackupId {
+    proto::BackupId {
+        timeline: id.timeline.get(),
+        index: id.index,
+    }
+}
+
+fn backup_id_from(message: proto::BackupId) -> Result<BackupId, DecodeError> {
+    Ok(BackupId {
+        timeline: timeline_from(message.timeline)?,
+        index: message.index,
+    })
+}
+
+pub(super) fn backup_to(backup: BackupRecord) -> proto::BackupRecord {
+    proto::BackupRecord {
+        id: Some(backup_id_to(backup.id)),
+        time_ms: backup.time_ms,
+        partitions_behind: backup.partitions_behind,
+    }
+}
+
+pub(super) fn backup_from(message: proto::BackupRecord) -> Result<BackupRecord, DecodeError> {
+    Ok(BackupRecord {
+        id: backup_id_from(message.id.ok_or(DecodeError::Missing("backup"))?)?,
+        time_ms: message.time_ms,
+        partitions_behind: message.partitions_behind,
+    })
+}
+
+pub(super) fn timeline_command_to(command: TimelineCommand) -> proto::TimelineCommand {
+    use proto::timeline_command::Kind;
+    let (token, kind) = match command {
+        TimelineCommand::Begin { token, replaces } => {
+            let replaces = replaces.map(directory_to);
+            (token, Kind::Begin(proto::BeginTimeline { replaces }))
+        }
+        TimelineCommand::Confirm { token, object } => (token, Kind::Confirm(directory_to(object))),
+        TimelineCommand::CheckBackup { token, index } => (token, Kind::CheckBackup(index)),
+    };
+    proto::TimelineCommand {
+        token: directory_to(token),
+        kind: Some(kind),
+    }
+}
+
+pub(super) fn timeline_command_from(
+    message: proto::TimelineCommand,
+) -> Result<TimelineCommand, DecodeError> {
+    use proto::timeline_command::Kind;
+    let token = directory_from(&message.token)?;
+    Ok(match message.kind.ok_or(DecodeError::UnknownKind)? {
+        Kind::Begin(begin) => TimelineCommand::Begin {
+            token,
+            replaces: begin.replaces.as_deref().map(directory_from).transpose()?,
+        },
+        Kind::Confirm(object) => TimelineCommand::Confirm {
+            token,
+            object: directory_from(&object)?,
+        },
+        Kind::CheckBackup(index) => TimelineCommand::CheckBackup { token, index },
+    })
+}
+
+pub(super) fn placement_to(placement: &TopicPlacement) -> proto::TopicPlacement {
+    proto::TopicPlacement {
+        topic: topic_id_to(placement.topic),
+        assignment: super::command::assignment_to(&placement.assignment),
+    }
+}
+
+pub(super) fn placement_from(
+    message: proto::TopicPlacement,
+) -> Result<TopicPlacement, DecodeError> {
+    Ok(TopicPlacement {
+        topic: topic_id_from(&message.topic)?,
+        assignment: super::command::assignment_from(message.assignment)?,
+    })
+}
+
+fn claim_to(claim: TimelineClaim) -> proto::TimelineClaim {
+    use proto::timeline_claim::State;
+    let state = match claim.state {
+        ClaimState::Pending => State::Pending,
+        ClaimState::Confirmed => State::Confirmed,
+        ClaimState::ReadOnly => State::ReadOnly,
+        ClaimState::Diverged => State::Diverged,
+    };
+    proto::TimelineClaim {
+        timeline: claim.timeline.get(),
+        token: directory_to(claim.token),
+        state: state.into(),
+        restored_from: claim.restored_from.map(backup_id_to),
+    }
+}
+
+fn claim_from(message: &proto::TimelineClaim) -> Result<TimelineClaim, DecodeError> {
+    use proto::timeline_claim::State;
+    Ok(TimelineClaim {
+        timeline: timeline_from(message.timeline)?,
+        token: directory_from(&message.token)?,
+        state: match message.state() {
+            State::Unspecified => return Err(DecodeError::UnknownKind),
+            State::Pending => ClaimState::Pending,
+            State::Confirmed => ClaimState::Confirmed,
+            State::ReadOnly => ClaimState::ReadOnly,
+            State::Diverged => ClaimState::Diverged,
+        },
+        restored_from: message.restored_from.map(backup_id_from).transpose()?,
+    })
+}
+
+fn restore_to(restore: &Restore) -> proto::Restore {
+    let unplaced = restore.unplaced.iter();
+    let unplaced = unplaced.map(|(&id, topic)| proto::UnplacedTopic {
+        id: topic_id_to(id),
+        name: topic.name.to_string(),
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        leader_epoch: topic.leader_epoch.get(),
+    });
+    let narrowed = restore.narrowed.iter();
+    let narrowed = narrowed.map(|(&id, &replication_factor)| proto::NarrowedTopic {
+        id: topic_id_to(id),
+        replication_factor,
+    });
+    proto::Restore {
+        initial_voters: replicas_to(&restore.initial_voters),
+        source_nodes: restore.source_nodes,
+        unplaced: unplaced.collect(),
+        narrowed: narrowed.collect(),
+    }
+}
+
+fn restore_from(message: proto::Restore) -> Result<Restore, DecodeError> {
+    let mut restore = Restore {
+        initial_voters: replicas_from(&message.initial_voters)?,
+        source_nodes: message.source_nodes,
+        ..Restore::default()
+    };
+    for topic in message.unplaced {
+        let unplaced = UnplacedTopic {
+            name: topic.name.into(),
+            partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            leader_epoch: topic.leader_epoch.try_into()?,
+        };
+        restore.unplaced.insert(topic_id_from(&topic.id)?, unplaced);
+    }
+    for topic in message.narrowed {
+        let id = topic_id_from(&topic.id)?;
+        restore.narrowed.insert(id, topic.replication_factor);
+    }
+    Ok(restore)
+}
+
+/// The part of a snapshot for object storage. `None` for a cluster that has never used it.
+pub(in crate::metadata) fn state_to(image: &Image) -> Option<proto::RemoteState> {
+    let logs = image.remote_logs();
+    let logs = logs.map(|(id, log)| proto::PartitionRemoteLog {
+        partition: Some(topic_partition_to(id)),
+        log: Some(log_to(log)),
+    });
+    let state = proto::RemoteState {
+        logs: logs.collect(),
+        claim: image.claim.map(claim_to),
+        last_backup: image.last_backup.map(backup_to),
+        last_complete_backup: image.last_complete_backup.map(backup_to),
+        restore: (image.restore != Restore::default()).then(|| restore_to(&image.restore)),
+        since_revision: image.since_revision,
+    };
+    (state != proto::RemoteState::default()).then_some(state)
+}
+
+pub(in crate::metadata) fn load_state(
+    image: &mut Image,
+    message: proto::RemoteState,
+) -> Result<(), DecodeError> {
+    for entry in message.logs {
+        let id = required_partition(entry.partition.as_ref())?;
+        image.remote_logs.insert(id, log_from(entry.log)?);
+    }
+    image.claim = message.claim.as_ref().map(claim_from).transpose()?;
+    image.last_backup = message.last_backup.map(backup_from).transpose()?;
+    image.last_complete_backup = message.last_complete_backup.map(backup_from).transpose()?;
+    image.restore = restore_from(message.restore.unwrap_or_default())?;
+    image.since_revision = message.since_revision.min(image.index);
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! Makes the first image of a new cluster from the image in a backup (rule 20 in
+//! `docs/internals/object-storage.md`).
+//!
+//! The new cluster has no nodes yet, so its topics begin *unplaced*: they are kept apart from the
+//! ordinary ones until the controller has chosen their replicas. No node serves before that.
+
+use std::sync::Arc;
+
+use chronik_base::ids::{LeaderEpoch, NodeId, ProducerId, TopicId};
+use imbl::OrdMap;
+
+use super::image::Image;
+use super::timeline::TimelineClaim;
+use super::topic_names::TRANSACTION_STATE_TOPIC;
+use super::topology::{ClusterVersion, ConfigResource, Topic};
+
+/// How far leader epochs jump for each timeline. The source went on electing after the backup, and
+/// its clients ignore metadata with an older epoch than they have seen.
+const LEADER_EPOCH_JUMP: i32 = 100_000;
+/// How far the next producer id jumps for each timeline. Producers of the source keep their ids.
+const PRODUCER_ID_JUMP: i64 = 1 << 32;
+
+/// The cluster that a restore makes.
+#[derive(Debug, Clone)]
+pub struct RestoreTarget<'a> {
+    pub cluster_id: &'a str,
+    pub claim: TimelineClaim,
+    /// How many timelines the store has from the backup's on, so at least 1. Each of them may have
+    /// used the epochs and ids up to the next jump.
+    pub timelines_since: u32,
+    pub initial_voters: Vec<NodeId>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("its leader epochs or producer ids are too high to be raised for a new cluster")]
+pub struct EpochsExhausted;
+
+/// What remains to be done for a restore.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Restore {
+    /// The nodes for which the placement waits.
+    pub initial_voters: Vec<NodeId>,
+    /// How many nodes the source had. The new cluster is likely to get as many.
+    pub source_nodes: u32,
+    pub unplaced: OrdMap<TopicId, UnplacedTopic>,
+    /// The topics that got fewer replicas than they had, with their replication factors. Nodes that
+    /// register later get the missing replicas.
+    pub narrowed: OrdMap<TopicId, u32>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct UnplacedTopic {
+    pub name: Arc<str>,
+    pub partitions: u32,
+    pub replication_factor: u32,
+    /// The first epoch of all its partitions.
+    pub leader_epoch: LeaderEpoch,
+}
+
+impl UnplacedTopic {
+    fn new(topic: &Topic, timelines_since: u32) -> Option<Self> {
+        let partitions = || topic.partitions.iter();
+        let jump = LEADER_EPOCH_JUMP.checked_mul(i32::try_from(timelines_since).ok()?)?;
+        let epoch = partitions().map(|it| it.leader_epoch.get()).max()?;
+        // There must be room for the new cluster's own elections.
+        let epoch = epoch
+            .checked_add(jump)
+            .filter(|it| *it <= i32::MAX - LEADER_EPOCH_JUMP)?;
+        Some(Self {
+            name: Arc::clone(&topic.name),
+            partitions: topic.partitions.len() as u32,
+            replication_factor: partitions().map(|it| it.target().len()).max()?.max(1) as u32,
+            leader_epoch: LeaderEpoch::try_from(epoch).ok()?,
+        })
+    }
+}
+
+impl Image {
+    /// The image at index 0 of a cluster that is restored from this one.
+    ///
+    /// Topics, settings, users, ACLs, quotas and feature levels stay. Whatever concerns the source's
+    /// nodes goes, also their own dynamic settings. So do the transactions: a recovering leader ends
+    /// those that are open in its log.
+    pub fn restored(&self, target: RestoreTarget<'_>) -> Result<Image, EpochsExhausted> {
+        let mut image = Image::empty_at(target.cluster_id, ClusterVersion::NEWEST);
+        for topic in self.topics() {
+            if &*topic.name != TRANSACTION_STATE_TOPIC {
+                let unplaced =
+                    UnplacedTopic::new(topic, target.timelines_since).ok_or(EpochsExhausted)?;
+                image.restore.unplaced.insert(topic.id, unplaced);
+            }
+        }
+        image.restore.initial_voters = target.initial_voters;
+        image.restore.source_nodes = self.nodes_for_replicas().count() as u32;
+        image.remote_logs = self
+            .remote_logs()
+            .filter(|(id, _)| image.restore.unplaced.contains_key(&id.topic))
+            .map(|(id, log)| (id, *log))
+            .collect();
+        let stays = |resource: &ConfigResource| match resource {
+            ConfigResource::Broker(_) => false,
+            ConfigResource::Topic(name) => &**name != TRANSACTION_STATE_TOPIC,
+            _ => true,
+        };
+        let configs = self.configs.iter().filter(|(resource, _)| stays(resource));
+        image.configs = configs
+            .map(|(resource, settings)| (resource.clone(), Arc::clone(settings)))
+            .collect();
+        let next_producer_id = PRODUCER_ID_JUMP
+            .checked_mul(i64::from(target.timelines_since))
+            .and_then(|jump| self.next_producer_id.get().checked_add(jump));
+        image.next_producer_id = ProducerId::new(next_producer_id.ok_or(EpochsExhausted)?);
+        image.deleted_topics.clone_from(&self.deleted_topics);
+        image.feature_levels.clone_from(&self.feature_levels);
+        image.acls = Arc::clone(&self.acls);
+        image.scram_users.clone_from(&self.scram_users);
+        image.client_quotas = Arc::clone(&self.client_quotas);
+        image.claim = Some(target.claim);
+        Ok(image)
+    }
+
+    /// Whether topics of a restore still wait for their replicas.
+    pub fn is_restoring(&self) -> bool {
+        !self.restore.unplaced.is_empty()
+    }
+}
