@@ -51,6 +51,8 @@ settings! {
             "Whether topics can be deleted.";
         fetch_max_bytes: i32 = Int "fetch.max.bytes", Some("57671680"), AtLeast(1024), ReadOnly,
             "Maximum size of a fetch response, in bytes.";
+        follower_fetch_last_tiered_offset_enable: bool = Boolean "follower.fetch.last.tiered.offset.enable", Some("false"), Any, ClusterWide,
+            "Whether a new replica of a tiered topic copies only what is not uploaded yet (KIP-1023). Otherwise it copies all that is on the leader's disk.";
         group_consumer_assignment_interval_ms: i32 = Int "group.consumer.assignment.interval.ms", Some("1000"), AtLeast(0), ClusterWide,
             "Minimum time between two assignments of a consumer group.";
         group_consumer_assignors: Vec<String> = List "group.consumer.assignors", Some("uniform,range"), Any, ReadOnly,
@@ -183,6 +185,10 @@ settings! {
             "The data directories, one for each disk. On a new node the first one also gets the metadata. `data_dir` names a single one.";
         log_index_interval_bytes: i32 = Int "log.index.interval.bytes", Some("4096"), AtLeast(0), ClusterWide,
             "Bytes of log between two entries of the offset index.";
+        log_local_retention_bytes: i64 = Long "log.local.retention.bytes", Some("-2"), AtLeast(-2), ClusterWide,
+            "Size of a tiered partition on each disk above which segments that are uploaded are removed, in bytes. Default of `local.retention.bytes`.";
+        log_local_retention_ms: i64 = Long "log.local.retention.ms", Some("-2"), AtLeast(-2), ClusterWide,
+            "Time after which segments of a tiered topic that are uploaded are removed from the disks, in ms. Default of `local.retention.ms`.";
         log_message_timestamp_after_max_ms: i64 = Long "log.message.timestamp.after.max.ms", Some("3600000"), AtLeast(0), ClusterWide,
             "Maximum time by which a record's timestamp can be later than the broker's clock, in ms.";
         log_message_timestamp_before_max_ms: i64 = Long "log.message.timestamp.before.max.ms", Some("9223372036854775807"), AtLeast(0), ClusterWide,
@@ -261,6 +267,16 @@ settings! {
             "Number of samples over which the rates of client quotas are measured.";
         quota_window_size_seconds: i32 = Int "quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly,
             "Length of a sample of client quotas, in seconds.";
+        remote_fetch_max_wait_ms: i32 = Int "remote.fetch.max.wait.ms", Some("500"), AtLeast(1), ClusterWide,
+            "Maximum time that a fetch waits for records from the object store, in ms. The download goes on, for the next fetch.";
+        remote_list_offsets_request_timeout_ms: i64 = Long "remote.list.offsets.request.timeout.ms", Some("30000"), AtLeast(1), ClusterWide,
+            "Maximum time that a lookup by time waits for the object store, in ms, unless the request has a time-out of its own.";
+        remote_log_manager_copy_max_bytes_per_second: i64 = Long "remote.log.manager.copy.max.bytes.per.second", Some("9223372036854775807"), AtLeast(1), ClusterWide,
+            "Maximum rate at which a broker uploads to the object store, in bytes per second.";
+        remote_log_manager_fetch_max_bytes_per_second: i64 = Long "remote.log.manager.fetch.max.bytes.per.second", Some("9223372036854775807"), AtLeast(1), ClusterWide,
+            "Maximum rate at which a broker downloads from the object store for consumers, in bytes per second.";
+        remote_log_storage_system_enable: bool = Boolean "remote.log.storage.system.enable", Some("false"), Any, ReadOnly,
+            "Whether `remote.storage.enable` can be turned on for topics. It needs `chronik.remote.url`.";
         replica_lag_time_max_ms: i64 = Long "replica.lag.time.max.ms", Some("30000"), Any, ReadOnly,
             "Time after which a follower that has not caught up with the leader's log leaves the ISR, in ms.";
         replica_selector_class: Option<String> = String "replica.selector.class", None, Any, ReadOnly,

@@ -38,7 +38,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Boolean "errors.deadletterqueue.auto.create.topics.enable", Some("false"), Any, ClusterWide;
     String "errors.deadletterqueue.topic.name.prefix", Some("dlq."), Any, ClusterWide;
     Int "fetch.purgatory.purge.interval.requests", Some("1000"), Any, ReadOnly;
-    Boolean "follower.fetch.last.tiered.offset.enable", Some("false"), Any, ClusterWide;
     Int "group.coordinator.append.linger.ms", Some("-1"), AtLeast(-1), ReadOnly;
     Int "group.coordinator.background.threads", Some("2"), AtLeast(1), ReadOnly;
     Int "group.coordinator.cached.buffer.max.bytes", Some("1048588"), AtLeast(524_288), ClusterWide;
@@ -60,8 +59,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Long "log.flush.scheduler.interval.ms", Some("9223372036854775807"), Any, ReadOnly;
     Int "log.flush.start.offset.checkpoint.interval.ms", Some("60000"), AtLeast(0), ReadOnly;
     Int "log.index.size.max.bytes", Some("10485760"), AtLeast(4), ClusterWide;
-    Long "log.local.retention.bytes", Some("-2"), AtLeast(-2), ClusterWide;
-    Long "log.local.retention.ms", Some("-2"), AtLeast(-2), ClusterWide;
     Boolean "log.preallocate", Some("false"), Any, ClusterWide;
     Long "log.remote.copy.lag.bytes", Some("-1"), AtLeast(-1), ClusterWide;
     Long "log.remote.copy.lag.ms", Some("0"), AtLeast(-1), ClusterWide;
@@ -85,15 +82,11 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     List "process.roles", None, OneOf(&["broker", "controller"]), ReadOnly;
     Int "producer.purgatory.purge.interval.requests", Some("1000"), Any, ReadOnly;
     Int "queued.max.requests", Some("500"), AtLeast(1), ReadOnly;
-    Int "remote.fetch.max.wait.ms", Some("500"), AtLeast(1), ClusterWide;
-    Long "remote.list.offsets.request.timeout.ms", Some("30000"), AtLeast(1), ClusterWide;
     Long "remote.log.index.file.cache.total.size.bytes", Some("1073741824"), AtLeast(1), ClusterWide;
     Int "remote.log.manager.copier.thread.pool.size", Some("10"), AtLeast(1), ClusterWide;
-    Long "remote.log.manager.copy.max.bytes.per.second", Some("9223372036854775807"), AtLeast(1), ClusterWide;
     Int "remote.log.manager.copy.quota.window.num", Some("11"), AtLeast(1), ReadOnly;
     Int "remote.log.manager.copy.quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly;
     Int "remote.log.manager.expiration.thread.pool.size", Some("10"), AtLeast(1), ClusterWide;
-    Long "remote.log.manager.fetch.max.bytes.per.second", Some("9223372036854775807"), AtLeast(1), ClusterWide;
     Int "remote.log.manager.fetch.quota.window.num", Some("11"), AtLeast(1), ReadOnly;
     Int "remote.log.manager.fetch.quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly;
     Int "remote.log.manager.follower.thread.pool.size", Some("2"), AtLeast(1), ClusterWide;
@@ -109,7 +102,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     String "remote.log.storage.manager.class.name", None, NonEmpty, ReadOnly;
     String "remote.log.storage.manager.class.path", None, Any, ReadOnly;
     String "remote.log.storage.manager.impl.prefix", Some("rsm.config."), NonEmpty, ReadOnly;
-    Boolean "remote.log.storage.system.enable", Some("false"), Any, ReadOnly;
     Int "replica.fetch.backoff.ms", Some("1000"), AtLeast(0), ReadOnly;
     Int "replica.fetch.max.bytes", Some("1048576"), AtLeast(0), ReadOnly;
     Int "replica.fetch.min.bytes", Some("1"), Any, ReadOnly;

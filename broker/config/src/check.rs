@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{
     CLIENT_METRICS_DEFINITIONS, ConfigDefinition, ConfigLayers, InvalidValue, UpdateMode,
-    dynamic_broker_definition, group_definition, topic_definition,
+    dynamic_broker_definition, group_definition, tiering, topic_definition,
 };
 
 /// An error in dynamic settings.
@@ -32,8 +32,13 @@ pub enum CheckError {
 /// The settings that are set on a resource itself, by name.
 pub type ConfigOverrides = BTreeMap<String, String>;
 
-/// Checks all settings of a topic as they are after a change.
-pub fn check_topic(layers: &ConfigLayers, overrides: &ConfigOverrides) -> Result<(), CheckError> {
+/// Checks all settings of a topic as they are after a change. `previous` is empty for a new topic.
+pub fn check_topic(
+    layers: &ConfigLayers,
+    topic: &str,
+    previous: &ConfigOverrides,
+    overrides: &ConfigOverrides,
+) -> Result<(), CheckError> {
     for (name, value) in overrides {
         require_definition("topic", topic_definition(name), name)?.parse(value)?;
     }
@@ -44,16 +49,9 @@ pub fn check_topic(layers: &ConfigLayers, overrides: &ConfigOverrides) -> Result
             "min.compaction.lag.ms ({min_lag}) is more than max.compaction.lag.ms ({max_lag})"
         )));
     }
-    if overrides
-        .get("remote.storage.enable")
-        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-    {
-        return Err(CheckError::Contradiction(
-            "remote.storage.enable cannot be true, because Chronik has no tiered storage"
-                .to_owned(),
-        ));
-    }
-    Ok(())
+    let previous = layers.topic_config(|name| previous.get(name).map(String::as_str));
+    tiering::check(layers, topic, previous.remote_storage_enable, &config)
+        .map_err(CheckError::Contradiction)
 }
 
 /// Checks all dynamic settings of a broker as they are after a change. With `is_default`, they are
@@ -238,7 +236,7 @@ mod tests {
     fn topic_settings_are_checked() {
         let layers = ConfigLayers::default();
         let error = |settings: &[(&str, &str)]| {
-            check_topic(&layers, &overrides(settings))
+            check_topic(&layers, "t", &overrides(&[]), &overrides(settings))
                 .err()
                 .map(|it| it.to_string())
         };
@@ -266,7 +264,7 @@ mod tests {
                 ],
                 "(10) is more than",
             ),
-            (&[("remote.storage.enable", "true")], "no tiered storage"),
+            (&[("remote.storage.enable", "true")], "no object store"),
         ] {
             assert!(
                 error(invalid).is_some_and(|text| text.contains(part)),

@@ -10,7 +10,7 @@ use super::{
     group_definition, group_synonym, topic_definition, usable_segment_bytes,
 };
 use chronik_base::ids::NodeId;
-use chronik_core::metadata::{ConfigResource, Image};
+use chronik_core::metadata::{ClusterVersion, ConfigResource, Image};
 
 /// The layer that a value comes from, as in Kafka's `ConfigSource`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +57,9 @@ pub struct ConfigLayers {
     dynamic_per_broker: BTreeMap<String, String>,
     dynamic_default: BTreeMap<String, String>,
     static_config: BTreeMap<&'static str, String>,
+    has_store: bool,
+    /// `None` without an image.
+    cluster_version: Option<ClusterVersion>,
 }
 
 impl ConfigLayers {
@@ -81,6 +84,7 @@ impl ConfigLayers {
         }
         Self {
             static_config,
+            has_store: config.remote.is_some(),
             ..Self::default()
         }
     }
@@ -94,10 +98,13 @@ impl ConfigLayers {
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect()
         };
-        self.with_dynamic(
-            configs(&ConfigResource::Broker(node)),
-            configs(&ConfigResource::BrokerDefault),
-        )
+        Self {
+            cluster_version: Some(image.cluster_version()),
+            ..self.with_dynamic(
+                configs(&ConfigResource::Broker(node)),
+                configs(&ConfigResource::BrokerDefault),
+            )
+        }
     }
 
     /// Returns these layers with other dynamic settings.
@@ -111,7 +118,17 @@ impl ConfigLayers {
             dynamic_per_broker,
             dynamic_default,
             static_config: self.static_config.clone(),
+            ..*self
         }
+    }
+
+    /// Whether the broker has an object store.
+    pub(super) fn has_store(&self) -> bool {
+        self.has_store
+    }
+
+    pub(super) fn cluster_version(&self) -> Option<ClusterVersion> {
+        self.cluster_version
     }
 
     /// Whether this value is stored for this broker.

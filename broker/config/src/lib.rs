@@ -9,7 +9,8 @@
 //! `node` defines Chronik's own settings, and `broker`, `topic` and `group` those of Kafka.
 //! `listeners` describes the ports for clients, with `security_settings` and `tls`. `check`
 //! validates dynamic changes, and `describe` lists settings with their sources, both for the admin
-//! APIs. `pools` computes the sizes of all pools of threads and memory.
+//! APIs. `pools` computes the sizes of all pools of threads and memory. `remote` describes the object
+//! store, and `tiering` has the rules for the settings of tiered topics.
 
 mod broker;
 mod broker_without_effect;
@@ -32,9 +33,11 @@ mod offset_reset;
 mod origin;
 mod pools;
 pub mod reference;
+mod remote;
 mod sasl;
 mod security_settings;
 mod settings;
+mod tiering;
 mod tls;
 mod topic;
 mod value;
@@ -53,11 +56,15 @@ pub use group::{
 };
 pub use layers::{ConfigLayers, ConfigSource, ConfigSynonym};
 pub use listeners::{ListenerConfig, NamedAddress, SecurityProtocol};
-pub use load::{canonical_name, check_file, load, load_on, node_id_in_environment};
+pub use load::{canonical_name, check_file, load, load_on, load_store, node_id_in_environment};
 pub use machine::{DirContent, Machine};
 pub use node::{HostPort, NODE_SETTINGS, NodeConfig, NodeSetting};
 pub use offset_reset::OffsetReset;
 pub use pools::{COORDINATOR_LOAD_BYTES, MAX_BLOCKING_THREADS, PoolSettings, PoolSizes, Resources};
+pub use remote::{
+    BackupChoice, BackupConfig, CloudConfig, CloudCredentials, CloudService, RemoteConfig,
+    RestoreConfig, StoreConfig, StoreLocation,
+};
 pub use sasl::{EnabledMechanism, JwksConfig, JwksEndpoint, JwksTrust, SaslConfig};
 pub use security_settings::{ListenerSettings, SecuritySettings};
 pub use settings::Settings;

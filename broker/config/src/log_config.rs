@@ -21,7 +21,9 @@ impl TopicConfig {
             retention_ms: limit_from(self.retention_ms),
             cleanup_policy: CleanupPolicy {
                 delete: self.cleanup_policy.iter().any(|it| it == "delete"),
-                compact: self.cleanup_policy.iter().any(|it| it == "compact"),
+                // A tiered topic may get it from a later change of `log.cleanup.policy`.
+                compact: !self.remote_storage_enable
+                    && self.cleanup_policy.iter().any(|it| it == "compact"),
             },
             max_message_bytes: self.max_message_bytes as u32,
             max_decompressed_batch_bytes,

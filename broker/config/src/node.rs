@@ -15,7 +15,7 @@ use chronik_core::wal::Durability;
 use super::cluster::ClusterConfig;
 use super::console::ConsoleConfig;
 use super::listeners::{ListenerConfig, SecurityProtocol};
-use super::{ConfigLayers, PoolSettings, PoolSizes, Resources};
+use super::{ConfigLayers, PoolSettings, PoolSizes, RemoteConfig, Resources};
 
 /// An address to listen on or to connect to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,6 +114,8 @@ pub struct NodeConfig {
     pub resources: Resources,
     /// The memory for the records in unsent responses, if it is set. See [`PoolSizes`].
     pub response_memory_bytes: Option<usize>,
+    /// `None` if the node has no object store.
+    pub remote: Option<RemoteConfig>,
     /// The values of Kafka's broker settings that were given, by name. They are valid.
     pub broker: BTreeMap<&'static str, String>,
     /// The given settings and variables that have no effect on this node.
@@ -132,7 +134,8 @@ impl NodeConfig {
     }
 
     pub(super) fn pool_sizes_with(&self, layers: &ConfigLayers) -> PoolSizes {
-        let settings = PoolSettings::new(layers, self.response_memory_bytes);
+        let settings = PoolSettings::new(layers, self.response_memory_bytes)
+            .with_remote_bytes(self.remote.as_ref().and_then(|it| it.memory_bytes));
         PoolSizes::new(self.resources, &settings)
     }
 
@@ -353,6 +356,31 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         synonyms: &[],
     },
     NodeSetting {
+        name: "chronik.backup.deletion.interval.ms",
+        default: "3600000",
+        documentation: "How often expired backups, and the objects that no backup needs, are deleted from the store.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.backup.enable",
+        default: "true",
+        documentation: "Whether all topics are uploaded to the store, for [backups](../operate/backup.md). Otherwise \
+                        only tiered topics are, without the offsets of groups.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.backup.interval.ms",
+        default: "300000",
+        documentation: "Time between two backups. A restore loses the records since the last one.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.backup.retention.ms",
+        default: "86400000",
+        documentation: "How long backups are kept. The newest one is always kept.",
+        synonyms: &[],
+    },
+    NodeSetting {
         name: "chronik.cores",
         default: "",
         documentation: "Number of cores that the node [sizes its pools](../operate/sizing.md) for. The default is the \
@@ -395,11 +423,94 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         synonyms: &[],
     },
     NodeSetting {
+        name: "chronik.remote.azure.account",
+        default: "",
+        documentation: "Name of the storage account. Required for `az://`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.ca.file",
+        default: "",
+        documentation: "PEM file with the CAs that the store's certificate is checked against, instead of the \
+                        system's. It is reloaded when it changes.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.credentials",
+        default: "",
+        documentation: "Where the store's credentials come from: `keys`, `web-identity`, `pod-identity` or `instance`. \
+                        Required except for `file://`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.endpoint",
+        default: "",
+        documentation: "Address of the store, `https://HOST[:PORT]` or `http://HOST[:PORT]`, if it is not the cloud's \
+                        own.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.keys.dir",
+        default: "",
+        documentation: "Directory with the [files of the keys](../operate/object-stores.md#keys), for \
+                        `chronik.remote.credentials=keys`. Changed files are reloaded.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.memory.bytes",
+        default: "",
+        documentation: "Memory for the store, in bytes, at least 4 MiB: half for uploads, half for reads. The default \
+                        follows the machine, from 16 to 256 MiB.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.object.bytes",
+        default: "33554432",
+        documentation: "A partition is uploaded as soon as this many bytes are waiting, in objects of at most this \
+                        size. With little memory they are smaller.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.region",
+        default: "",
+        documentation: "Region of the bucket. Required for `s3://`, unless `chronik.remote.endpoint` is set: then the \
+                        default is `us-east-1`.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.timeout.ms",
+        default: "60000",
+        documentation: "How long one request to the store may take, such as the upload of an object, 1000 at least.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.url",
+        default: "",
+        documentation: "The [object store](../operate/object-stores.md) for backups and tiered topics: \
+                        `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or `file:///DIRECTORY`. It \
+                        must be the same on all nodes.",
+        synonyms: &[],
+    },
+    NodeSetting {
         name: "chronik.response.memory.bytes",
         default: "",
         documentation: "Memory for the records in Fetch and ShareFetch responses that are not sent yet, in bytes, at \
                         least 8 MiB. When it runs low, responses get shorter. Records that are sent from their files \
                         take none of it. The default follows the machine, from 8 to 512 MiB.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.restore.backup",
+        default: "",
+        documentation: "The backup that a new cluster [starts from](../operate/backup.md): `latest` or a name. A node \
+                        that has metadata, or joins a cluster, ignores it.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.restore.read.only",
+        default: "false",
+        documentation: "Whether the restored cluster changes nothing in the store, so that the original cluster can go \
+                        on using it.",
         synonyms: &[],
     },
 ];

@@ -31,6 +31,10 @@ settings! {
             "Bytes of log between two entries of the offset index.";
         leader_replication_throttled_replicas: Vec<String> = List "leader.replication.throttled.replicas", Some(""), ThrottledReplicas, ClusterWide,
             "Replicas that are throttled as leaders when they send to followers that are not in sync: `*`, or a list of `partition:broker`.";
+        local_retention_bytes: i64 = Long "local.retention.bytes", Some("-2"), AtLeast(-2), ClusterWide,
+            "Size of a tiered partition on each disk above which segments that are uploaded are removed, in bytes. -2 means `retention.bytes`.";
+        local_retention_ms: i64 = Long "local.retention.ms", Some("-2"), AtLeast(-2), ClusterWide,
+            "Time after which segments of a tiered topic that are uploaded are removed from the disks, in ms. -2 means `retention.ms`.";
         max_compaction_lag_ms: i64 = Long "max.compaction.lag.ms", Some("9223372036854775807"), AtLeast(1), ClusterWide,
             "Maximum time for which a record can stay uncompacted, in ms.";
         max_message_bytes: i32 = Int "max.message.bytes", Some("1048588"), AtLeast(0), ClusterWide,
@@ -47,6 +51,12 @@ settings! {
             "Minimum time for which a record stays uncompacted, in ms.";
         min_insync_replicas: i32 = Int "min.insync.replicas", Some("1"), AtLeast(1), ClusterWide,
             "Minimum number of in-sync replicas for a write with acks=all.";
+        remote_log_copy_disable: bool = Boolean "remote.log.copy.disable", Some("false"), Any, ClusterWide,
+            "Stops the uploads of a tiered topic, also those for backups. What is in the store stays readable.";
+        remote_log_delete_on_disable: bool = Boolean "remote.log.delete.on.disable", Some("false"), Any, ClusterWide,
+            "Allows turning `remote.storage.enable` off, which deletes the records that are only in the store.";
+        remote_storage_enable: bool = Boolean "remote.storage.enable", Some("false"), Any, ClusterWide,
+            "Whether the topic is [tiered](../operate/tiered-storage.md): the disks keep its newest records, and older ones are read from the object store.";
         retention_bytes: i64 = Long "retention.bytes", Some("-1"), Any, ClusterWide,
             "Maximum size of a partition before its oldest segments are deleted, in bytes. -1 means no limit.";
         retention_ms: i64 = Long "retention.ms", Some("604800000"), AtLeast(-1), ClusterWide,
@@ -67,15 +77,10 @@ const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! {
     Boolean "errors.deadletterqueue.group.enable", Some("false"), Any, ClusterWide;
     Long "flush.messages", Some("9223372036854775807"), AtLeast(1), ClusterWide;
     Long "flush.ms", Some("9223372036854775807"), AtLeast(0), ClusterWide;
-    Long "local.retention.bytes", Some("-2"), AtLeast(-2), ClusterWide;
-    Long "local.retention.ms", Some("-2"), AtLeast(-2), ClusterWide;
     Int "max.decompressed.message.bytes", Some("2147483639"), Between(1, 2_147_483_639), ClusterWide;
     Boolean "preallocate", Some("false"), Any, ClusterWide;
     Long "remote.copy.lag.bytes", Some("-1"), AtLeast(-1), ClusterWide;
     Long "remote.copy.lag.ms", Some("0"), AtLeast(-1), ClusterWide;
-    Boolean "remote.log.copy.disable", Some("false"), Any, ClusterWide;
-    Boolean "remote.log.delete.on.disable", Some("false"), Any, ClusterWide;
-    Boolean "remote.storage.enable", Some("false"), Any, ClusterWide;
     Int "segment.index.bytes", Some("10485760"), AtLeast(4), ClusterWide;
 };
 

@@ -2,15 +2,18 @@
 //!
 //! `sources` and `server_properties` read the settings from their sources as text. This file determines
 //! the value that applies for each setting. `parse` converts it to its type. `listeners` builds the
-//! listeners, and `kafka_variables` reads the variables of Kafka's container images.
+//! listeners, `remote` the object store, and `kafka_variables` reads the variables of Kafka's
+//! container images.
 
 mod kafka_variables;
 #[cfg(test)]
 mod listener_tests;
 mod listeners;
 mod parse;
+mod remote;
 mod server_properties;
 mod sources;
+mod store_url;
 #[cfg(test)]
 mod tests;
 
@@ -30,7 +33,7 @@ use super::machine::{BlankMachine, Machine};
 use super::origin::ConfigOrigin;
 use super::{
     ClusterConfig, ConfigLayers, ConsoleConfig, LinkSecurity, ListenerConfig, NODE_SETTINGS,
-    NamedAddress, NodeConfig, Resources, broker_definition, console,
+    NamedAddress, NodeConfig, Resources, StoreConfig, broker_definition, console,
 };
 
 /// The effective value of each setting that was given, by its canonical name.
@@ -55,33 +58,14 @@ pub fn load_on(
     command_line: impl IntoIterator<Item = (String, String)>,
 ) -> Result<NodeConfig, ConfigError> {
     let environment: Vec<(String, String)> = environment.into_iter().collect();
-    let mut overrides = Vec::new();
-    read_environment(environment.iter().cloned(), &mut overrides)?;
-    overrides.extend(command_line.into_iter().map(|(name, value)| RawSetting {
-        name,
-        value,
-        origin: ConfigOrigin::CommandLine,
-    }));
-    let Some(path) = file else {
-        return kafka_variables::configure(&environment, &overrides, machine);
+    let overrides = read_overrides(environment.iter().cloned(), command_line)?;
+    let file = match read_file(file, &overrides)? {
+        ConfigFile::Yaml(settings) => {
+            let settings = [settings, overrides].concat();
+            return kafka_variables::configure(&environment, &settings, machine);
+        }
+        ConfigFile::Properties(file) => file,
     };
-    let unreadable = |source| ConfigError::Read {
-        path: path.into(),
-        source,
-    };
-    let bytes = std::fs::read(path).map_err(unreadable)?;
-    let text = properties::decode(&bytes);
-    if !server_properties::is_properties(path, &text) {
-        let mut settings = Vec::new();
-        read_yaml(
-            path,
-            &decode_text(&bytes).map_err(unreadable)?,
-            &mut settings,
-        )?;
-        settings.extend(overrides);
-        return kafka_variables::configure(&environment, &settings, machine);
-    }
-    let file = server_properties::read(path, &text, &overrides)?;
     let (mut settings, mut warnings) = ([file.settings, overrides].concat(), Vec::new());
     let has_quorum = kafka_variables::derive_quorum_of_file(&mut settings, machine, &mut warnings)?;
     let mut config = kafka_variables::configure(&environment, &settings, machine)?;
@@ -89,6 +73,66 @@ pub fn load_on(
     config.warnings.extend(warnings);
     config.without_effect.extend(file.unknown);
     Ok(config)
+}
+
+/// Reads only the settings of the object store, from the same sources as [`load_on`]. This is for
+/// commands that use the store without a node. Returns `None` if `chronik.remote.url` is not set.
+pub fn load_store(
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+    command_line: impl IntoIterator<Item = (String, String)>,
+) -> Result<Option<StoreConfig>, ConfigError> {
+    let environment = environment.into_iter();
+    let of_store = environment.filter(|(name, _)| name.starts_with("CHRONIK_REMOTE_"));
+    let overrides = read_overrides(of_store, command_line)?;
+    let mut settings = match read_file(file, &overrides)? {
+        ConfigFile::Yaml(settings) => settings,
+        ConfigFile::Properties(file) => file.settings,
+    };
+    settings.retain(|raw| remote::is_remote_setting(&raw.name));
+    settings.extend(overrides);
+    settings.iter().try_for_each(RawSetting::check_path)?;
+    remote::store_config(&effective_settings(settings)?, &mut Vec::new())
+}
+
+/// Returns the settings of the environment and of the command line, which override the file.
+fn read_overrides(
+    environment: impl IntoIterator<Item = (String, String)>,
+    command_line: impl IntoIterator<Item = (String, String)>,
+) -> Result<Vec<RawSetting>, ConfigError> {
+    let mut overrides = Vec::new();
+    read_environment(environment, &mut overrides)?;
+    overrides.extend(command_line.into_iter().map(|(name, value)| RawSetting {
+        name,
+        value,
+        origin: ConfigOrigin::CommandLine,
+    }));
+    Ok(overrides)
+}
+
+enum ConfigFile {
+    Yaml(Vec<RawSetting>),
+    Properties(server_properties::ServerProperties),
+}
+
+/// No file is the same as an empty one.
+fn read_file(file: Option<&Path>, overrides: &[RawSetting]) -> Result<ConfigFile, ConfigError> {
+    let mut settings = Vec::new();
+    let Some(path) = file else {
+        return Ok(ConfigFile::Yaml(settings));
+    };
+    let unreadable = |source| ConfigError::Read {
+        path: path.into(),
+        source,
+    };
+    let bytes = std::fs::read(path).map_err(unreadable)?;
+    let text = properties::decode(&bytes);
+    if server_properties::is_properties(path, &text) {
+        return server_properties::read(path, &text, overrides).map(ConfigFile::Properties);
+    }
+    let text = decode_text(&bytes).map_err(unreadable)?;
+    read_yaml(path, &text, &mut settings)?;
+    Ok(ConfigFile::Yaml(settings))
 }
 
 /// Checks whether a node with this environment could start with a configuration file. `text` is the
@@ -229,7 +273,8 @@ fn build_config(
         without_effect.extend(given.map(str::to_owned));
     }
     let listeners = listeners::listeners(&settings, &prefixed, &mut without_effect)?;
-    let config = NodeConfig {
+    let mut config = NodeConfig {
+        remote: remote::remote_config(&settings, &mut without_effect)?,
         console: console_config(&settings, &listeners, &mut without_effect)?,
         listeners,
         without_effect,
@@ -264,6 +309,7 @@ fn build_config(
         )?,
         broker: broker_settings(&settings)?,
     };
+    config.warnings = remote::check(&config)?;
     ConfigLayers::from_static(&config)
         .broker_config()
         .check()

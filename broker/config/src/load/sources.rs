@@ -7,6 +7,7 @@ use std::path::Path;
 use chronik_base::io::path;
 
 use super::listeners::PREFIX;
+use super::remote;
 use crate::error::ConfigError;
 use crate::origin::ConfigOrigin;
 use crate::{ConfigDefinition, NODE_SETTINGS, broker_definition, broker_definitions};
@@ -32,6 +33,7 @@ impl RawSetting {
     pub(super) fn displayed_value(&self) -> &str {
         if broker_definition(&self.name).is_some_and(ConfigDefinition::sensitive)
             || path::looks_secret(&self.value)
+            || remote::may_be_secret(&self.name, &self.value)
         {
             HIDDEN
         } else {

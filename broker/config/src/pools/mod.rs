@@ -142,6 +142,10 @@ pub struct PoolSettings {
     response_bytes: Option<usize>,
     /// `log.cleaner.dedupe.buffer.size`.
     compaction_bytes: Option<u64>,
+    /// Whether `chronik.remote.url` is set.
+    has_store: bool,
+    /// `chronik.remote.memory.bytes`.
+    remote_bytes: Option<usize>,
 }
 
 impl PoolSettings {
@@ -166,6 +170,15 @@ impl PoolSettings {
                 "log.cleaner.dedupe.buffer.size",
                 broker.log_cleaner_dedupe_buffer_size,
             ),
+            has_store: layers.has_store(),
+            remote_bytes: None,
+        }
+    }
+
+    pub(super) fn with_remote_bytes(self, remote_bytes: Option<usize>) -> Self {
+        Self {
+            remote_bytes,
+            ..self
         }
     }
 }
@@ -210,6 +223,9 @@ pub struct PoolSizes {
     pub follower_queue_bytes: usize,
     /// The offset maps of all compactions.
     pub compaction_bytes: usize,
+    /// Uploads to the object store and reads from it, half each. 0 if the node has no store, so it is
+    /// not among [`Self::bytes`].
+    pub remote_bytes: usize,
     /// What is read ahead of sequential readers. It is in the page cache, so it is not among
     /// [`Self::bytes`]; but pages that are evicted before their use are read twice.
     pub read_ahead_bytes: u64,
@@ -287,6 +303,11 @@ impl PoolSizes {
                 Some(given) => given.min(memory_bytes / 4),
                 None => (128 * MIB).min(memory_bytes / 8),
             }),
+            remote_bytes: match settings.remote_bytes {
+                Some(given) => given,
+                None if settings.has_store => to_usize(resources.shrunk(256 * MIB)),
+                None => 0,
+            },
             read_ahead_bytes: (memory_bytes / 16).min(256 * MIB),
             warnings,
         };
@@ -334,6 +355,7 @@ impl PoolSizes {
             (SLOW_FOLLOWERS - 1) * self.follower_queue_bytes,
             self.compute_threads * MAX_CONCURRENT_DECOMPRESSED_BYTES,
             self.coordinator_load_threads * COORDINATOR_LOAD_BYTES,
+            self.remote_bytes,
         ];
         let pools = self.bytes().map(|(_, bytes)| bytes);
         pools.iter().chain(&others).map(|it| *it as u64).sum()
@@ -352,7 +374,8 @@ impl PoolSizes {
             Some(format!(
                 "the pools can take {} MiB of the {} MiB that the node may use, so it can be killed \
                  under load: raise its memory limit, or lower queued.max.request.bytes, \
-                 chronik.response.memory.bytes or log.cleaner.dedupe.buffer.size",
+                 chronik.response.memory.bytes, chronik.remote.memory.bytes or \
+                 log.cleaner.dedupe.buffer.size",
                 total / MIB,
                 memory / MIB
             ))

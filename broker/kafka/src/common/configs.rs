@@ -273,8 +273,8 @@ fn check(
     let layers = controller.settings.layers(image);
     let with = |code: ErrorCode| move |error: CheckError| ApiError::new(code, error.to_string());
     match resource {
-        ConfigResource::Topic(_) => {
-            check_topic(&layers, updated).map_err(with(ErrorCode::InvalidConfig))
+        ConfigResource::Topic(topic) => {
+            check_topic(&layers, topic, current, updated).map_err(with(ErrorCode::InvalidConfig))
         }
         ConfigResource::Broker(_) | ConfigResource::BrokerDefault => {
             let is_default = *resource == ConfigResource::BrokerDefault;

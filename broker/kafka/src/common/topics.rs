@@ -145,7 +145,8 @@ impl RequestedTopic {
             };
             own.insert(name.clone(), value.clone());
         }
-        check_topic(&controller.settings.layers(image), &own)
+        let layers = controller.settings.layers(image);
+        check_topic(&layers, &self.name, &BTreeMap::new(), &own)
             .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
         Ok(own.into_iter().collect())
     }

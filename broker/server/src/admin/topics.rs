@@ -157,7 +157,7 @@ impl TopicPlanner {
     fn new_topic(&self) -> Result<NewTopic, Status> {
         let request = &self.request;
         check_collision(&self.image, &request.topic).map_err(|why| invalid(&self.attempt, why))?;
-        let configs = self.wanted_configs(ConfigOverrides::new())?;
+        let configs = self.wanted_configs(&ConfigOverrides::new())?;
         let defaults = self.settings.broker(&self.image);
         let or_default = |given: Option<u32>, default: i32| {
             given.map_or(default.max(0) as usize, |given| given as usize)
@@ -177,7 +177,8 @@ impl TopicPlanner {
     }
 
     /// The topic's settings after the request.
-    fn wanted_configs(&self, mut configs: ConfigOverrides) -> Result<ConfigOverrides, Status> {
+    fn wanted_configs(&self, current: &ConfigOverrides) -> Result<ConfigOverrides, Status> {
+        let mut configs = current.clone();
         for name in &self.request.reset {
             if self.request.configs.contains_key(name) {
                 let why = format!("the request both sets and resets {name}; do only one");
@@ -186,7 +187,8 @@ impl TopicPlanner {
             configs.remove(name);
         }
         configs.extend(self.request.configs.clone());
-        check_topic(&self.settings.layers(&self.image), &configs)
+        let layers = self.settings.layers(&self.image);
+        check_topic(&layers, &self.request.topic, current, &configs)
             .map_err(|why| invalid(&self.attempt, why))?;
         Ok(configs)
     }
@@ -194,7 +196,7 @@ impl TopicPlanner {
     fn config_change(&self, topic: &Topic) -> Result<Option<Command>, Status> {
         let resource = ConfigResource::Topic(Arc::clone(&topic.name));
         let current = super::configs::overrides(&self.image, &resource);
-        let changes = super::configs::difference(&current, &self.wanted_configs(current.clone())?);
+        let changes = super::configs::difference(&current, &self.wanted_configs(&current)?);
         Ok((!changes.is_empty()).then_some(Command::SetConfigs { resource, changes }))
     }
 

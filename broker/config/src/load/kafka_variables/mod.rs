@@ -47,7 +47,7 @@ pub(super) fn configure(
         config.data_dirs = vec![data_dir];
     }
     config.has_quorum_variables = has_quorum_variables;
-    config.warnings = warnings;
+    config.warnings.extend(warnings);
     config.without_effect.extend(variables.without_effect());
     Ok(config)
 }

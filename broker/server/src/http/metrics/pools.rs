@@ -40,6 +40,8 @@ impl Collector for PoolsCollector {
         );
         encode_gauge_family(encoder, threads, sizes.threads().into_iter().map(sample))?;
         let bytes = ("chronik_pool_max_bytes", "Size of a pool of memory");
-        encode_gauge_family(encoder, bytes, sizes.bytes().into_iter().map(sample))
+        let remote = (sizes.remote_bytes > 0).then_some(("remote", sizes.remote_bytes));
+        let pools = sizes.bytes().into_iter().chain(remote);
+        encode_gauge_family(encoder, bytes, pools.map(sample))
     }
 }
