@@ -19,6 +19,7 @@
 //!   record is lost, duplicated or reordered;
 //! - [`raw_connection`]: Kafka requests that no client would send;
 //! - [`network`], [`small_disk`], [`link_proxy`]: network partitions, full disks, recorded links;
+//! - [`object_store`]: a directory or an S3 server for backups and tiered topics;
 //! - [`secured`]: nodes with TLS, SCRAM and ACLs;
 //! - [`memory_cgroup`]: a memory limit;
 //! - [`volume`]: real file systems on a device that is slow, hangs or loses power;
@@ -35,6 +36,7 @@ pub mod link_proxy;
 pub mod memory_cgroup;
 pub mod network;
 pub mod node;
+pub mod object_store;
 pub mod raw_connection;
 pub mod secured;
 pub mod seeded_rng;

@@ -29,6 +29,7 @@ mod links;
 mod listeners;
 mod metrics;
 mod mixed;
+mod object_storage;
 mod offsets_topic;
 mod partitions;
 mod portable_io;
