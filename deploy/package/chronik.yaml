@@ -9,6 +9,12 @@ kafka_addr: 127.0.0.1:9092
 # Health and metrics: /livez, /readyz, /metrics.
 http_addr: 127.0.0.1:9491
 
+# Backups and tiered topics: docs/operate/object-stores.md.
+# chronik.remote.url: s3://bucket/prefix
+# chronik.remote.region: eu-west-1
+# chronik.remote.credentials: keys
+# chronik.remote.keys.dir: /etc/chronik/store-keys
+
 # Settings with Kafka's names.
 config:
   log.retention.hours: 168

@@ -1,0 +1,74 @@
+//! The real transport, against a server with TLS on 127.0.0.1.
+
+use chronik_base::io::net::tls::testing::Authority;
+use chronik_base::io::pem;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+
+use super::*;
+
+/// Answers each request with the object `x`, and returns its port.
+async fn serve(authority: &Authority) -> u16 {
+    let params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    let (certificate, key) = authority.sign(&params);
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(
+            pem::certificates(certificate.as_bytes()).unwrap(),
+            pem::private_key(key.as_bytes()).unwrap(),
+        );
+    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        loop {
+            let (socket, _) = listener.accept().await.unwrap();
+            let Ok(stream) = acceptor.accept(socket).await else {
+                continue;
+            };
+            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nConnection: close\r\n\r\nx";
+            stream.write_all(answer).await.unwrap();
+            stream.flush().await.unwrap();
+        }
+    });
+    port
+}
+
+#[tokio::test]
+async fn the_store_must_have_a_certificate_from_the_ca_in_the_file_as_it_is_now() {
+    let (right, wrong) = (Authority::new(), Authority::new());
+    let endpoint = format!("https://127.0.0.1:{}", serve(&right).await);
+    let cloud = Cloud::with_files(S3_KEYS);
+    let open = || {
+        let config = store_config(&[
+            ("url", "s3://bucket"),
+            ("endpoint", &endpoint),
+            ("credentials", "keys"),
+            ("keys.dir", &cloud.path("")),
+            ("ca.file", &cloud.path("ca.crt")),
+        ]);
+        let StoreLocation::Cloud(location) = &config.location else {
+            panic!("it is a cloud");
+        };
+        let environment = Environment {
+            reload_interval: Duration::ZERO,
+            ..Environment::of_process()
+        };
+        CloudStore::open_in(&config.url, location, environment)
+    };
+    let refusal = open().err().unwrap().to_string();
+    assert!(refusal.contains("chronik.remote.ca.file"), "{refusal}");
+
+    std::fs::write(cloud.path("ca.crt"), wrong.pem()).unwrap();
+    let store = Store::new(Arc::new(open().unwrap()), StoreOptions::default());
+    let error = store.get("a", 1).await.unwrap_err();
+    assert_eq!(error.kind, ErrorKind::Denied, "{error}");
+    std::fs::write(cloud.path("ca.crt"), right.pem()).unwrap();
+    assert_eq!(store.get("a", 1).await.unwrap(), "x");
+}
