@@ -46,6 +46,16 @@ pub enum PlantedBug {
     ConfirmedBeforeStored,
     /// A share partition stores a start offset beyond records that members hold.
     StartPassesHeldRecords,
+    /// An upload is committed although its leader epoch has ended.
+    UploadWithoutEpochCheck,
+    /// A leader uploads records above the last stable offset.
+    UploadAboveLastStable,
+    /// A leader removes local segments when their upload is written, before Raft has committed it.
+    RemovalBeforeCommit,
+    /// A backup takes the groups' offsets after the records of the other topics.
+    GroupOffsetsLast,
+    /// Compaction includes records above the remote end.
+    CompactionAboveRemoteEnd,
 }
 
 impl PlantedBug {
@@ -72,6 +82,14 @@ impl PlantedBug {
 
     pub const OF_SHARE_GROUPS: [Self; 2] =
         [Self::ConfirmedBeforeStored, Self::StartPassesHeldRecords];
+
+    pub const OF_OBJECT_STORAGE: [Self; 5] = [
+        Self::UploadWithoutEpochCheck,
+        Self::UploadAboveLastStable,
+        Self::RemovalBeforeCommit,
+        Self::GroupOffsetsLast,
+        Self::CompactionAboveRemoteEnd,
+    ];
 }
 
 thread_local! {

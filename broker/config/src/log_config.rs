@@ -45,6 +45,7 @@ impl TopicConfig {
             max_compaction_lag_ms: self.max_compaction_lag_ms as u64,
             delete_retention_ms: self.delete_retention_ms as u64,
             file_delete_delay_ms: self.file_delete_delay_ms as u64,
+            tiering: chronik_core::log::TieringConfig::default(),
         }
     }
 }

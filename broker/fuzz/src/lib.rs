@@ -21,15 +21,19 @@ use chronik_base::io::disk::{Disk, OpenMode};
 use chronik_base::record::records::Records;
 use chronik_base::record::{Compression, CompressionLevels, TimestampType};
 use chronik_core::log::checkpoint;
+use chronik_core::log::local_start_file::LocalStartFile;
 use chronik_core::log::producer_state::ProducerStateManager;
 use chronik_core::log::segment::index::{SegmentIndex, read_all};
 use chronik_core::log::segment::scan::BatchScanner;
 use chronik_core::log::validation::{ValidationRules, validate};
-use chronik_core::log::{AppendOrigin, CleanupPolicy, LogConfig, Offloadable, TopicCompression};
+use chronik_core::log::{
+    AppendOrigin, CleanupPolicy, LogConfig, Offloadable, TieringConfig, TopicCompression,
+};
 use chronik_core::metadata::{codec as metadata_codec, snapshot};
 use chronik_core::raft::storage::record;
 use chronik_core::raft::storage::{RaftLimits, RaftWalStorage};
 use chronik_core::stream::links::codec;
+use chronik_core::stream::links::frame::Frame;
 use chronik_core::wal::journal::{self, Entry};
 use chronik_kafka::{api, api_spec};
 use chronik_protocol::RequestHeader;
@@ -140,6 +144,7 @@ fn log_config(
         max_compaction_lag_ms: i64::MAX as u64,
         delete_retention_ms: 86_400_000,
         file_delete_delay_ms: 60_000,
+        tiering: TieringConfig::default(),
     }
 }
 
@@ -150,7 +155,7 @@ pub fn log_files(data: &[u8]) {
     let Some((&choice, data)) = data.split_first() else {
         return;
     };
-    match choice % 5 {
+    match choice % 6 {
         0 => scan_segment(data),
         1 => {
             let mut segment = data.to_vec();
@@ -173,7 +178,8 @@ pub fn log_files(data: &[u8]) {
             }
         }
         3 => drop(ProducerStateManager::decode(data, 0)),
-        _ => drop(checkpoint::decode(data)),
+        4 => drop(checkpoint::decode(data)),
+        _ => drop(LocalStartFile::decode(&with_checksum(data))),
     }
 }
 
@@ -222,6 +228,17 @@ pub fn link_frames(data: &[u8]) {
         codec::MAX_HANDSHAKE_FRAME_BYTES
     };
     while let Ok(Some(frame)) = codec::decode(&mut buffer, limit) {
+        if let Frame::ResumePoint(_, point) = &frame
+            && let Some(prefix) = &point.remote_prefix
+        {
+            // The follower decodes these too.
+            let producers = with_checksum(&prefix.producers);
+            drop(ProducerStateManager::decode_from_leader(
+                &producers,
+                point.start_at,
+                0,
+            ));
+        }
         let mut encoded = Vec::new();
         codec::encode(&frame, &mut encoded);
         let mut encoded = BytesMut::from(encoded.concat().as_slice());
@@ -231,6 +248,11 @@ pub fn link_frames(data: &[u8]) {
             "a frame is the same after encoding and decoding"
         );
     }
+}
+
+/// The bytes with the checksum that ends the small files of a log.
+fn with_checksum(bytes: &[u8]) -> Vec<u8> {
+    [bytes, &crc_fast::crc32_iscsi(bytes).to_le_bytes()].concat()
 }
 
 /// A frame with any header and payload, and with valid lengths and a valid checksum.

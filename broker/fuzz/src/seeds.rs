@@ -85,7 +85,7 @@ fn batches() -> Vec<Seed> {
 /// type with the most fields.
 fn link_frames() -> Vec<Seed> {
     let mut seeds = Vec::new();
-    for frame_type in 0..12_u8 {
+    for frame_type in 0..14_u8 {
         for (name, payload) in [("bare", &[][..]), ("loaded", &[3, 1, 2, 3])] {
             let header = [&[frame_type, 0, 0, 0][..], &[1, 0, 0, 0].repeat(16)].concat();
             let bytes = [&[1, header.len() as u8][..], &header, payload].concat();
@@ -96,7 +96,7 @@ fn link_frames() -> Vec<Seed> {
             });
         }
     }
-    // A valid sequence: a Heartbeat, a Greet and an Append.
+    // A valid sequence: a Heartbeat, a Greet, a resume point with a remote prefix, and an Append.
     let greet = [
         &[3, 0, 0, 0][..],
         &[7; 16],
@@ -107,9 +107,15 @@ fn link_frames() -> Vec<Seed> {
     .concat();
     let offsets = [6_i64, 6, 9].map(i64::to_le_bytes).concat();
     let append = [&[7, 0, 0, 0][..], &greet[4..], &offsets].concat();
+    // No epochs, the offsets to truncate to and to start at, and the log start.
+    let offsets = [0_i64, 0, 6, 2].map(i64::to_le_bytes).concat();
+    let resume_point = [&[13, 0, 0, 0][..], &greet[4..], &offsets].concat();
+    // Version 3, with one producer that has no batches, and without ended transactions.
+    let producers = [&[3, 0, 0, 0, 1, 0, 0, 0][..], &[0; 48]].concat();
     let frames = [
         (&[10_u8, 0, 0, 0][..], &[][..]),
         (&greet, &[]),
+        (&resume_point, &producers),
         (&append, b"batch"),
     ];
     let piece = |bytes: &[u8]| [&[bytes.len() as u8][..], bytes].concat();
@@ -135,6 +141,7 @@ fn files() -> Vec<Seed> {
         ("log_files", "index", [&[2][..], &[0; 48]].concat()),
         ("log_files", "producers", [&[3][..], &[0; 32]].concat()),
         ("log_files", "checkpoint", [&[4][..], &[0; 32]].concat()),
+        ("log_files", "local-start", [&[5, 1][..], &[0; 23]].concat()),
         ("journal", "round", [&[1, 60][..], &[1; 60]].concat()),
         (
             "raft_storage",

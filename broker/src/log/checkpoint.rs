@@ -3,16 +3,17 @@
 //! the next start.
 
 use std::collections::HashMap;
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use chronik_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_base::io::disk::Disk;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::codec::{Reader, Writer};
 use super::error::LogError;
-use super::leader_epochs::{EpochEntry, LeaderEpochCache};
+use super::files::replace_file;
+use super::leader_epochs::{EPOCH_BYTES, LeaderEpochCache};
 
 const VERSION: u32 = 1;
 /// Adds `SegmentCheckpoint::aborted`. Only written if a segment has aborted transactions, so that
@@ -20,11 +21,13 @@ const VERSION: u32 = 1;
 const TRANSACTIONS_VERSION: u32 = 2;
 /// Adds `LogCheckpoint::purged_end` and `replay_from`. Only written from cluster version 4 on.
 const FORMAT_4_VERSION: u32 = 3;
+/// Adds `LogCheckpoint::local_start`. Only written if that is above a log start, which needs cluster
+/// version 4.
+const LOCAL_START_VERSION: u32 = 4;
 /// No checkpoint is larger than this: 10,000 partitions take a few MiB.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 /// Encoded size of a log without epochs and segments.
 const LOG_BYTES: usize = 68;
-const EPOCH_BYTES: usize = 12;
 const SEGMENT_BYTES: usize = 40;
 
 /// One segment at the time of a checkpoint.
@@ -54,6 +57,8 @@ pub struct TransactionIndexCheckpoint {
 pub struct LogCheckpoint {
     /// The first offset that may be read.
     pub log_start: Offset,
+    /// See [`super::LogOffsets::local_start`].
+    pub local_start: Offset,
     pub high_watermark: Offset,
     /// Everything below was synced to the segment files, so recovery need not read it.
     pub recovery_point: Offset,
@@ -73,6 +78,24 @@ pub struct LogCheckpoint {
     pub segments: Vec<SegmentCheckpoint>,
 }
 
+impl LogCheckpoint {
+    /// A log without records, epochs and producers that begins at `start`.
+    pub fn empty(start: Offset) -> Self {
+        Self {
+            log_start: start,
+            local_start: start,
+            high_watermark: start,
+            recovery_point: start,
+            cleaned_end: start,
+            purged_end: None,
+            producer_snapshot: None,
+            replay_from: start,
+            epochs: LeaderEpochCache::default(),
+            segments: Vec::new(),
+        }
+    }
+}
+
 /// All logs at the time of a checkpoint.
 pub type Checkpoint = HashMap<TopicPartition, LogCheckpoint>;
 
@@ -83,7 +106,9 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
         segments.any(|segment| segment.aborted != TransactionIndexCheckpoint::default());
     let needs_format_4 =
         |log: &LogCheckpoint| log.purged_end.is_some() || log.replay_from < log.recovery_point;
-    let version = if checkpoint.values().any(needs_format_4) {
+    let version = if checkpoint.values().any(|it| it.local_start > it.log_start) {
+        LOCAL_START_VERSION
+    } else if checkpoint.values().any(needs_format_4) {
         FORMAT_4_VERSION
     } else if has_aborted {
         TRANSACTIONS_VERSION
@@ -98,6 +123,9 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
         writer.raw(id.topic.to_bytes());
         writer.i32(id.partition.get());
         writer.i64(log.log_start.get());
+        if version >= LOCAL_START_VERSION {
+            writer.i64(log.local_start.get());
+        }
         writer.i64(log.high_watermark.get());
         writer.i64(log.recovery_point.get());
         writer.i64(log.cleaned_end.get());
@@ -106,11 +134,7 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
             writer.i64(log.replay_from.get());
         }
         writer.i64(log.producer_snapshot.map_or(-1, Offset::get));
-        writer.u32(log.epochs.entries().len() as u32);
-        for entry in log.epochs.entries() {
-            writer.i32(entry.epoch.get());
-            writer.i64(entry.start.get());
-        }
+        log.epochs.encode(&mut writer);
         writer.u32(log.segments.len() as u32);
         for segment in &log.segments {
             writer.i64(segment.base.get());
@@ -129,7 +153,7 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
 
 /// Decodes the checkpoint file; `None` if it is damaged.
 pub fn decode(file: &[u8]) -> Option<Checkpoint> {
-    let (mut reader, version) = Reader::new(file, FORMAT_4_VERSION)?;
+    let (mut reader, version) = Reader::new(file, LOCAL_START_VERSION)?;
     let mut checkpoint = Checkpoint::new();
     for _ in 0..reader.count(LOG_BYTES)? {
         let topic = TopicId::from_bytes(reader.raw()?)?;
@@ -144,6 +168,11 @@ pub fn decode(file: &[u8]) -> Option<Checkpoint> {
 
 fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
     let log_start = Offset::try_from(reader.i64()?).ok()?;
+    let local_start = if version >= LOCAL_START_VERSION {
+        Offset::try_from(reader.i64()?).ok()?
+    } else {
+        log_start
+    };
     let high_watermark = Offset::try_from(reader.i64()?).ok()?;
     let recovery_point = Offset::try_from(reader.i64()?).ok()?;
     let cleaned_end = Offset::try_from(reader.i64()?).ok()?;
@@ -156,14 +185,7 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
         (None, recovery_point)
     };
     let producer_snapshot = Offset::try_from(reader.i64()?).ok();
-    let mut epochs = Vec::new();
-    for _ in 0..reader.count(EPOCH_BYTES)? {
-        let epoch = LeaderEpoch::try_from(reader.i32()?).ok()?;
-        epochs.push(EpochEntry {
-            epoch,
-            start: Offset::try_from(reader.i64()?).ok()?,
-        });
-    }
+    let epochs = LeaderEpochCache::decode(reader)?;
     let mut segments = Vec::new();
     for _ in 0..reader.count(SEGMENT_BYTES)? {
         segments.push(SegmentCheckpoint {
@@ -185,9 +207,9 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
     let ordered = segments
         .windows(2)
         .all(|pair| pair[0].base < pair[1].base && pair[0].end <= pair[1].base);
-    let epochs = LeaderEpochCache::from_entries(epochs)?;
-    ordered.then_some(LogCheckpoint {
+    (ordered && log_start <= local_start).then_some(LogCheckpoint {
         log_start,
+        local_start,
         high_watermark,
         recovery_point,
         cleaned_end,
@@ -197,17 +219,6 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
         epochs,
         segments,
     })
-}
-
-/// Replaces the file atomically: after a crash it has either the old or the new content.
-fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let file = disk.open(&temporary, OpenMode::Create)?;
-    file.set_len(0)?;
-    file.write_all_at(&[IoSlice::new(bytes)], 0)?;
-    file.sync_all()?;
-    disk.rename(&temporary, path)?;
-    disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }
 
 /// Loads the file. `None` if it is missing or damaged; all logs must then be read completely.
@@ -359,25 +370,14 @@ impl CheckpointFile {
         }
     }
 
-    /// Stores that a log is empty and begins at `start`. The name of its first segment alone does
+    /// Stores that a log is empty, and where it begins. The name of its first segment alone does
     /// not prove that, because a power loss may have removed the segments before it.
     pub fn store_empty_log(
         &self,
         disk: &dyn Disk,
         id: TopicPartition,
-        start: Offset,
+        log: LogCheckpoint,
     ) -> Result<(), LogError> {
-        let log = LogCheckpoint {
-            log_start: start,
-            high_watermark: start,
-            recovery_point: start,
-            cleaned_end: start,
-            purged_end: None,
-            producer_snapshot: None,
-            replay_from: start,
-            epochs: LeaderEpochCache::default(),
-            segments: Vec::new(),
-        };
         self.current().set(id, log);
         self.save_changes(disk)
     }
@@ -415,6 +415,7 @@ impl CheckpointFile {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::LeaderEpoch;
     use chronik_base::io::disk::sim::SimDisk;
     use proptest::prelude::*;
 
@@ -437,6 +438,7 @@ mod tests {
         };
         let log = LogCheckpoint {
             log_start: Offset::new(4),
+            local_start: Offset::new(4),
             high_watermark: Offset::new(8),
             recovery_point: Offset::new(9),
             cleaned_end: Offset::new(4),
@@ -457,6 +459,11 @@ mod tests {
             log.purged_end = Some(Offset::new(6));
         }
         assert_eq!(decode(&encode(&purged)), Some(purged));
+        let mut tiered = example();
+        for log in tiered.values_mut() {
+            log.log_start = Offset::new(1);
+        }
+        assert_eq!(decode(&encode(&tiered)), Some(tiered));
         let mut lagging = example();
         for log in lagging.values_mut() {
             log.replay_from = Offset::new(5);
@@ -510,7 +517,7 @@ mod tests {
                 };
                 let (file, disk) = (&file, &disk);
                 scope.spawn(move || {
-                    file.store_empty_log(disk, id, Offset::new(5))
+                    file.store_empty_log(disk, id, LogCheckpoint::empty(Offset::new(5)))
                         .expect("stored");
                     let found = load(disk, path).expect("readable").expect("whole");
                     assert!(found.contains_key(&id));

@@ -20,6 +20,42 @@ pub enum TopicCompression {
     Always(Compression),
 }
 
+/// The settings of tiered storage (KIP-405).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TieringConfig {
+    /// `remote.storage.enable`.
+    pub is_tiered: bool,
+    /// `remote.log.copy.disable`.
+    pub is_copy_disabled: bool,
+    /// `local.retention.bytes`, or the setting that it refers to; `None` is unlimited.
+    pub local_retention_bytes: Option<u64>,
+    /// `local.retention.ms`, or the setting that it refers to; `None` is unlimited.
+    pub local_retention_ms: Option<u64>,
+    /// `follower.fetch.last.tiered.offset.enable`, the same for all topics of a node.
+    pub starts_at_remote_end: bool,
+}
+
+/// What the logs of a node may expect of its object store. The default is for a node without one.
+#[derive(Debug, Clone, Copy)]
+pub struct RemotePolicy {
+    /// Whether local retention may rely on the store: only while this cluster owns its prefix.
+    pub may_remove: bool,
+    /// Tells the topics that are uploaded. Their compaction stays below the remote end.
+    pub is_backed_up: fn(&str) -> bool,
+    /// How long compaction waits for a remote end that does not move.
+    pub max_compaction_delay_ms: u64,
+}
+
+impl Default for RemotePolicy {
+    fn default() -> Self {
+        Self {
+            may_remove: false,
+            is_backed_up: |_| false,
+            max_compaction_delay_ms: 60 * 60 * 1000,
+        }
+    }
+}
+
 /// The settings of a topic that concern its logs, with the broker's defaults applied.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
@@ -61,6 +97,7 @@ pub struct LogConfig {
     pub delete_retention_ms: u64,
     /// `file.delete.delay.ms`.
     pub file_delete_delay_ms: u64,
+    pub tiering: TieringConfig,
 }
 
 impl LogConfig {
@@ -145,6 +182,7 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX as u64,
             delete_retention_ms: DAY_MS,
             file_delete_delay_ms: 60_000,
+            tiering: TieringConfig::default(),
         }
     }
 }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::broker_topic_stats::BrokerTopicStats;
 use super::checkpoint::CheckpointFile;
+use super::config::RemotePolicy;
 use super::dir_status::DirStatus;
 pub(super) use super::dir_status::LogCounters;
 use super::error::LogError;
@@ -50,6 +51,10 @@ pub(super) struct DelayedDeletion {
 impl LogContext {
     pub(super) fn monotonic_ms(&self) -> i64 {
         self.clock.monotonic().as_millis() as i64
+    }
+
+    pub(super) fn remote_policy(&self) -> RemotePolicy {
+        *self.status.node.remote_policy.lock()
     }
 
     /// How many bytes all compactions together may read and write in a second; `None` is unlimited.

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::broker_topic_stats::BrokerTopicStats;
+use super::config::RemotePolicy;
 
 /// What all data directories of a node share.
 #[derive(Debug, Clone, Default)]
 pub struct NodeLogState {
     pub(super) counters: Arc<LogCounters>,
     pub(super) topic_stats: Arc<BrokerTopicStats>,
+    pub(super) remote_policy: Arc<Mutex<RemotePolicy>>,
     /// Sent when a directory changes its state, or a move may begin.
     pub(super) changes: watch::Sender<()>,
 }

@@ -82,6 +82,11 @@ pub enum ReadError {
         start: Offset,
         end: Offset,
     },
+    /// The offset is in the log, but below the local start.
+    #[error(
+        "offset {offset} is only in the object store: this disk has the log from {local_start} on"
+    )]
+    Remote { offset: Offset, local_start: Offset },
     /// The disk failed, or its data is corrupt.
     #[error(transparent)]
     Log(#[from] LogError),

@@ -1,6 +1,6 @@
 //! The layout of a partition's directory: file names, and the contents of `partition.json`.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use chronik_base::ids::{Offset, TopicId};
@@ -11,6 +11,8 @@ use super::error::LogError;
 
 /// Holds the id of the topic that the directory belongs to.
 pub(crate) const METADATA_FILE: &str = "partition.json";
+/// Holds what a log knows of its records below the local start.
+pub(crate) const LOCAL_START_FILE: &str = "local-start";
 /// Suffix of files and directories that will be deleted after a delay.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 /// Suffix of a compacted segment that is still being written.
@@ -101,6 +103,17 @@ pub(crate) fn read_small(
     let mut bytes = vec![0; length as usize];
     file.read_exact_at(&mut bytes, 0)?;
     Ok(Some(bytes))
+}
+
+/// Replaces the file atomically: after a crash it has either the old or the new content.
+pub(crate) fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    let file = disk.open(&temporary, OpenMode::Create)?;
+    file.set_len(0)?;
+    file.write_all_at(&[IoSlice::new(bytes)], 0)?;
+    file.sync_all()?;
+    disk.rename(&temporary, path)?;
+    disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }
 
 pub(crate) fn segment_path(folder: &Path, base: Offset) -> PathBuf {

@@ -2,6 +2,11 @@
 
 use chronik_base::ids::{LeaderEpoch, Offset};
 
+use super::codec::{Reader, Writer};
+
+/// Encoded size of an entry.
+pub(super) const EPOCH_BYTES: usize = 12;
+
 /// A leader epoch and its first offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEntry {
@@ -22,6 +27,25 @@ impl LeaderEpochCache {
             .windows(2)
             .all(|pair| pair[0].epoch < pair[1].epoch && pair[0].start <= pair[1].start);
         ordered.then_some(Self { entries })
+    }
+
+    pub(super) fn encode(&self, writer: &mut Writer) {
+        writer.u32(self.entries.len() as u32);
+        for entry in &self.entries {
+            writer.i32(entry.epoch.get());
+            writer.i64(entry.start.get());
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+        let mut entries = Vec::new();
+        for _ in 0..reader.count(EPOCH_BYTES)? {
+            entries.push(EpochEntry {
+                epoch: LeaderEpoch::try_from(reader.i32()?).ok()?,
+                start: Offset::try_from(reader.i64()?).ok()?,
+            });
+        }
+        Self::from_entries(entries)
     }
 
     pub fn entries(&self) -> &[EpochEntry] {
@@ -69,7 +93,8 @@ impl LeaderEpochCache {
     }
 
     /// Only the epochs that begin below `end`.
-    pub(crate) fn below(&self, end: Offset) -> Self {
+    #[must_use]
+    pub fn below(&self, end: Offset) -> Self {
         Self {
             entries: self
                 .entries

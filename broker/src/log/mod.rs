@@ -10,7 +10,7 @@
 //! - `shutdown`, `dir_status`, `context`: the signal that ends background work, whether a data
 //!   directory works, and what all its logs share
 //! - `codec`: the encoding of checkpoints and producer snapshots
-//! - `leader_epochs`, `checkpoint`: what the next start needs to know of a log
+//! - `leader_epochs`, `checkpoint`, `local_start_file`: what the next start needs to know of a log
 //! - `checkpoint_policy`: when checkpoints and producer snapshots are written
 //! - `segment`: a file of batches and its sparse index
 //! - `producer_state`: idempotent and transactional producers
@@ -34,6 +34,7 @@ mod dirs;
 mod error;
 mod files;
 mod leader_epochs;
+pub mod local_start_file;
 mod manager;
 mod partition_log;
 pub mod producer_state;
@@ -48,7 +49,9 @@ mod types;
 pub mod validation;
 
 pub use broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter, TopicTotals};
-pub use config::{CleanupPolicy, LogConfig, LogManagerOptions, TopicCompression};
+pub use config::{
+    CleanupPolicy, LogConfig, LogManagerOptions, RemotePolicy, TieringConfig, TopicCompression,
+};
 pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
 pub use dirs::{
     Assignments, CopyStep, DiskSpace, FutureReplica, LogCopy, LogDir, LogDirs, MoveError,
@@ -56,11 +59,11 @@ pub use dirs::{
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEntry, LeaderEpochCache};
 pub use manager::LogManager;
-pub use partition_log::{Log, trim_empty_batch};
+pub use partition_log::{LocalStart, Log, LogPin, find_record, trim_empty_batch};
 pub use state::PurgeState;
 pub use types::{
     AppendObserver, AppendOrigin, FetchIsolation, LogAppendInfo, LogAppendRequest, LogListener,
-    LogOffsets, LogReadRequest, Offloadable, ProducerState, ReadBatches, TimestampOffset,
-    Verification, VerificationGuard,
+    LogOffsets, LogReadRequest, Offloadable, OpenTransaction, ProducerState, ReadBatches,
+    RemoteBounds, SegmentSummary, TimestampOffset, Verification, VerificationGuard,
 };
 pub use validation::MAX_CONCURRENT_DECOMPRESSED_BYTES;

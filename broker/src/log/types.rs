@@ -133,11 +133,15 @@ pub struct LogAppendInfo {
 }
 
 /// The offsets of a log at one moment. Always
-/// `log_start ≤ high_watermark ≤ flushed_end ≤ log_end` and `last_stable ≤ high_watermark`.
+/// `log_start ≤ local_start ≤ high_watermark ≤ flushed_end ≤ log_end` and
+/// `last_stable ≤ high_watermark`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOffsets {
     /// The first offset that may be read.
     pub log_start: Offset,
+    /// The first offset that may be read from this disk. Only a tiered topic has records below it,
+    /// which are in the object store.
+    pub local_start: Offset,
     /// One past the last appended record.
     pub log_end: Offset,
     /// One past the last durable record.
@@ -146,6 +150,37 @@ pub struct LogOffsets {
     pub high_watermark: Offset,
     /// The first offset of the oldest open transaction; the high watermark if there is none.
     pub last_stable: Offset,
+}
+
+/// What the metadata says of a log's records in the object store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemoteBounds {
+    /// The log start of all replicas. It may be above `end`.
+    pub log_start: Offset,
+    /// The remote end: the first offset that is not uploaded.
+    pub end: Offset,
+}
+
+/// What retention needs to know of a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SegmentSummary {
+    pub base: Offset,
+    /// One past the last record.
+    pub end: Offset,
+    pub bytes: u64,
+    /// The age of the record with the largest timestamp.
+    pub newest_age_ms: u64,
+}
+
+/// A transaction that has records below some offset, and its marker at or above it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OpenTransaction {
+    pub producer_id: ProducerId,
+    pub producer_epoch: ProducerEpoch,
+    /// Offset of its first record.
+    pub first: Offset,
+    /// Whether its marker aborts it.
+    pub is_aborted: bool,
 }
 
 /// Which records a reader may see, as in Kafka.

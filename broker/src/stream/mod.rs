@@ -36,9 +36,9 @@ use chronik_base::ids::{LeaderEpoch, PartitionIndex};
 pub use error::PartitionError;
 pub use isr_maintenance::maintain_isrs;
 pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
-pub use partition::{Acks, AppendReceipt, AppendRequest, Partition, ReadRequest};
+pub use partition::{Acks, AppendReceipt, AppendRequest, LogRecovery, Partition, ReadRequest};
 pub use replica_manager::{
-    ReplicaManager, move_replicas, report_directories, resign_offline_replicas,
+    ReplicaManager, move_replicas, report_directories, resign_offline_replicas, skip_recoveries,
 };
 pub use waiters::{AckWaiter, DataWaiter};
 

@@ -28,10 +28,13 @@ pub struct SessionId {
 pub struct FollowerState {
     /// The follower's leader-epoch history.
     pub epochs: Vec<EpochEntry>,
-    /// The follower's first offset.
-    pub log_start: Offset,
+    /// The first offset on the follower's disk.
+    pub local_start: Offset,
     /// One past the last record that the follower has on disk.
     pub flushed_end: Offset,
+    /// Whether the follower, if it keeps none of its records, wants to begin at the remote end
+    /// (KIP-1023).
+    pub starts_at_remote_end: bool,
 }
 
 /// Where replication resumes: the leader's answer to a follower's state.
@@ -41,9 +44,20 @@ pub struct ResumePoint {
     pub epochs: Vec<EpochEntry>,
     /// The follower truncates its log to this offset.
     pub truncate_to: Offset,
-    /// The first offset that the leader will send. This is `truncate_to`, or the leader's log start
-    /// if that is later. In the second case the follower drops its log and restarts there.
+    /// The first offset that the leader will send. If it is above `truncate_to`, the follower drops
+    /// its log and restarts there.
     pub start_at: Offset,
+    /// Set if the follower restarts above the log start (rule 19).
+    pub remote_prefix: Option<RemotePrefix>,
+}
+
+/// The records below `ResumePoint::start_at`, which a follower leaves to the object store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemotePrefix {
+    /// Below `start_at`.
+    pub log_start: Offset,
+    /// The state of the producers at `start_at`, from `LeaderReplicas::read_producers`.
+    pub producers: Bytes,
 }
 
 /// One record batch on its way from the leader to a follower.
@@ -233,13 +247,18 @@ pub trait LeaderReplicas: Send + Sync + 'static {
     /// Changes whenever the result of `led_partitions_for` may have changed.
     fn changes(&self) -> watch::Receiver<u64>;
 
-    /// Compares a follower's log with the leader's, and returns where replication resumes.
+    /// Compares a follower's log with the leader's, and returns where replication resumes. The
+    /// producers of a remote prefix are left empty, because they have to be read from the disk.
     fn resume_point(
         &self,
         led: LedPartition,
         follower: NodeId,
         state: &FollowerState,
     ) -> Result<ResumePoint, NotLeading>;
+
+    /// The encoded state of the producers at a committed offset. Fails also if the log no longer has
+    /// that offset, or cannot be read. Blocks on the disk.
+    fn read_producers(&self, led: LedPartition, at: Offset) -> Result<Bytes, NotLeading>;
 
     /// Sends new records to `subscriber`, which replaces the follower's subscriber before. Returns
     /// the offset of the first one. The follower has to read the records before it, and may have

@@ -14,10 +14,22 @@ use crate::log::LeaderEpochCache;
 pub(super) struct LeaderLog {
     /// The leader-epoch history below `end`.
     pub(super) epochs: LeaderEpochCache,
-    /// The leader's log start, or the base offset of the batch that contains it.
+    /// The leader's local start, or the base offset of the batch that contains it.
     pub(super) start: Offset,
+    /// The remote end, if the topic is tiered and has records in the store.
+    pub(super) remote_end: Option<Offset>,
     pub(super) high_watermark: Offset,
     pub(super) end: Offset,
+}
+
+impl LeaderLog {
+    /// Where a follower begins that keeps none of its records (rule 19).
+    pub(super) fn start_for(&self, follower: &FollowerState) -> Offset {
+        let remote_end = self.remote_end.filter(|_| follower.starts_at_remote_end);
+        // A new leader may not know yet that the uploaded records are committed.
+        let remote_end = remote_end.filter(|end| *end <= self.high_watermark);
+        remote_end.map_or(self.start, |end| end.max(self.start))
+    }
 }
 
 /// Returns where to resume. The follower keeps its log up to the end of the newest epoch that both
@@ -25,7 +37,7 @@ pub(super) struct LeaderLog {
 ///
 /// `is_eligible` says whether the follower is in the ISR or the ELR, and so has every committed
 /// record. Such a follower also keeps everything that is known to be committed: what is below the
-/// leader's high watermark, and what is below the follower's log start, because retention and
+/// leader's high watermark, and what is below the follower's local start, because retention and
 /// `DeleteRecords` delete only committed records. The epoch histories cannot always show this: the
 /// records of an epoch may all be deleted or compacted away. Without this rule the follower's log
 /// would end below acknowledged records, and it might then be elected.
@@ -38,14 +50,24 @@ pub(super) fn resume_point(
     if is_eligible {
         let committed = leader
             .high_watermark
-            .max(follower.log_start)
+            .max(follower.local_start)
             .min(follower.flushed_end);
         truncate_to = truncate_to.max(committed.min(leader.end));
     }
+    if leader.remote_end.is_some() && truncate_to < follower.local_start {
+        // The follower has to drop its log, and with it what it knows of the records before.
+        truncate_to = Offset::FIRST;
+    }
+    let keeps_records = truncate_to >= leader.start && truncate_to > follower.local_start;
     ResumePoint {
         epochs: leader.epochs.entries().to_vec(),
         truncate_to,
-        start_at: truncate_to.max(leader.start),
+        start_at: if keeps_records {
+            truncate_to
+        } else {
+            truncate_to.max(leader.start_for(follower))
+        },
+        remote_prefix: None,
     }
 }
 
@@ -94,6 +116,7 @@ mod tests {
         let epochs = LeaderEpochCache::from_entries(entries(epochs)).expect("in order");
         let (start, end) = (Offset::new(start), Offset::new(end));
         LeaderLog {
+            remote_end: None,
             epochs,
             start,
             high_watermark: start,
@@ -104,8 +127,9 @@ mod tests {
     fn follower(epochs: &[(i32, i64)], end: i64) -> FollowerState {
         FollowerState {
             epochs: entries(epochs),
-            log_start: Offset::FIRST,
+            local_start: Offset::FIRST,
             flushed_end: Offset::new(end),
+            starts_at_remote_end: false,
         }
     }
 
@@ -164,7 +188,7 @@ mod tests {
         for ((epochs, start, end), (others, log_start, flushed_end), expected) in cases {
             let leader = leader(epochs, start, end);
             let state = FollowerState {
-                log_start: Offset::new(log_start),
+                local_start: Offset::new(log_start),
                 ..follower(others, flushed_end)
             };
             let kept = [true, false]
@@ -234,7 +258,7 @@ mod tests {
             is_eligible: bool,
         ) {
             let leader = leader(&[(1, 10), (4, 20)], 10, 30);
-            let state = FollowerState { log_start: Offset::new(log_start), ..follower(&epochs, end) };
+            let state = FollowerState { local_start: Offset::new(log_start), ..follower(&epochs, end) };
             let resume = resume_point(&leader, &state, is_eligible);
             prop_assert!(resume.start_at >= leader.start && resume.start_at <= leader.end);
         }

@@ -169,7 +169,7 @@ impl ToErrorCode for ReadError {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             Self::Log(LogError::Corrupt { .. }) => ErrorCode::CorruptMessage,
-            Self::Log(_) | Self::WouldBlock => ErrorCode::KafkaStorageError,
+            Self::Log(_) | Self::Remote { .. } | Self::WouldBlock => ErrorCode::KafkaStorageError,
             Self::Closed => ErrorCode::NotLeaderOrFollower,
         }
     }

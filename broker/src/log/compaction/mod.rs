@@ -2,9 +2,9 @@
 //! each key.
 //!
 //! Only sealed segments are compacted, below the high watermark, the last stable offset and the
-//! recovery point. A group of neighbouring segments becomes one file, which then replaces them. The
-//! replacement survives a crash: once the new file is complete under its swap name, the next start
-//! finishes what is left to do.
+//! recovery point, and below the remote end if the topic is backed up. A group of neighbouring
+//! segments becomes one file, which then replaces them. The replacement survives a crash: once the
+//! new file is complete under its swap name, the next start finishes what is left to do.
 //!
 //! A pass first puts the dirty records into the offset map, and ends at the first one that does not
 //! fit, also within a segment or a batch. The next pass continues there. Besides the map, a pass
@@ -16,6 +16,7 @@ mod output;
 mod plan;
 mod producers;
 mod throttle;
+mod upload_limit;
 
 use std::path::Path;
 
@@ -30,6 +31,7 @@ pub(crate) use plan::Dirtiness;
 use plan::{CompactionPlan, find_due_part, group_segments};
 use producers::ProducerHistory;
 use throttle::Throttle;
+use upload_limit::upload_limit;
 
 use super::checkpoint::SegmentCheckpoint;
 use super::context::{LogContext, LogCounters};
@@ -40,30 +42,29 @@ use super::segment::{Segment, finish_swap};
 use super::state::MaintenanceState;
 
 /// Whether a compaction may go on. It ends early if the node shuts down, or if the log is to be
-/// truncated or deleted.
+/// truncated, pinned or deleted.
 pub(crate) fn may_compact(log: &Log) -> bool {
     !log.context().shutdown.is_shutting_down() && !log.is_needed_urgently()
 }
 
 /// How much a log needs a compaction; `None` if it needs none. Blocks while it is compacted.
 pub(crate) fn dirtiness(log: &Log, now_ms: i64) -> Option<Dirtiness> {
-    let maintenance = log.lock_maintenance();
-    let recovery_point = replay_start(log).filter(|_| !maintenance.is_unreadable)?;
+    let mut maintenance = log.lock_maintenance();
+    let limit = compaction_limit(log, &mut maintenance).filter(|_| !maintenance.is_unreadable)?;
     let (state, config) = (log.state(), log.config());
-    find_due_part(
-        &state,
-        &config,
-        maintenance.cleaned_end,
-        recovery_point,
-        now_ms,
-    )
-    .map(|due| due.dirtiness)
+    find_due_part(&state, &config, maintenance.cleaned_end, limit, now_ms).map(|due| due.dirtiness)
 }
 
-/// Recovery needs no batch below this offset: not for the log's end, and not for its producers.
-fn replay_start(log: &Log) -> Option<Offset> {
-    let checkpoints = log.context().checkpoints.current();
-    checkpoints.get(&log.id()).map(|it| it.replay_from)
+/// No batch below this offset is needed by an upload, or by recovery: not for the log's end, and not
+/// for its producers.
+fn compaction_limit(log: &Log, maintenance: &mut MaintenanceState) -> Option<Offset> {
+    let replay_from = log
+        .context()
+        .checkpoints
+        .current()
+        .get(&log.id())?
+        .replay_from;
+    Some(upload_limit(log, maintenance).map_or(replay_from, |limit| limit.min(replay_from)))
 }
 
 /// Makes one pass over a log if enough of it is dirty. Returns whether the pass has left dirty
@@ -93,19 +94,13 @@ fn run(
     map_bytes: u64,
 ) -> Result<bool, LogError> {
     let config = log.config();
-    let Some(recovery_point) = replay_start(log) else {
+    let Some(limit) = compaction_limit(log, maintenance) else {
         return Ok(false);
     };
     let plan = {
         let state = log.state();
-        find_due_part(
-            &state,
-            &config,
-            maintenance.cleaned_end,
-            recovery_point,
-            now_ms,
-        )
-        .map(|due| due.plan(&state))
+        find_due_part(&state, &config, maintenance.cleaned_end, limit, now_ms)
+            .map(|due| due.plan(&state))
     };
     let Some(plan) = plan else { return Ok(false) };
     let mut producers = ProducerHistory::new(&plan);

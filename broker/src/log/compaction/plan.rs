@@ -71,21 +71,21 @@ impl DuePart<'_> {
     }
 }
 
-/// Returns what is to be compacted now; `None` if too little is dirty.
+/// Returns what is to be compacted now, all below `limit`; `None` if too little is dirty.
 pub(super) fn find_due_part<'a>(
     state: &'a LogState,
     config: &LogConfig,
     cleaned_end: Offset,
-    recovery_point: Offset,
+    limit: Offset,
     now_ms: i64,
 ) -> Option<DuePart<'a>> {
     if state.is_closed() {
         return None;
     }
-    let committed_end = state.last_stable().min(recovery_point);
+    let committed_end = state.last_stable().min(limit);
     #[cfg(any(test, feature = "testing"))]
     let committed_end = if is_planted(PlantedBug::CompactionAboveHighWatermark) {
-        recovery_point
+        limit
     } else {
         committed_end
     };

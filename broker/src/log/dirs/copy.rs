@@ -21,7 +21,7 @@ use crate::log::segment::{Segment, SegmentFile};
 /// The size of the buffer where the caller sets none.
 const BUFFER_BYTES: u64 = 4 << 20;
 /// The files beside the segments. They have checksums, and recovery would have to rebuild them.
-const SIDE_FILE_SUFFIXES: [&str; 3] = [".index", ".txnindex", ".snapshot"];
+const SIDE_FILE_SUFFIXES: [&str; 4] = [".index", ".txnindex", ".snapshot", files::LOCAL_START_FILE];
 
 /// The outcome of a step of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl LogCopy {
         let target_logs = Arc::clone(target.online_logs()?);
         let copy = Self {
             folder: target_logs.future_folder(log.id(), attempt),
-            end: log.offsets().log_start,
+            end: log.offsets().local_start,
             log,
             source,
             target,
@@ -176,10 +176,7 @@ impl LogCopy {
         if self.is_source_closed() {
             return Err(self.source_offline());
         }
-        let segments = log.state().segments().to_vec();
-        for segment in segments.iter().filter(|it| it.flushed_size() < it.size()) {
-            log.context().wal.retire(segment.file().wal_file())?;
-        }
+        log.flush()?;
         let (segments, offsets) = {
             let state = log.state();
             (state.segments().to_vec(), state.offsets())

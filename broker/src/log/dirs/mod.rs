@@ -31,7 +31,7 @@ pub use self::dir::{DiskSpace, LogDir};
 pub use self::moves::{FutureReplica, MoveError};
 use self::placement::Placement;
 use super::broker_topic_stats::TopicTotals;
-use super::config::{LogConfig, LogManagerOptions};
+use super::config::{LogConfig, LogManagerOptions, RemotePolicy};
 use super::dir_status::{LogCounters, NodeLogState};
 use super::error::LogError;
 use super::partition_log::Log;
@@ -357,6 +357,10 @@ impl LogDirs {
                 ..options.clone()
             });
         }
+    }
+
+    pub fn set_remote_policy(&self, policy: RemotePolicy) {
+        *self.node().remote_policy.lock() = policy;
     }
 
     /// See [`super::LogManager::write_format_4`].

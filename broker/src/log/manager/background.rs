@@ -110,6 +110,13 @@ impl LogManager {
                 }
             }
         }
+        // Each time, because the disk of a tiered topic may have room for only a few segments.
+        for log in &logs {
+            // One by one, because the removals of the other logs may free the disk.
+            postpone_if_full(log.apply_local_retention(now_ms).map(|has_old_segments| {
+                logs_with_old_segments.extend(has_old_segments.then(|| Arc::clone(log)));
+            }))?;
+        }
         if (may_checkpoint && self.is_checkpoint_due()) || !logs_with_old_segments.is_empty() {
             self.checkpoint(false)?;
         }

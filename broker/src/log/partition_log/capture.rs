@@ -41,10 +41,10 @@ impl Log {
     pub(crate) fn has_start_moved_since_checkpoint(&self) -> bool {
         let (start, first_base) = {
             let state = self.state.lock();
-            (state.log_start(), state.segments()[0].base())
+            (state.local_start(), state.segments()[0].base())
         };
         let checkpoints = self.context.checkpoints.current();
-        let saved = checkpoints.get(&self.id).map(|saved| saved.log_start);
+        let saved = checkpoints.get(&self.id).map(|saved| saved.local_start);
         // Recovery begins a log at its first segment anyway.
         start > saved.map_or(first_base, |saved| saved.max(first_base))
     }
@@ -65,6 +65,7 @@ impl Log {
             .and_then(|policy| self.postpone_snapshot(&state, &maintenance.snapshots, policy));
         let checkpoint = LogCheckpoint {
             log_start: state.log_start(),
+            local_start: state.local_start(),
             high_watermark: state.high_watermark(),
             recovery_point: state.log_end(),
             cleaned_end: maintenance.cleaned_end,
@@ -100,7 +101,7 @@ impl Log {
         policy: &mut SnapshotPolicy,
     ) -> Option<Offset> {
         let coverage = snapshots.coverage()?;
-        let first_kept = state.segments_from(state.log_start())[0].base();
+        let first_kept = state.segments_from(state.local_start())[0].base();
         // A snapshot from before the first segment cannot be used, so retention needs a new one.
         // Compaction waits for one after the sealed segments. An empty state needs no file.
         if snapshots.latest().unwrap_or(coverage.end) < first_kept

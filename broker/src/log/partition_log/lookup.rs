@@ -1,7 +1,9 @@
 //! Looking up records by timestamp (ListOffsets).
 
+use std::ops::Range;
+
 use chronik_base::ids::Offset;
-use chronik_base::record::batch::NO_TIMESTAMP;
+use chronik_base::record::batch::{BatchHeader, NO_TIMESTAMP};
 use chronik_base::record::compression::STORED_SIZE_LIMIT;
 use chronik_base::record::records::Records;
 
@@ -10,7 +12,7 @@ use super::read::MAX_READ_ATTEMPTS;
 use crate::log::error::LogError;
 use crate::log::segment::index::{IndexEntry, IndexTarget};
 use crate::log::segment::scan::ScannedBatch;
-use crate::log::segment::{ReadSource, Segment, SegmentFile};
+use crate::log::segment::{ReadSource, Segment};
 use crate::log::types::TimestampOffset;
 
 /// The part of the log that is searched.
@@ -20,14 +22,8 @@ struct OffsetRange {
     upto: Offset,
 }
 
-impl OffsetRange {
-    fn contains(self, offset: i64) -> bool {
-        (self.from.get()..self.upto.get()).contains(&offset)
-    }
-}
-
 impl Log {
-    /// The first record below `upto` whose timestamp is not smaller than `timestamp_ms`.
+    /// The first local record below `upto` whose timestamp is not smaller than `timestamp_ms`.
     pub fn offset_for_timestamp(
         &self,
         timestamp_ms: i64,
@@ -48,7 +44,7 @@ impl Log {
         })
     }
 
-    /// The first record below `upto` that has the largest timestamp.
+    /// The first local record below `upto` that has the largest timestamp.
     pub fn offset_of_max_timestamp(
         &self,
         upto: Offset,
@@ -70,7 +66,7 @@ impl Log {
     fn searched_segments(&self, upto: Offset) -> (Vec<Segment>, OffsetRange) {
         let state = self.state.lock();
         let range = OffsetRange {
-            from: state.log_start(),
+            from: state.local_start(),
             upto: upto.min(state.flushed_end()),
         };
         let overlaps = |it: &&Segment| {
@@ -95,7 +91,13 @@ impl Log {
                 break;
             }
             if batch.header.max_timestamp >= timestamp_ms
-                && let Some(found) = find_record(file, &batch, timestamp_ms, range)?
+                && let Some(found) = find_record(
+                    &batch.header,
+                    batch.bytes,
+                    timestamp_ms,
+                    range.from..range.upto,
+                )
+                .map_err(|error| file.corrupt(batch.position, error))?
             {
                 return Ok(Some(found));
             }
@@ -152,26 +154,34 @@ fn again_if_replaced<T>(search: impl Fn() -> Result<T, LogError>) -> Result<T, L
     search()
 }
 
-/// The first record of a batch that is within the range and whose timestamp is not smaller.
-fn find_record(
-    file: &SegmentFile,
-    batch: &ScannedBatch<'_>,
+/// The first record of a whole batch that is within `offsets` and whose timestamp is not smaller. An
+/// error says what is corrupt.
+pub fn find_record(
+    header: &BatchHeader,
+    batch: &[u8],
     timestamp_ms: i64,
-    range: OffsetRange,
-) -> Result<Option<TimestampOffset>, LogError> {
+    offsets: Range<Offset>,
+) -> Result<Option<TimestampOffset>, String> {
+    let batch = ScannedBatch {
+        position: 0,
+        header: *header,
+        bytes: batch,
+    };
     let mut buffer = Vec::new();
     let payload = batch
         .payload(STORED_SIZE_LIMIT, &mut buffer)
-        .map_err(|error| file.corrupt(batch.position, error))?;
-    for record in Records::new(payload, batch.header.count) {
-        let record = record.map_err(|error| file.corrupt(batch.position, error))?;
-        let offset = batch.header.base_offset + i64::from(record.offset_delta);
-        let record_timestamp_ms = batch.header.record_timestamp(record.timestamp_delta);
-        if record_timestamp_ms >= timestamp_ms && range.contains(offset) {
+        .map_err(|error| error.to_string())?;
+    for record in Records::new(payload, header.count) {
+        let record = record.map_err(|error| error.to_string())?;
+        let offset = header.base_offset + i64::from(record.offset_delta);
+        let record_timestamp_ms = header.record_timestamp(record.timestamp_delta);
+        if record_timestamp_ms >= timestamp_ms
+            && (offsets.start.get()..offsets.end.get()).contains(&offset)
+        {
             return Ok(Some(TimestampOffset {
                 timestamp_ms: record_timestamp_ms,
                 offset: Offset::new(offset),
-                leader_epoch: batch.header.epoch(),
+                leader_epoch: header.epoch(),
             }));
         }
     }

@@ -8,11 +8,14 @@ mod append;
 mod capture;
 mod flush;
 mod follow;
+mod local_retention;
 mod lookup;
 mod metadata_file;
 mod read;
 mod read_ahead;
 mod region;
+mod remote;
+mod restart;
 mod retention;
 mod truncate;
 
@@ -25,8 +28,11 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 pub use follow::trim_empty_batch;
+pub use lookup::find_record;
 pub(crate) use metadata_file::PartitionMetadataFile;
 use parking_lot::{Mutex, MutexGuard, RwLock};
+pub use remote::LogPin;
+pub use restart::LocalStart;
 
 use super::broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter};
 use super::config::LogConfig;
@@ -58,6 +64,8 @@ pub struct Log {
     /// Number of callers that wait for the `maintenance` lock, and that a compaction must not
     /// delay. A running compaction ends when it sees one.
     urgent_waiters: AtomicUsize,
+    /// Number of [`LogPin`]s.
+    pins: AtomicUsize,
     /// Never held while the disk is used.
     read_streams: Mutex<ReadStreams>,
     weak_self: Weak<Self>,
@@ -96,6 +104,7 @@ impl Log {
             segment_listener: Arc::clone(&parts.segment_listener),
             maintenance: Mutex::new(parts.maintenance),
             urgent_waiters: AtomicUsize::new(0),
+            pins: AtomicUsize::new(0),
             read_streams: Mutex::default(),
             weak_self: weak_self.clone(),
         });
@@ -187,6 +196,7 @@ impl Log {
             self.state.lock().purge_mut().assume_compacted();
         }
         self.config.store(config);
+        self.forget_remote_records_unless_tiered(&mut self.state.lock());
     }
 
     pub fn config(&self) -> Arc<LogConfig> {
@@ -253,6 +263,7 @@ impl Log {
         Ok(state.log_start())
     }
 
+    /// The size of the segments on this disk.
     pub fn size_bytes(&self) -> u64 {
         let state = self.state.lock();
         state.segments().iter().map(|it| u64::from(it.size())).sum()
@@ -297,7 +308,9 @@ impl Log {
 
     /// Whether a running compaction must end, because its log is needed for something else.
     pub(crate) fn is_needed_urgently(&self) -> bool {
-        self.urgent_waiters.load(Ordering::Acquire) != 0 || self.state.lock().is_closed()
+        self.urgent_waiters.load(Ordering::Acquire) != 0
+            || self.pins.load(Ordering::Acquire) != 0
+            || self.state.lock().is_closed()
     }
 
     /// Adds a new segment if an append does not fit into the active one.

@@ -36,7 +36,7 @@ impl Log {
             let mut read = self.read_batches(request)?;
             let Some(end) = read.end else { return Ok(read) };
             let state = self.state.lock();
-            if state.segments_version() == segments_version && state.log_start() <= request.from {
+            if state.segments_version() == segments_version && state.local_start() <= request.from {
                 read.aborted = state.aborted_transactions(request.from, end);
                 return Ok(read);
             }
@@ -89,10 +89,16 @@ impl Log {
         }
         let upto = request.upto.min(state.flushed_end());
         let start = if request.isolation == FetchIsolation::LogEnd {
-            state.segments()[0].base().min(state.log_start())
+            state.segments()[0].base().min(state.local_start())
         } else {
-            state.log_start()
+            state.local_start()
         };
+        if (state.log_start()..start).contains(&from) {
+            return Err(ReadError::Remote {
+                offset: from,
+                local_start: state.local_start(),
+            });
+        }
         if from < start || from > state.log_end() {
             return Err(ReadError::OutOfRange {
                 offset: from.get(),

@@ -8,7 +8,6 @@ use chronik_base::ids::Offset;
 use chronik_base::io::disk::{is_full_error, remove_if_there};
 
 use super::Log;
-use crate::log::config::LogConfig;
 use crate::log::context::LogCounters;
 use crate::log::error::LogError;
 use crate::log::files::{self, DELETED_SUFFIX};
@@ -36,15 +35,17 @@ impl Log {
     }
 
     /// Moves the log start by age and size, but not past the high watermark. Returns whether there
-    /// are segments below it, which `remove_old_segments` can remove.
+    /// are segments below it, which `remove_old_segments` can remove. A tiered topic has
+    /// `apply_local_retention` instead, and gets its log start from the metadata.
     pub(crate) fn apply_retention(&self, now_ms: i64) -> bool {
         let config = self.config.load();
         let mut state = self.state.lock();
-        if state.is_closed() {
+        if state.is_closed() || config.tiering.is_tiered {
             return false;
         }
         if config.cleanup_policy.delete {
-            let expired = expired_segments(&state, &config, now_ms);
+            let expired =
+                expired_segments(&state, config.retention_bytes, config.retention_ms, now_ms);
             if expired == state.segments().len() && state.append_state() == AppendState::Open {
                 self.roll(&mut state);
             }
@@ -57,7 +58,7 @@ impl Log {
                 state.advance_log_start(new_start);
             }
         }
-        removable_segments(&state, state.log_start()) > 0
+        removable_segments(&state, state.local_start()) > 0
     }
 
     /// Removes the state of producers that have been idle for long. `now_ms` is of the monotonic
@@ -66,24 +67,24 @@ impl Log {
         self.state.lock().expire_producers(now_ms, expiration_ms);
     }
 
-    /// Removes the segments below the log start that is stored in the checkpoint file. If the node
-    /// crashes meanwhile, the next start reads the same log start and removes the rest. Blocks.
+    /// Removes the segments below the local start that is stored in the checkpoint file. If the node
+    /// crashes meanwhile, the next start reads the same offset and removes the rest. Blocks.
     pub(crate) fn remove_old_segments(&self) -> Result<(), LogError> {
         let Some(mut maintenance) = self.maintenance.try_lock() else {
             return Ok(());
         };
-        let Some(log_start) = self
+        let Some((log_start, local_start)) = self
             .context
             .checkpoints
             .current()
             .get(&self.id)
-            .map(|checkpoint| checkpoint.log_start)
+            .map(|checkpoint| (checkpoint.log_start, checkpoint.local_start))
         else {
             return Ok(());
         };
         let (removed, base) = {
             let state = self.state.lock();
-            let count = removable_segments(&state, log_start);
+            let count = removable_segments(&state, local_start);
             if count == 0 || state.is_closed() {
                 return Ok(());
             }
@@ -99,17 +100,30 @@ impl Log {
         let delay_ms = self.config.load().file_delete_delay_ms;
         for segment in &removed {
             self.context.wal.retire(segment.file().wal_file())?;
-            self.delete_file_later(segment.file().path(), delay_ms)?;
+            let path = segment.file().path();
+            if segment.end() > log_start {
+                // The store has the records, and the point of tiering is a small disk.
+                remove_if_there(disk, path).map_err(LogError::io("removing", path))?;
+            } else {
+                self.delete_file_later(path, delay_ms)?;
+            }
             remove_index_files(disk, &self.folder, segment.base())?;
         }
+        let last_unneeded = if log_start < base {
+            // The snapshot at the local start stays.
+            Offset::new(base.get() - 1)
+        } else {
+            self.remove_local_start_file(&mut maintenance)?;
+            base
+        };
         maintenance
             .snapshots
-            .remove_below(disk, &self.folder, base)?;
+            .remove_below(disk, &self.folder, last_unneeded)?;
         LogCounters::add(
             &self.context.counters.segments_deleted,
             removed.len() as u64,
         );
-        tracing::info!(log = %self.name, segments = removed.len(), log_start = %base, "old segments were removed");
+        tracing::info!(log = %self.name, segments = removed.len(), %log_start, local_start = %base, "old segments were removed");
         Ok(())
     }
 
@@ -168,7 +182,12 @@ impl Log {
 
 /// The number of segments, from the oldest on, that are too old or too many. All their records are
 /// committed.
-fn expired_segments(state: &LogState, config: &LogConfig, now_ms: i64) -> usize {
+pub(super) fn expired_segments(
+    state: &LogState,
+    max_bytes: Option<u64>,
+    max_age_ms: Option<u64>,
+    now_ms: i64,
+) -> usize {
     let sizes = state.segments().iter().map(|it| u64::from(it.size()));
     let mut remaining_bytes: u64 = sizes.sum();
     let mut expired = 0;
@@ -182,10 +201,9 @@ fn expired_segments(state: &LogState, config: &LogConfig, now_ms: i64) -> usize 
         }
         let size = u64::from(segment.size());
         let age_ms = segment.newest_age_ms(now_ms);
-        let is_old = config.retention_ms.is_some_and(|limit| age_ms > limit);
-        let is_surplus = config
-            .retention_bytes
-            .is_some_and(|limit| remaining_bytes.saturating_sub(size) >= limit);
+        let is_old = max_age_ms.is_some_and(|limit| age_ms > limit);
+        let is_surplus =
+            max_bytes.is_some_and(|limit| remaining_bytes.saturating_sub(size) >= limit);
         if !is_old && !is_surplus {
             break;
         }
@@ -195,11 +213,11 @@ fn expired_segments(state: &LogState, config: &LogConfig, now_ms: i64) -> usize 
     expired
 }
 
-/// The number of segments that are completely below `log_start`. The active segment always stays.
-fn removable_segments(state: &LogState, log_start: Offset) -> usize {
+/// The number of segments that are completely below `start`. The active segment always stays.
+pub(super) fn removable_segments(state: &LogState, start: Offset) -> usize {
     state
         .segments()
         .windows(2)
-        .take_while(|pair| pair[1].base() <= log_start)
+        .take_while(|pair| pair[1].base() <= start)
         .count()
 }

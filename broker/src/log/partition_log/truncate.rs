@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::{DiskFile, OpenMode};
 
-use super::Log;
+use super::{LocalStart, Log};
 use crate::log::checkpoint::SegmentCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;
@@ -32,14 +32,17 @@ impl Log {
         if self.has_nothing_after(to) {
             return Ok(());
         }
-        let log_start = self.offsets().log_start;
-        let to = to.max(log_start);
+        let offsets = self.offsets();
+        let (log_start, to) = (offsets.log_start, to.max(offsets.local_start));
         self.write_metadata_file()?;
         for file in self.files_to_retire(to) {
             self.context.wal.retire(&file)?;
         }
-        let segments = self.state.lock().segments().to_vec();
-        let (kept, removed) = segments.split_at(kept_segments(&segments, to));
+        let (segments, count) = {
+            let state = self.state.lock();
+            (state.segments().to_vec(), kept_segments(&state, to))
+        };
+        let (kept, removed) = segments.split_at(count);
         let (last, before) = kept.split_last().expect("a log has at least one segment");
         let last = self.truncated_segment(last, to)?;
         // Below `to` if a batch reaches beyond it, or if compaction has left a gap there.
@@ -47,7 +50,7 @@ impl Log {
         if end <= log_start {
             // All records are removed. The log continues at its start, which may have been within a
             // batch.
-            return self.start_again_at(log_start, &mut maintenance);
+            return self.start_again_at(LocalStart::at(log_start), &mut maintenance);
         }
         let producers = self.producers_at(to, &maintenance, kept)?;
         // Opened before anything is changed, because there may be no free file descriptor.
@@ -71,53 +74,9 @@ impl Log {
         Ok(())
     }
 
-    /// Removes all records and begins again at `start`. Durable when this returns. There must be no
-    /// appends meanwhile. Ends a running compaction. Does nothing if the log is being deleted. A
-    /// failure after the first record was removed ends the node. Blocks.
-    pub fn truncate_fully_and_start_at(&self, start: Offset) -> Result<(), LogError> {
-        let mut maintenance = self.lock_maintenance_urgently();
-        if self.state.lock().is_closed() {
-            return Ok(());
-        }
-        self.start_again_at(start, &mut maintenance)
-    }
-
-    fn start_again_at(
-        &self,
-        start: Offset,
-        maintenance: &mut MaintenanceState,
-    ) -> Result<(), LogError> {
-        self.write_metadata_file()?;
-        for file in self.wal_files() {
-            self.context.wal.retire(&file)?;
-        }
-        self.context
-            .checkpoints
-            .remove_durably(&*self.context.disk, &self.id)?;
-        let (bases, had_records) = {
-            let state = self.state.lock();
-            let had_records =
-                !state.orphans().is_empty() || state.segments().iter().any(|it| it.size() > 0);
-            (bases_newest_first(&state), had_records)
-        };
-        self.remove_files_and_start_at(maintenance, &bases, start)
-            .map_err(|error| {
-                if had_records {
-                    self.context.fail_half_done(&error)
-                } else {
-                    // Nothing was lost, so the caller may try again.
-                    error
-                }
-            })?;
-        let file = self.new_segment_file(start);
-        let now_ms = self.context.clock.wall_ms();
-        self.state.lock().restart(file, now_ms);
-        Ok(())
-    }
-
     /// Makes sure that `partition.json` is durable. After a truncation everything that is left counts
     /// as durable, and without this file the next start would not find the log.
-    fn write_metadata_file(&self) -> Result<(), LogError> {
+    pub(crate) fn write_metadata_file(&self) -> Result<(), LogError> {
         let wal = &self.context.wal;
         if !self.metadata_file.is_durable() {
             self.metadata_file.retry_if_refused(wal);
@@ -131,30 +90,6 @@ impl Log {
                 io::ErrorKind::StorageFull.into(),
             ))
         }
-    }
-
-    /// Removes the log's files, and stores that it begins at `start`.
-    fn remove_files_and_start_at(
-        &self,
-        maintenance: &mut MaintenanceState,
-        bases_newest_first: &[Offset],
-        start: Offset,
-    ) -> Result<(), LogError> {
-        let disk = &*self.context.disk;
-        // Newest first, so that a crash in between leaves a log that only lacks its end.
-        for base in bases_newest_first {
-            remove_segment_files(disk, &self.folder, *base)?;
-        }
-        maintenance.snapshots.remove_all(disk, &self.folder)?;
-        disk.create_dir_all(&self.folder)
-            .map_err(LogError::io("creating", &self.folder))?;
-        self.create_empty_segment_file(start)?;
-        self.context
-            .checkpoints
-            .store_empty_log(disk, self.id, start)?;
-        maintenance.snapshots.set_no_producers_until(start);
-        maintenance.cleaned_end = start;
-        Ok(())
     }
 
     /// Creates the file of an empty segment. Its name keeps the log's end when all other segments
@@ -202,7 +137,7 @@ impl Log {
     /// Whether a truncation has no record to remove. If so, epochs without records are removed.
     fn has_nothing_after(&self, to: Offset) -> bool {
         let mut state = self.state.lock();
-        let nothing = state.is_closed() || to.max(state.log_start()) >= state.log_end();
+        let nothing = state.is_closed() || to.max(state.local_start()) >= state.log_end();
         if nothing {
             state.forget_empty_epochs();
         }
@@ -214,7 +149,7 @@ impl Log {
     fn files_to_retire(&self, to: Offset) -> Vec<Arc<WalFile>> {
         let state = self.state.lock();
         let segments = state.segments();
-        let (before, changed) = segments.split_at(kept_segments(segments, to) - 1);
+        let (before, changed) = segments.split_at(kept_segments(&state, to) - 1);
         before
             .iter()
             .filter(|segment| segment.flushed_size() < segment.size())
@@ -227,7 +162,7 @@ impl Log {
     }
 
     /// The producer state of the log truncated to `to`.
-    fn producers_at(
+    pub(super) fn producers_at(
         &self,
         to: Offset,
         maintenance: &MaintenanceState,
@@ -279,16 +214,12 @@ impl Log {
     }
 }
 
-/// The base offsets of all segments, with those that refused appends have left.
-fn bases_newest_first(state: &LogState) -> Vec<Offset> {
-    let orphans = state.orphans().iter().map(|file| file.base());
-    orphans
-        .chain(state.segments().iter().rev().map(Segment::base))
-        .collect()
-}
-
 /// The number of segments that remain after a truncation to `to`. The first one always does,
-/// because a log has at least one segment.
-fn kept_segments(segments: &[Segment], to: Offset) -> usize {
-    segments.partition_point(|it| it.base() < to).max(1)
+/// because a log has at least one segment. So does the one at a local start, because those before it
+/// are about to be removed.
+fn kept_segments(state: &LogState, to: Offset) -> usize {
+    let is_kept = |segment: &Segment| {
+        segment.base() < to || (state.has_remote_records() && segment.base() <= state.local_start())
+    };
+    state.segments().partition_point(is_kept).max(1)
 }

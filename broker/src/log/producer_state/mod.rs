@@ -3,6 +3,7 @@
 //! back.
 
 mod check;
+mod local_start;
 mod replay;
 mod snapshot_file;
 mod snapshots;
@@ -14,6 +15,7 @@ pub(crate) use check::BatchCheck;
 use chronik_base::ids::{Offset, ProducerEpoch, ProducerId};
 use chronik_base::record::batch::{BatchHeader, sequence_after};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
+pub use local_start::MAX_SENT_PRODUCER_BYTES;
 pub(super) use replay::{replay_batches, replay_producer_state};
 use smallvec::SmallVec;
 pub(super) use snapshots::load_snapshot;

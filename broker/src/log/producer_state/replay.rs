@@ -48,6 +48,9 @@ pub(in crate::log) fn replay_batches(
     mut on_abort: impl FnMut(AbortedTransaction),
 ) -> Result<(), LogError> {
     let (from, end) = (offsets.start, offsets.end);
+    if from >= end {
+        return Ok(());
+    }
     for segment in segments
         .iter()
         .filter(|it| it.size() > 0 && it.end() > from && it.base() < end)
@@ -74,6 +77,10 @@ pub(in crate::log) fn replay_batches(
                     on_abort(aborted);
                 }
                 producers.apply(&batch.header, marker);
+            }
+            // The next batch may still be on its way to the file.
+            if batch.header.end() == end {
+                break;
             }
         }
     }

@@ -19,6 +19,9 @@ const IDLE_TIME_VERSION: u32 = 3;
 /// Encoded size of a producer without batches and idle time.
 const PRODUCER_BYTES: usize = 36;
 const BATCH_BYTES: usize = 24;
+/// Encoded size of a producer with its idle time and all its batches.
+pub(super) const MAX_PRODUCER_BYTES: usize =
+    PRODUCER_BYTES + size_of::<i64>() + BATCHES_PER_PRODUCER * BATCH_BYTES;
 const ENDED_TRANSACTION_BYTES: usize = 16;
 
 impl ProducerStateManager {

@@ -93,11 +93,6 @@ impl ProducerSnapshots {
         self.no_producers_until
     }
 
-    /// There is no producer state at `at`.
-    pub(crate) fn set_no_producers_until(&mut self, at: Offset) {
-        self.no_producers_until = at;
-    }
-
     /// Writes the producer state at the offset `at`, and removes snapshots that are no longer
     /// needed: one per segment is enough. `segment_bases` are the base offsets of all segments, and
     /// `version` is that of `producers`.
@@ -120,17 +115,8 @@ impl ProducerSnapshots {
             self.latest_version = version;
             return Ok(());
         }
-        let (disk, path) = (&*context.disk, files::snapshot_path(folder, at));
-        let has_idle_times = context.writes_format_4.load(Ordering::Relaxed);
-        let bytes = producers.encode(has_idle_times.then(|| context.monotonic_ms()));
-        disk.open(&path, OpenMode::Create)
-            .and_then(|file| {
-                // The file is not emptied first. ext4 would write it to the disk when it is closed,
-                // which is one request for each partition.
-                file.write_all_at(&[IoSlice::new(&bytes)], 0)?;
-                file.set_len(bytes.len() as u64)
-            })
-            .map_err(LogError::io("writing", &path))?;
+        let disk = &*context.disk;
+        write_snapshot(context, folder, at, producers)?;
         // The snapshot before is removed by a later call. The checkpoint on disk still names it.
         let previous = self.latest.replace(at);
         if !self.offsets.contains(&at) {
@@ -150,6 +136,39 @@ impl ProducerSnapshots {
         }
         self.latest_version = version;
         Ok(())
+    }
+
+    /// Writes and syncs the producer state at a local start, unless it is empty. Without the batches
+    /// below, only this file tells it. The caller syncs the directory.
+    pub(in crate::log) fn store_at_local_start(
+        &mut self,
+        context: &LogContext,
+        folder: &Path,
+        at: Offset,
+        producers: &ProducerStateManager,
+    ) -> Result<(), LogError> {
+        if producers.is_empty() {
+            return Ok(());
+        }
+        let place = self.offsets.binary_search(&at);
+        // A crash while the file is overwritten would tear it, and the checkpoint may name it.
+        if place.is_err() || load_snapshot(context, folder, at)?.is_none() {
+            write_snapshot(context, folder, at, producers)?;
+        }
+        if let Err(index) = place {
+            self.offsets.insert(index, at);
+        }
+        self.no_producers_until = self.no_producers_until.min(at);
+        let path = files::snapshot_path(folder, at);
+        let file = context.disk.open(&path, OpenMode::Write);
+        file.and_then(|file| file.sync_all())
+            .map_err(LogError::io("syncing", &path))
+    }
+
+    /// The log is empty and begins at `start`, where it has a snapshot if it has producers.
+    pub(crate) fn begin_at(&mut self, start: Offset) {
+        self.latest = self.offsets.contains(&start).then_some(start);
+        self.no_producers_until = start;
     }
 
     /// Makes the latest snapshot durable. Needed before batches are removed, because recovery can't
@@ -209,6 +228,25 @@ impl ProducerSnapshots {
         self.latest = None;
         Ok(())
     }
+}
+
+fn write_snapshot(
+    context: &LogContext,
+    folder: &Path,
+    at: Offset,
+    producers: &ProducerStateManager,
+) -> Result<(), LogError> {
+    let path = files::snapshot_path(folder, at);
+    let has_idle_times = context.writes_format_4.load(Ordering::Relaxed);
+    let bytes = producers.encode(has_idle_times.then(|| context.monotonic_ms()));
+    let file = context.disk.open(&path, OpenMode::Create);
+    file.and_then(|file| {
+        // The file is not emptied first. ext4 would write it to the disk when it is closed, which is
+        // one request for each partition.
+        file.write_all_at(&[IoSlice::new(&bytes)], 0)?;
+        file.set_len(bytes.len() as u64)
+    })
+    .map_err(LogError::io("writing", &path))
 }
 
 fn remove_snapshot(disk: &dyn Disk, folder: &Path, at: Offset) -> Result<(), LogError> {

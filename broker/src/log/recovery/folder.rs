@@ -15,6 +15,7 @@ use crate::log::segment::finish_swap;
 pub(super) struct FolderContent {
     pub segments: Vec<Offset>,
     pub snapshots: Vec<Offset>,
+    pub has_local_start_file: bool,
 }
 
 /// Finishes what a crash has interrupted, and returns the remaining files. Incomplete compacted
@@ -39,6 +40,8 @@ pub(super) fn clean_up_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderCo
             content.segments.push(base);
         } else if let Some(at) = files::offset_of(name, ".snapshot") {
             content.snapshots.push(at);
+        } else if name == files::LOCAL_START_FILE {
+            content.has_local_start_file = true;
         }
     }
     for (base, end) in swaps {
@@ -65,17 +68,17 @@ pub(super) fn clean_up_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderCo
     Ok(content)
 }
 
-/// Splits the segments into those that are completely below the log start, and the others.
+/// Splits the segments into those that are completely below the local start, and the others.
 pub(super) fn split_deleted(
     segments: &[Offset],
-    log_start: Option<Offset>,
+    local_start: Option<Offset>,
 ) -> (Vec<Offset>, Vec<Offset>) {
-    let Some(log_start) = log_start else {
+    let Some(local_start) = local_start else {
         return (Vec::new(), segments.to_vec());
     };
     let deleted = segments
         .windows(2)
-        .take_while(|pair| pair[1] <= log_start)
+        .take_while(|pair| pair[1] <= local_start)
         .count();
     (segments[..deleted].to_vec(), segments[deleted..].to_vec())
 }

@@ -7,6 +7,7 @@
 //! truncated, durably, before anything is appended.
 
 mod folder;
+mod log_start;
 mod tail;
 mod transactions;
 
@@ -129,10 +130,11 @@ impl Recovery<'_> {
         &mut self,
         mut content: FolderContent,
     ) -> Result<(LogState, MaintenanceState), LogError> {
-        let log_start = self.checkpoint.map(|checkpoint| checkpoint.log_start);
+        let local_start = self.checkpoint.map(|checkpoint| checkpoint.local_start);
+        let local_start_file = self.load_local_start_file(&content)?;
         let leftovers = self.leftover_segments(&content.segments)?;
         content.segments.retain(|base| !leftovers.contains(base));
-        let (mut unneeded, bases) = split_deleted(&content.segments, log_start);
+        let (mut unneeded, bases) = split_deleted(&content.segments, local_start);
         unneeded.extend(leftovers);
         self.load_producers()?;
         let mut is_intact = true;
@@ -147,14 +149,17 @@ impl Recovery<'_> {
             tracing::warn!(folder = %self.folder.display(), "segments after a gap are removed");
         }
         self.remove_segments(&unneeded)?;
-        let end = self.open_active_segment(log_start)?;
+        let end = self.open_active_segment(local_start)?;
         let first_base = self.segments[0].base();
-        let log_start = log_start.unwrap_or(first_base).max(first_base).min(end);
+        let local_start = local_start.unwrap_or(first_base).max(first_base).min(end);
+        let log_start = self.log_start(local_start_file.as_ref(), local_start);
         self.replay_after_snapshot(end)?;
         self.rebuild_producers(&content.snapshots, end)?;
         self.rebuild_transaction_indexes(&content.snapshots)?;
         let snapshots = self.remove_snapshots_after(&content.snapshots, end)?;
-        Ok(self.finish(log_start, end, snapshots))
+        let (state, mut maintenance) = self.finish(log_start, local_start, end, snapshots);
+        maintenance.has_local_start_file = content.has_local_start_file;
+        Ok((state, maintenance))
     }
 
     /// The empty files among the compacted segments that the checkpoint does not know. Releases up to
@@ -183,6 +188,7 @@ impl Recovery<'_> {
     fn finish(
         &mut self,
         log_start: Offset,
+        local_start: Offset,
         end: Offset,
         snapshots: Vec<Offset>,
     ) -> (LogState, MaintenanceState) {
@@ -190,31 +196,34 @@ impl Recovery<'_> {
         self.epochs.truncate_from_start(log_start);
         let high_watermark = self
             .checkpoint
-            .map_or(log_start, |it| it.high_watermark)
-            .clamp(log_start, end);
+            .map_or(local_start, |it| it.high_watermark)
+            .clamp(local_start, end);
         self.producers.forget_ended_transactions(high_watermark);
         let cleaned_end = self
             .checkpoint
-            .map_or(log_start, |it| it.cleaned_end)
-            .clamp(log_start, end);
+            .map_or(local_start, |it| it.cleaned_end)
+            .clamp(local_start, end);
         let snapshots = self.producer_snapshots(snapshots, end);
         let is_saved = snapshots.coverage().is_some_and(|it| it.end == end)
             || (snapshots.latest().is_none() && self.producers.is_empty());
         let state = LogState::new(RecoveredState {
             segments: std::mem::take(&mut self.segments),
             log_start,
+            local_start,
             log_end: end,
             high_watermark,
             epochs: std::mem::take(&mut self.epochs),
             producers: std::mem::take(&mut self.producers),
             producers_version: u64::from(!is_saved),
-            purge: self.purge_state(cleaned_end > log_start, end),
+            purge: self.purge_state(cleaned_end > local_start, end),
         });
         let maintenance = MaintenanceState {
             snapshots,
             checkpointed_bytes: 0,
             cleaned_end,
             is_unreadable: false,
+            has_local_start_file: false,
+            awaited_upload: None,
         };
         (state, maintenance)
     }
@@ -317,7 +326,7 @@ impl Recovery<'_> {
     /// at another offset, and before its first segments are removed.
     fn has_lost_beginning(&self, base: Offset) -> bool {
         let known_end = match self.checkpoint {
-            Some(checkpoint) => checkpoint.log_start.max(checkpoint.recovery_point),
+            Some(checkpoint) => checkpoint.local_start.max(checkpoint.recovery_point),
             None => Offset::FIRST,
         };
         self.segments.is_empty()
@@ -390,13 +399,13 @@ impl Recovery<'_> {
 
     /// Makes sure that there is a segment to append to, and that its index is loaded. Returns the
     /// log's end.
-    fn open_active_segment(&mut self, log_start: Option<Offset>) -> Result<Offset, LogError> {
-        let log_start = log_start.unwrap_or(Offset::FIRST);
+    fn open_active_segment(&mut self, local_start: Option<Offset>) -> Result<Offset, LogError> {
+        let local_start = local_start.unwrap_or(Offset::FIRST);
         if self.segments.is_empty() {
             let file = SegmentFile::create(
                 &self.context.wal,
                 self.folder,
-                self.recovery_point.max(log_start),
+                self.recovery_point.max(local_start),
                 Arc::clone(self.listener),
             );
             let now_ms = self.context.clock.wall_ms();
@@ -408,7 +417,7 @@ impl Recovery<'_> {
             active.size(),
             DEFAULT_INDEX_INTERVAL_BYTES,
         )?;
-        Ok(active.end().max(log_start))
+        Ok(active.end().max(local_start))
     }
 
     /// Whether the checkpoint's producer snapshot lacks batches below the recovery point.

@@ -15,4 +15,8 @@ pub(crate) struct MaintenanceState {
     pub cleaned_end: Offset,
     /// Compaction has found records that it cannot read. It skips the log until the next start.
     pub is_unreadable: bool,
+    /// Whether the log's directory may have the file `local-start`.
+    pub has_local_start_file: bool,
+    /// The remote end that holds compaction back, and since when, in ms of the monotonic clock.
+    pub awaited_upload: Option<(Offset, i64)>,
 }

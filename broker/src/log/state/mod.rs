@@ -22,7 +22,7 @@ pub use purge::PurgeState;
 use super::leader_epochs::LeaderEpochCache;
 use super::producer_state::{ProducerStateManager, VerificationGuards};
 use super::segment::{Segment, SegmentFile};
-use super::types::{AppendObserver, LogOffsets};
+use super::types::{AppendObserver, LogOffsets, RemoteBounds};
 
 /// Whether a log accepts appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,9 +39,13 @@ pub(crate) struct LogState {
     /// At least one. The last one is active: it is appended to.
     segments: Vec<Segment>,
     log_start: Offset,
+    local_start: Offset,
     log_end: Offset,
     flushed_end: Offset,
     high_watermark: Offset,
+    /// `None` if the metadata has no record of uploads.
+    remote: Option<RemoteBounds>,
+    /// From the log start on.
     epochs: LeaderEpochCache,
     producers: ProducerStateManager,
     /// Changes with `producers`, so that an unchanged state is not stored again.
@@ -56,8 +60,11 @@ pub(crate) struct LogState {
     pending: VecDeque<PendingAppend>,
     next_token: u64,
     append_state: AppendState,
-    /// Counts changes of segments other than appends: refusals, truncations and compactions.
+    /// Counts changes of segments other than appends: refusals, truncations, compactions and local
+    /// retention.
     segments_version: u64,
+    /// Counts the replacements of segments by compaction.
+    compactions: u64,
     /// Segments after the log's end, left by refused appends. Their files have to be removed.
     orphans: Vec<Arc<SegmentFile>>,
     observer: Option<Arc<dyn AppendObserver>>,
@@ -68,6 +75,7 @@ pub(crate) struct RecoveredState {
     /// At least one.
     pub segments: Vec<Segment>,
     pub log_start: Offset,
+    pub local_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
     pub epochs: LeaderEpochCache,
@@ -88,6 +96,8 @@ impl LogState {
             may_have_aborted: recovered.segments.iter().any(has_aborted),
             segments: recovered.segments,
             log_start: recovered.log_start,
+            local_start: recovered.local_start,
+            remote: None,
             log_end: recovered.log_end,
             flushed_end: recovered.log_end,
             high_watermark: recovered.high_watermark,
@@ -101,6 +111,7 @@ impl LogState {
             next_token: 1,
             append_state: AppendState::Open,
             segments_version: 0,
+            compactions: 0,
             orphans: Vec::new(),
             observer: None,
         }
@@ -108,7 +119,7 @@ impl LogState {
 
     pub(crate) fn offsets(&self) -> LogOffsets {
         debug_assert!(
-            self.log_start <= self.high_watermark,
+            self.log_start <= self.local_start && self.local_start <= self.high_watermark,
             "the log starts at or below the high watermark"
         );
         debug_assert!(
@@ -121,6 +132,7 @@ impl LogState {
         );
         LogOffsets {
             log_start: self.log_start,
+            local_start: self.local_start,
             log_end: self.log_end,
             flushed_end: self.flushed_end,
             high_watermark: self.high_watermark,
@@ -130,6 +142,37 @@ impl LogState {
 
     pub(crate) fn log_start(&self) -> Offset {
         self.log_start
+    }
+
+    pub(crate) fn local_start(&self) -> Offset {
+        self.local_start
+    }
+
+    /// Whether the oldest records are only in the object store.
+    pub(crate) fn has_remote_records(&self) -> bool {
+        self.log_start < self.local_start
+    }
+
+    pub(crate) fn remote(&self) -> Option<RemoteBounds> {
+        self.remote
+    }
+
+    /// No record below this offset waits for its upload.
+    pub(crate) fn upload_start(&self) -> Offset {
+        self.remote
+            .map_or(self.log_start, |remote| remote.end.max(self.log_start))
+    }
+
+    pub(crate) fn set_remote(&mut self, remote: Option<RemoteBounds>) {
+        self.remote = remote;
+        self.follow_remote_log_start();
+    }
+
+    /// Moves the log start to the one in the metadata, as far as this replica has come.
+    fn follow_remote_log_start(&mut self) {
+        if let Some(remote) = self.remote {
+            self.advance_log_start(remote.log_start.min(self.high_watermark));
+        }
     }
 
     pub(crate) fn log_end(&self) -> Offset {
@@ -223,6 +266,7 @@ impl LogState {
         if to > self.high_watermark {
             self.high_watermark = to;
             self.producers.forget_ended_transactions(to);
+            self.follow_remote_log_start();
         }
     }
 
@@ -234,9 +278,24 @@ impl LogState {
                 "only committed records are deleted"
             );
             self.log_start = to;
+            self.local_start = self.local_start.max(to);
             self.epochs.truncate_from_start(to);
             // A snapshot from before the first segment cannot be used, so a new one is needed.
             self.producers_version += 1;
+        }
+    }
+
+    /// Moves the local start forward, to the base of a segment. The records below are uploaded.
+    pub(crate) fn advance_local_start(&mut self, to: Offset) {
+        if to > self.local_start {
+            assert!(
+                to <= self.high_watermark,
+                "only committed records are uploaded"
+            );
+            self.local_start = to;
+            // As for the log start.
+            self.producers_version += 1;
+            self.segments_version += 1;
         }
     }
 

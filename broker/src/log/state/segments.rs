@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronik_base::ids::{Offset, ProducerId};
 
 use super::{AppendState, LogState};
+use crate::log::leader_epochs::LeaderEpochCache;
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::segment::{Segment, SegmentFile};
 
@@ -69,6 +70,10 @@ impl LogState {
         self.segments_version
     }
 
+    pub(crate) fn compactions(&self) -> u64 {
+        self.compactions
+    }
+
     pub(crate) fn orphans(&self) -> &[Arc<SegmentFile>] {
         &self.orphans
     }
@@ -85,7 +90,7 @@ impl LogState {
         self.segments.push(Segment::empty(file, now_ms));
     }
 
-    /// Removes the oldest segments, which are below the log start.
+    /// Removes the oldest segments, which are below the local start.
     pub(crate) fn remove_oldest_segments(&mut self, count: usize) {
         assert!(count < self.segments.len(), "the active segment stays");
         self.segments.drain(..count);
@@ -98,6 +103,7 @@ impl LogState {
             first.expect("segments are removed only under the maintenance lock, which is held");
         self.segments
             .splice(first..first + replaced.len(), [compacted]);
+        self.compactions += 1;
         self.segments_version += 1;
     }
 
@@ -113,7 +119,7 @@ impl LogState {
             .last()
             .expect("a log has at least one segment")
             .end();
-        let to = to.min(end).max(self.log_start);
+        let to = to.min(end).max(self.local_start);
         self.segments = segments;
         self.producers = producers;
         self.producers_version += 1;
@@ -128,20 +134,30 @@ impl LogState {
         self.segments_version += 1;
     }
 
-    /// Replaces everything with an empty log that begins at the base of `file`.
-    pub(crate) fn restart(&mut self, file: Arc<SegmentFile>, now_ms: i64) {
+    /// Replaces everything with an empty log whose local start is the base of `file`. The epochs and
+    /// the producers are those of the records from `log_start` up to there.
+    pub(crate) fn restart(
+        &mut self,
+        file: Arc<SegmentFile>,
+        log_start: Offset,
+        epochs: LeaderEpochCache,
+        producers: ProducerStateManager,
+        now_ms: i64,
+    ) {
         let start = file.base();
         self.segments = vec![Segment::empty(file, now_ms)];
         self.orphans.clear();
         self.pending.clear();
-        self.producers = ProducerStateManager::default();
+        self.producers = producers;
         self.producers_version += 1;
-        self.epochs.truncate_from_end(Offset::FIRST);
+        self.epochs = epochs;
         self.purge.truncate(Offset::FIRST);
-        self.log_start = start;
+        self.log_start = log_start;
+        self.local_start = start;
         self.log_end = start;
         self.flushed_end = start;
         self.high_watermark = start;
+        self.follow_remote_log_start();
         self.segments_version += 1;
         if self.append_state == AppendState::Refused {
             self.append_state = AppendState::Open;

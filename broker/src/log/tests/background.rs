@@ -219,7 +219,7 @@ fn a_deletion_does_not_wait_for_a_slow_compaction() {
 fn a_truncation_does_not_wait_for_a_slow_compaction() {
     during_a_slow_compaction(|_, log| log.truncate_to(offset(59)).expect("cut"));
     during_a_slow_compaction(|_, log| {
-        log.truncate_fully_and_start_at(offset(100))
+        log.truncate_fully_and_start_at(LocalStart::at(offset(100)))
             .expect("begun again");
     });
     during_a_slow_compaction(|node, log| {

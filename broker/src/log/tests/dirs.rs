@@ -159,6 +159,39 @@ fn create_twelve(dirs: &LogDirs, topic: u8) {
 }
 
 #[test]
+fn a_move_keeps_the_log_start_of_a_tiered_log_whose_segments_go_meanwhile() {
+    let disks = new_disks(2);
+    let dirs = start(&disks);
+    dirs.write_format_4();
+    dirs.set_remote_policy(owner());
+    let log = create_in(&dirs, id(1, 0), 0);
+    log.set_config(Arc::new(tiered()));
+    write(&log, 60).expect("written");
+    upload_to(&log, 7);
+    dirs.dirs()[0].maintain().expect("maintained");
+    let mut copy = begin(&dirs, 1).expect("begun");
+    catch_up(&dirs, &mut copy).expect("copied");
+    upload_to(&log, 30);
+    dirs.dirs()[0].maintain().expect("maintained");
+    dirs.finish_move(copy).expect("moved");
+    dirs.remove_leftovers().expect("removed");
+    let has_file = disks[1].exists(&path_of(1).join("wal/topic/0/local-start"));
+    assert!(has_file.expect("readable"));
+    let dirs = start(&after_power_loss(&disks, 1));
+    let moved = dirs.open_or_create(&"topic".into(), id(1, 0), Arc::new(tiered()));
+    let moved = moved.expect("opened");
+    assert_eq!(index(&dirs, id(1, 0)), 1);
+    let offsets = moved.offsets();
+    assert_eq!(
+        (offsets.log_start, offsets.local_start),
+        (offset(0), offset(28))
+    );
+    assert_eq!(moved.epoch_at(offset(0)), Some(LeaderEpoch::new(0)));
+    moved.truncate_to(offset(28)).expect("truncated");
+    assert_eq!(moved.producers()[0].last_sequence, 27);
+}
+
+#[test]
 fn new_replicas_are_spread_by_free_space_once_all_directories_may_be_used() {
     let disks = new_disks(2);
     let dirs = open_dirs(mounts(&disks));

@@ -340,7 +340,7 @@ fn a_crash_during_a_truncation_leaves_no_producer_state_of_truncated_records() {
 fn a_truncation_that_fails_half_way_ends_the_node() {
     type Cut = fn(&Log) -> Result<(), LogError>;
     let truncate = |log: &Log| log.truncate_to(offset(12));
-    let restart = |log: &Log| log.truncate_fully_and_start_at(offset(100));
+    let restart = |log: &Log| log.truncate_fully_and_start_at(LocalStart::at(offset(100)));
     let cuts: [(Cut, i64); 2] = [(truncate, 12), (restart, 100)];
     for (cut, end) in cuts {
         for (operation, path) in [
@@ -374,11 +374,12 @@ fn a_restart_of_an_empty_log_that_fails_may_be_tried_again() {
     flush(&node);
     node.disk.fail(Operation::SyncDir, "topic/0", 1, ENOSPC);
     assert!(
-        log.truncate_fully_and_start_at(offset(100))
+        log.truncate_fully_and_start_at(LocalStart::at(offset(100)))
             .expect_err("no room")
             .is_retriable()
     );
-    log.truncate_fully_and_start_at(offset(100)).expect("begun");
+    log.truncate_fully_and_start_at(LocalStart::at(offset(100)))
+        .expect("begun");
     assert_eq!(log.offsets().log_end, offset(100));
 }
 
@@ -480,7 +481,7 @@ fn rule_4_a_log_that_begins_again_elsewhere_stays_there_after_a_crash() {
             }
             node.manager.checkpoint(false).expect("checkpointed");
             log.delete_records(offset(kept.min(5))).expect("deleted");
-            log.truncate_fully_and_start_at(offset(start))
+            log.truncate_fully_and_start_at(LocalStart::at(offset(start)))
                 .expect("begun again");
             let offsets = log.offsets();
             assert_eq!(

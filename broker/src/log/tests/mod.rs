@@ -11,6 +11,8 @@ mod deletion;
 mod dirs;
 mod follower;
 mod full_disk;
+mod local_start;
+mod local_start_model;
 mod model;
 mod producer_model;
 mod producers;
@@ -21,6 +23,7 @@ mod recovery;
 mod regions;
 mod transaction_model;
 mod transactions;
+mod uploads;
 mod validation;
 
 use std::path::{Path, PathBuf};
@@ -40,9 +43,9 @@ use chronik_base::record::{BatchBuilder, Compression, TransactionVersion};
 
 use super::compaction::compact_log;
 use super::{
-    AppendError, AppendOrigin, CleanupPolicy, FetchIsolation, Log, LogAppendInfo, LogAppendRequest,
-    LogConfig, LogError, LogManager, LogManagerOptions, LogReadRequest, Offloadable, ReadBatches,
-    ReadError, Verification,
+    AppendError, AppendOrigin, CleanupPolicy, FetchIsolation, LocalStart, Log, LogAppendInfo,
+    LogAppendRequest, LogConfig, LogError, LogManager, LogManagerOptions, LogReadRequest,
+    Offloadable, ReadBatches, ReadError, RemoteBounds, RemotePolicy, TieringConfig, Verification,
 };
 use crate::wal::{Admission, Durability, GroupCommitWal, WalError, WalOptions};
 
@@ -172,6 +175,10 @@ impl Node {
             .expect("made")
     }
 
+    pub(super) fn set_remote_policy(&self, policy: RemotePolicy) {
+        *self.manager.context().status.node.remote_policy.lock() = policy;
+    }
+
     /// Does all background work once.
     pub(super) fn maintain(&self) {
         self.manager.maintain().expect("maintained");
@@ -220,6 +227,36 @@ pub(super) fn compacted() -> LogConfig {
         },
         ..small_segments()
     }
+}
+
+/// Settings of a tiered topic whose sealed segments may leave the disk once they are uploaded.
+pub(super) fn tiered() -> LogConfig {
+    LogConfig {
+        segment_bytes: 500,
+        tiering: TieringConfig {
+            is_tiered: true,
+            local_retention_bytes: Some(1),
+            ..TieringConfig::default()
+        },
+        ..small_segments()
+    }
+}
+
+/// The policy of a node that owns its store, and backs all topics up.
+pub(super) fn owner() -> RemotePolicy {
+    RemotePolicy {
+        may_remove: true,
+        is_backed_up: |_| true,
+        ..RemotePolicy::default()
+    }
+}
+
+/// Tells the log that the records below `end` are uploaded.
+pub(super) fn upload_to(log: &Log, end: i64) {
+    log.set_remote_bounds(Some(RemoteBounds {
+        log_start: Offset::FIRST,
+        end: offset(end),
+    }));
 }
 
 pub(super) fn batch(values: &[&str]) -> Bytes {

@@ -239,7 +239,8 @@ impl Model {
         let node = Node::start(SimDisk::new());
         let log = open(&node);
         let (mut from, end) = (leader.offsets().log_start, leader.offsets().flushed_end);
-        log.truncate_fully_and_start_at(from).expect("started");
+        log.truncate_fully_and_start_at(LocalStart::at(from))
+            .expect("started");
         while let Some(batch) = read(leader, from, end, 1).expect("readable").data.pop() {
             from = log
                 .append_as_follower(from, batch, Admission::unbounded())

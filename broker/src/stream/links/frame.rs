@@ -9,9 +9,10 @@
 //!                                                        or HelloRefused(reason)
 //! Once per session, that is for each partition:
 //!   OpenSession                                    ───►
-//!                                                  ◄───  FollowerState(epochs, log start,
+//!                                                  ◄───  FollowerState(epochs, local start,
 //!                                                                      flushed end)
-//!   ResumePoint(epochs, truncate to, start at)     ───►
+//!   ResumePoint(epochs, truncate to, start at,     ───►
+//!               perhaps log start and producers)
 //!                                                  ◄───  Ready, once the truncation is on disk
 //! Until the session ends:
 //!   Append(record batch)                           ───►

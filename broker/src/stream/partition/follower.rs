@@ -10,10 +10,11 @@ use parking_lot::MutexGuard;
 use super::Partition;
 use super::high_watermark::DueWaiters;
 use super::state::StreamingSession;
-use crate::log::{AppendError, LogError};
+use crate::log::{AppendError, LeaderEpochCache, LocalStart, LogError};
 use crate::stream::follower_session::FollowerSession;
 use crate::stream::replication::{
-    AckSink, FollowerState, LeaderOffsets, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
+    AckSink, FollowerState, LeaderOffsets, RejectReason, RemotePrefix, ReplicatedBatch,
+    ResumePoint, SessionId,
 };
 use crate::wal::Admission;
 
@@ -47,8 +48,11 @@ impl Partition {
             .to_vec();
         Ok(FollowerState {
             epochs,
-            log_start: offsets.log_start,
+            local_start: offsets.local_start,
             flushed_end: offsets.flushed_end,
+            // With a remote end, the cluster version is high enough for this.
+            starts_at_remote_end: self.tiered_end().is_some()
+                && self.log.config().tiering.starts_at_remote_end,
         })
     }
 
@@ -64,15 +68,23 @@ impl Partition {
         let acks = session.begin_truncation(known_leader, id)?;
         let offsets = self.log.offsets();
         // Records below either log's start were deleted on purpose, so none of them is lost here.
-        let first_needed = offsets.log_start.max(resume_point.start_at);
+        let first_needed = offsets.local_start.max(resume_point.start_at);
         if first_needed < offsets.high_watermark {
             tracing::warn!(
                 topic = %self.topic, partition = %self.index(), high_watermark = %offsets.high_watermark,
                 to = %resume_point.truncate_to, "the log is truncated below its high watermark, because it differs from the leader's"
             );
         }
-        self.truncate(id, resume_point)
-            .map_err(FollowerLogError::reject_reason)?;
+        let truncated = match &resume_point.remote_prefix {
+            Some(prefix) => {
+                let start = self.local_start(resume_point, prefix)?;
+                self.log
+                    .truncate_fully_and_start_at(start)
+                    .map_err(FollowerLogError::from)
+            }
+            None => self.truncate(id, resume_point),
+        };
+        truncated.map_err(FollowerLogError::reject_reason)?;
         let offsets = self.log.offsets();
         if offsets.log_end != resume_point.start_at {
             return Err(RejectReason::NotContiguous {
@@ -105,21 +117,51 @@ impl Partition {
         Ok(())
     }
 
+    /// Checks what the leader has sent for a restart above the log start (rule 19).
+    fn local_start(
+        &self,
+        resume_point: &ResumePoint,
+        prefix: &RemotePrefix,
+    ) -> Result<LocalStart, RejectReason> {
+        let offset = resume_point.start_at;
+        // By an older image, this replica would take its local start for the log start, or send its
+        // consumers to a store that seems to lack the records.
+        if self.tiered_end().is_none_or(|end| end < offset) {
+            return Err(RejectReason::NotYetKnown);
+        }
+        let epochs = LeaderEpochCache::from_entries(resume_point.epochs.clone());
+        let producers = self.log.decode_producers_at(offset, &prefix.producers);
+        let (Some(epochs), Some(producers), true) = (epochs, producers, prefix.log_start < offset)
+        else {
+            return Err(RejectReason::Corrupt(format!(
+                "the leader's state at offset {offset} is not valid"
+            )));
+        };
+        tracing::info!(topic = %self.topic, partition = %self.index(), log_start = %prefix.log_start, local_start = %offset, "the replica copies only the end of the log, because the object store has the rest");
+        Ok(LocalStart {
+            log_start: prefix.log_start,
+            offset,
+            epochs,
+            producers,
+        })
+    }
+
     /// Makes the log end at `resume_point.start_at`.
     fn truncate(&self, id: SessionId, resume_point: &ResumePoint) -> Result<(), FollowerLogError> {
         let before = self.log.offsets();
         let (truncate_to, start_at) = (resume_point.truncate_to, resume_point.start_at);
-        if truncate_to < start_at || truncate_to < before.log_start {
+        if truncate_to < start_at || truncate_to < before.local_start {
             // This log ends before the leader's begins, or shares nothing with it: it starts over
             // (rule 4).
             // Even a log without records can have an open transaction, whose marker it may never get.
             let has_producers = !self.log.producers().is_empty();
             if before.log_start != start_at || before.log_end != start_at || has_producers {
-                self.log.truncate_fully_and_start_at(start_at)?;
+                self.log
+                    .truncate_fully_and_start_at(LocalStart::at(start_at))?;
                 return Ok(());
             }
         }
-        self.log.truncate_to(truncate_to.max(before.log_start))?;
+        self.log.truncate_to(truncate_to.max(before.local_start))?;
         if before.log_end >= start_at && self.log.offsets().log_end < start_at {
             // Compaction has removed the records just below `start_at`. An empty batch fills the
             // hole.

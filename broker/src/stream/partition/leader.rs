@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 use super::Partition;
@@ -14,7 +15,7 @@ use crate::metadata::{AlterPartition, Image, Node};
 use crate::stream::append_subscribers::{AppendSubscribers, split_batches};
 use crate::stream::replication::{
     AppendSubscriber, FollowerOffsets, FollowerState, LeaderOffsets, LedPartition, LogChunk,
-    NotLeading, RejectReason, ReplicatedBatch, ResumePoint,
+    NotLeading, RejectReason, RemotePrefix, ReplicatedBatch, ResumePoint,
 };
 use crate::stream::resume_point::{LeaderLog, resume_point};
 
@@ -60,25 +61,49 @@ impl Partition {
         let batch_at_log_start = leader
             .batch_at_log_start
             .take()
-            .filter(|base| *base < offsets.log_start);
+            .filter(|base| *base < offsets.log_start && offsets.log_start == offsets.local_start);
+        // A remote end at the log start may be within a batch.
+        let remote_end = self.tiered_end().filter(|end| *end > offsets.log_start);
         let leader_log = LeaderLog {
             epochs: self.log.epochs_below(offsets.log_end),
-            start: batch_at_log_start.unwrap_or(offsets.log_start),
+            start: batch_at_log_start.unwrap_or(offsets.local_start),
+            remote_end,
             high_watermark,
             end: offsets.log_end,
         };
         let is_eligible = leader.isr.is_member(follower) || leader.elr.contains(&follower);
         let mut point = resume_point(&leader_log, follower_state, is_eligible);
-        if !self.begin_purge_hold(leader, follower, &point, leader_log.start) {
-            if point.truncate_to > follower_state.log_start {
+        let new_start = leader_log.start_for(follower_state);
+        if !self.begin_purge_hold(leader, follower, &point, new_start) {
+            if point.truncate_to > follower_state.local_start {
                 tracing::warn!(
                     topic = %self.topic, partition = %self.index(), %follower, log_end = %point.truncate_to,
                     "a follower copies the whole partition again, because compaction may have removed tombstones or transaction markers that it lacks"
                 );
             }
-            (point.truncate_to, point.start_at) = (Offset::FIRST, leader_log.start);
+            (point.truncate_to, point.start_at) = (Offset::FIRST, new_start);
+        }
+        if point.start_at > point.truncate_to.max(offsets.log_start) {
+            point.remote_prefix = Some(RemotePrefix {
+                log_start: offsets.log_start,
+                producers: Bytes::new(),
+            });
         }
         Ok(point)
+    }
+
+    /// The state of the producers for a follower that begins at `at`. Blocks on the disk.
+    pub(in crate::stream) fn read_producers(
+        &self,
+        epoch: LeaderEpoch,
+        at: Offset,
+    ) -> Result<Bytes, NotLeading> {
+        self.while_leading(epoch, || {
+            self.log.encode_producers_at(at).map_err(|error| {
+                tracing::warn!(topic = %self.topic, partition = %self.index(), %at, %error, "cannot read the state of the producers for a follower");
+                NotLeading
+            })
+        })
     }
 
     pub(in crate::stream) fn subscribe(

@@ -4,7 +4,7 @@
 //!
 //! 1. `session` is held while this replica processes a frame of its leader, also while it truncates
 //!    its log. This node also takes it to become the leader, so it never leads while it applies an
-//!    earlier leader's frame.
+//!    earlier leader's frame. A recovery holds it while it changes the log.
 //! 2. `append_gate` is held shared from the check that this node leads until the append is queued,
 //!    and exclusively while the role changes. So no append can follow the end of its epoch.
 //! 3. `state` is held for moments only, among others by a commit round.
@@ -19,7 +19,9 @@ mod high_watermark;
 mod leader;
 mod purge_holds;
 mod read;
+mod recovery;
 mod registration;
+mod remote;
 mod state;
 mod suspension;
 
@@ -31,6 +33,7 @@ use tokio::sync::Notify;
 
 pub use self::append::{Acks, AppendReceipt, AppendRequest};
 pub use self::read::ReadRequest;
+pub use self::recovery::LogRecovery;
 use self::state::{ReplicaState, Role};
 use super::PartitionError;
 use super::follower_session::FollowerSession;
@@ -126,7 +129,7 @@ impl Partition {
     pub fn check_replica(&self, client_epoch: Option<i32>) -> Result<LeaderEpoch, PartitionError> {
         let state = self.state.lock();
         let epoch = state.check_epoch(client_epoch)?;
-        if state.is_closed {
+        if state.is_closed || state.is_recovering {
             return Err(PartitionError::NotLeader);
         }
         Ok(epoch)

@@ -12,13 +12,13 @@ use crate::stream::replication::{NotLeading, ResumePoint};
 
 impl Partition {
     /// Holds purging back for a new session. Returns false if the follower must not resume at `point`,
-    /// but has to drop its log and start at `log_start`.
+    /// but has to drop its log and start at `new_start`.
     pub(super) fn begin_purge_hold(
         &self,
         leader: &LeaderRole,
         follower: NodeId,
         point: &ResumePoint,
-        log_start: Offset,
+        new_start: Offset,
     ) -> bool {
         self.log.with_purge_state(|purge| {
             let drops_log = point.truncate_to < point.start_at;
@@ -28,7 +28,7 @@ impl Partition {
             let start = if may_resume {
                 point.start_at
             } else {
-                log_start
+                new_start
             };
             purge.hold(follower, start, may_resume && !drops_log);
             may_resume
@@ -137,7 +137,8 @@ mod tests {
                 epoch: LeaderEpoch::new(0),
                 start: Offset::FIRST,
             }],
-            log_start: Offset::FIRST,
+            starts_at_remote_end: false,
+            local_start: Offset::FIRST,
             flushed_end: Offset::new(end),
         };
         let epoch = partition.led_epoch().expect("it leads");

@@ -18,7 +18,9 @@ impl Partition {
     /// Applies changed settings of the topic. `minimum_isr` is the smallest ISR that may commit
     /// records.
     pub(in crate::stream) fn configure(&self, config: Arc<LogConfig>, minimum_isr: usize) {
+        let log_start = self.log.offsets().log_start;
         self.log.set_config(config);
+        self.announce_log_start(log_start);
         let due = {
             let mut state = self.state.lock();
             if let Some(leader) = state.leader_mut() {
@@ -56,6 +58,8 @@ impl Partition {
             state.epoch.is_none_or(|known| known <= epoch),
             "leader epochs never decrease"
         );
+        state.is_recovering = leads && registration.recovery.is_some();
+        let leads = leads && !state.is_recovering;
         let is_elected = leads && state.led_epoch() != Some(epoch);
         if is_elected {
             self.begin_leading(&mut state, registration, minimum_isr, &mut due);
@@ -158,8 +162,8 @@ impl Partition {
         fail_waiters(state, due);
         self.release_purge_holds();
         state.epoch = Some(registration.leader_epoch);
-        // The registration may name this node, but for an earlier start of its process. Then there
-        // is no leader to follow.
+        // The registration may name this node, but for an earlier start of its process, or before
+        // its recovery. Then there is no leader to follow.
         if let Some(leader) = registration.leader.filter(|leader| *leader != self.node) {
             state.role = Role::Follower(FollowerRole { leader, streaming });
         }
@@ -208,6 +212,7 @@ impl Partition {
             let role = self.end_role(&mut state, &mut due);
             fail_waiters(&mut state, &mut due);
             state.is_closed = true;
+            state.is_recovering = false;
             role
         };
         drop(gate);

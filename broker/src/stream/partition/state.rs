@@ -23,6 +23,8 @@ pub(super) struct ReplicaState {
     pub(super) role: Role,
     /// Whether the replica was deleted.
     pub(super) is_closed: bool,
+    /// Whether this node is elected, and has no role until its log is recovered (rule 20).
+    pub(super) is_recovering: bool,
     /// One past the last record on disk, as far as the log has reported it.
     pub(super) flushed_end: Offset,
     pub(super) high_watermark: Offset,
@@ -85,6 +87,7 @@ impl ReplicaState {
             epoch: None,
             role: Role::Offline,
             is_closed: false,
+            is_recovering: false,
             flushed_end: offsets.flushed_end,
             high_watermark: offsets.high_watermark,
             lost_appends: 0,

@@ -883,6 +883,7 @@ fn a_truncation_warns_only_if_it_removes_committed_records_that_were_not_deleted
             epochs: Vec::new(),
             truncate_to: Offset::FIRST,
             start_at: Offset::new(leader_start),
+            remote_prefix: None,
         };
         let log = CapturedLog::json();
         partition
@@ -929,6 +930,7 @@ fn rule_4_a_cut_within_a_hole_takes_what_follows_in_older_epochs() {
                     epochs: epochs.to_vec(),
                     truncate_to,
                     start_at,
+                    remote_prefix: None,
                 },
             )
             .expect("truncated");

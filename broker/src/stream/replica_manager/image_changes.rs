@@ -6,8 +6,10 @@ use std::sync::Arc;
 use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use super::{LeadershipEvent, ReplicaManager, ReplicaMap, TopicReplicas};
-use crate::log::{LogConfig, LogError};
-use crate::metadata::{ConfigResource, Image, PartitionRegistration, Topic, TopicChange};
+use crate::log::{LogConfig, LogError, RemoteBounds};
+use crate::metadata::{
+    ConfigResource, Image, PartitionRegistration, RemoteLog, Topic, TopicChange,
+};
 use crate::stream::Partition;
 
 /// An image that is being applied.
@@ -16,7 +18,8 @@ pub(super) struct ImageChanges<'a> {
     image: &'a Image,
     pub(super) replicas: ReplicaMap,
     pub(super) events: Vec<LeadershipEvent>,
-    /// Whether a partition got other replicas, which may be followers of this node.
+    /// Whether a partition got other replicas, which may be followers of this node, or a recovery
+    /// began or ended.
     pub(super) followers_changed: bool,
 }
 
@@ -96,6 +99,12 @@ impl<'a> ImageChanges<'a> {
         }
         self.update_topics(topics)?;
         self.apply_changed_settings(before);
+        for (id, remote) in self.image.changed_remote_logs(before) {
+            let replicas = self.replicas.by_id.get(&id.topic);
+            if let Some(partition) = replicas.and_then(|it| it.get(id.partition.get())) {
+                partition.set_remote_bounds(remote.map(remote_bounds));
+            }
+        }
         Ok(())
     }
 
@@ -316,11 +325,15 @@ impl<'a> ImageChanges<'a> {
             self.replicas.ended_epochs.remove(&id);
         }
         let leads = self.leads(registration) && !is_ended;
+        // First, so that a new leader never has an older remote end than its epoch.
+        partition.set_remote_bounds(self.image.remote_log(&id).map(remote_bounds));
+        let recovery_epoch = partition.recovery_epoch();
         let new_epoch = partition.register(registration, leads, min_insync);
+        self.followers_changed |= partition.recovery_epoch() != recovery_epoch;
         if partition.is_closed() {
             return self.note_suspension(partition, led_epoch);
         }
-        if led_epoch.is_some() && (new_epoch.is_some() || !leads) {
+        if led_epoch.is_some() && partition.led_epoch() != led_epoch {
             self.events
                 .push(LeadershipEvent::Resigned(Arc::clone(partition)));
         }
@@ -374,6 +387,13 @@ impl<'a> ImageChanges<'a> {
             });
             partition.configure(Arc::clone(&config), minimum_isr);
         }
+    }
+}
+
+fn remote_bounds(remote: &RemoteLog) -> RemoteBounds {
+    RemoteBounds {
+        log_start: remote.log_start,
+        end: remote.end,
     }
 }
 

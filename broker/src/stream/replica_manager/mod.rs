@@ -7,6 +7,7 @@ mod directories;
 mod image_changes;
 mod moves;
 mod offline;
+mod remote;
 mod replication;
 
 use std::collections::HashMap;
@@ -23,6 +24,7 @@ pub use self::directories::report_directories;
 use self::image_changes::ImageChanges;
 pub use self::moves::move_replicas;
 pub use self::offline::resign_offline_replicas;
+pub use self::remote::skip_recoveries;
 use super::signals::ReplicaSignals;
 use super::{LeadershipListener, Partition, TopicSettings};
 use crate::log::{LogDirs, LogError};

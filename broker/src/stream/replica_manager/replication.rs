@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -121,6 +122,10 @@ impl LeaderReplicas for ReplicaManager {
         state: &FollowerState,
     ) -> Result<ResumePoint, NotLeading> {
         self.leader(led)?.resume_point(led.epoch, follower, state)
+    }
+
+    fn read_producers(&self, led: LedPartition, at: Offset) -> Result<Bytes, NotLeading> {
+        self.leader(led)?.read_producers(led.epoch, at)
     }
 
     fn subscribe(

@@ -11,7 +11,8 @@ use super::node::Member;
 use crate::stream::ReplicaManager;
 use crate::stream::replication::{
     AckSink, AppendSubscriber, FollowerOffsets, FollowerReplicas, FollowerState, LeaderOffsets,
-    LeaderReplicas, LedPartition, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
+    LeaderReplicas, LedPartition, NotLeading, RejectReason, ReplicatedBatch, ResumePoint,
+    SessionId,
 };
 use crate::wal::Admission;
 
@@ -131,12 +132,10 @@ impl Link {
                     Err(reason) => Stage::Ended(Some(reason)),
                 }
             }
-            Stage::Opened(state) => {
-                match self.leaders.resume_point(self.led, self.follower, state) {
-                    Ok(resume_point) => Stage::Resuming(resume_point),
-                    Err(_) => Stage::Ended(None),
-                }
-            }
+            Stage::Opened(state) => match self.resume_point(state) {
+                Ok(resume_point) => Stage::Resuming(resume_point),
+                Err(_) => Stage::Ended(None),
+            },
             Stage::Resuming(resume_point) => {
                 let session = self.session;
                 let resumed = follower.blocking(|followers| {
@@ -165,6 +164,14 @@ impl Link {
             Stage::Ended(_) => return,
         };
         self.stage = next;
+    }
+
+    fn resume_point(&self, state: &FollowerState) -> Result<ResumePoint, NotLeading> {
+        let mut point = self.leaders.resume_point(self.led, self.follower, state)?;
+        if let Some(prefix) = &mut point.remote_prefix {
+            prefix.producers = self.leaders.read_producers(self.led, point.start_at)?;
+        }
+        Ok(point)
     }
 
     fn deliver_records(

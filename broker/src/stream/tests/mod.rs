@@ -6,7 +6,9 @@ mod early_send;
 mod link;
 mod node;
 mod random;
+mod recovery;
 mod rules;
+mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,11 +17,11 @@ use std::time::Duration;
 use chronik_base::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
 };
-use chronik_base::io::disk::sim::SimDisk;
 use parking_lot::Mutex;
 
 use self::link::Link;
 use self::node::Member;
+use crate::log::LogConfig;
 use crate::metadata::testing::node;
 use crate::metadata::{
     AlterPartition, ClusterVersion, Command, ConfigResource, Image, NewTopic, Outcome, State,
@@ -92,6 +94,21 @@ impl Cluster {
         min_insync: usize,
         partitions: usize,
     ) -> Self {
+        let config = LogConfig {
+            segment_bytes: 2000,
+            index_interval_bytes: 100,
+            ..LogConfig::default()
+        };
+        Self::with_config(version, nodes, min_insync, partitions, &config)
+    }
+
+    pub(super) fn with_config(
+        version: ClusterVersion,
+        nodes: usize,
+        min_insync: usize,
+        partitions: usize,
+        config: &LogConfig,
+    ) -> Self {
         let mut state = State::new(Image::empty_at("test-cluster", version));
         let mut members = Vec::new();
         for id in 0..nodes {
@@ -105,9 +122,9 @@ impl Cluster {
             };
             members.push(Member::start(
                 NodeId::new(id as i32),
-                SimDisk::new(),
                 epoch,
                 min_insync,
+                config.clone(),
             ));
         }
         let topic = TopicId::from_bytes([7; 16]).expect("not zero");
@@ -452,7 +469,12 @@ impl Cluster {
 
     /// Moves links, flushes, images and proposals for long enough that nothing is left to do.
     pub(super) fn settle(&mut self) {
-        for _ in 0..60 {
+        self.run(60);
+    }
+
+    /// Moves links, flushes, images and proposals so many times.
+    pub(super) fn run(&mut self, rounds: usize) {
+        for _ in 0..rounds {
             self.deliver_images();
             self.connect();
             for _ in 0..4 {
@@ -518,6 +540,7 @@ impl Cluster {
         let leader = self.leader().expect("there is a leader");
         let end = self.replica(leader).expect("it runs").offsets().log_end;
         let expected = node::records(&self.replica(leader).expect("it runs"), end);
+        let leader_offsets = self.replica(leader).expect("it runs").offsets();
         assert_eq!(
             self.isr(),
             (0..self.members.len() as i32).collect::<Vec<_>>(),
@@ -534,10 +557,14 @@ impl Cluster {
             let start = offsets.log_start.get();
             let part: Vec<_> = expected
                 .iter()
-                .filter(|(offset, _)| *offset >= start)
+                .filter(|(offset, _)| *offset >= offsets.local_start.get())
                 .cloned()
                 .collect();
-            assert_eq!(node::records(&replica, end), part, "node {member}");
+            let mut records = node::records(&replica, end);
+            // The leader has these only in the store. `check` has compared them.
+            let remote = leader_offsets.log_start.get()..leader_offsets.local_start.get();
+            records.retain(|(offset, _)| !remote.contains(offset));
+            assert_eq!(records, part, "node {member}");
             let epochs = |member: usize| {
                 let log = Arc::clone(self.replica(member).expect("it runs").log());
                 (start..end.get())

@@ -11,7 +11,7 @@ use chronik_base::record::records::Records;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::log::{FetchIsolation, LogConfig, LogManager, LogReadRequest};
+use crate::log::{FetchIsolation, LogConfig, LogManager, LogReadRequest, RemotePolicy};
 use crate::metadata::Image;
 use crate::stream::testing::{FixedSettings, open_logs};
 use crate::stream::{Partition, ReplicaManager};
@@ -22,6 +22,7 @@ pub(super) struct Member {
     id: NodeId,
     disk: SimDisk,
     min_insync: usize,
+    config: Arc<LogConfig>,
     /// How often its disk was replaced by an empty one.
     wipes: u128,
     pub(super) epoch: BrokerEpoch,
@@ -38,11 +39,17 @@ struct Running {
 }
 
 impl Member {
-    pub(super) fn start(id: NodeId, disk: SimDisk, epoch: BrokerEpoch, min_insync: usize) -> Self {
+    pub(super) fn start(
+        id: NodeId,
+        epoch: BrokerEpoch,
+        min_insync: usize,
+        config: LogConfig,
+    ) -> Self {
         let mut member = Self {
             id,
-            disk,
+            disk: SimDisk::new(),
             min_insync,
+            config: Arc::new(config),
             wipes: 0,
             epoch,
             image_at: 0,
@@ -75,13 +82,8 @@ impl Member {
                 .expect("the WAL can be opened");
         let stepper = Arc::new(Mutex::new(stepper));
         let logs = while_stepping(&stepper, || open_logs(&self.disk, &wal));
-        let config = LogConfig {
-            segment_bytes: 2000,
-            index_interval_bytes: 100,
-            ..LogConfig::default()
-        };
         let settings = FixedSettings {
-            log: Mutex::new(Arc::new(config)),
+            log: Mutex::new(Arc::clone(&self.config)),
             min_insync: AtomicUsize::new(self.min_insync),
         };
         let partitions = ReplicaManager::new(
@@ -90,6 +92,10 @@ impl Member {
             crate::stream::testing::only_dir(&logs),
             Arc::new(settings),
         );
+        partitions.set_remote_policy(RemotePolicy {
+            may_remove: true,
+            ..RemotePolicy::default()
+        });
         self.running = Some(Running {
             partitions,
             logs,
@@ -154,6 +160,14 @@ impl Member {
         }
     }
 
+    /// Does the background work, unless the disk is full.
+    pub(super) fn apply_retention(&self) {
+        if let Some(Running { logs, stepper, .. }) = self.running.as_ref().filter(|_| !self.is_full)
+        {
+            while_stepping(stepper, || logs.maintain()).expect("the simulated disk has not failed");
+        }
+    }
+
     pub(super) fn set_full(&mut self, is_full: bool) {
         self.is_full = is_full;
         self.disk.set_capacity(is_full.then(|| self.disk.used()));
@@ -191,11 +205,11 @@ fn while_stepping<T: Send>(stepper: &Mutex<Stepper>, work: impl FnOnce() -> T + 
     })
 }
 
-/// The offsets and values of the records below `upto`.
+/// The offsets and values of the local records below `upto`.
 pub(super) fn records(replica: &Partition, upto: Offset) -> Vec<(i64, String)> {
     let log = replica.log();
     let mut records = Vec::new();
-    let start = log.offsets().log_start;
+    let start = log.offsets().local_start;
     let mut from = start;
     while from < upto {
         let read = log

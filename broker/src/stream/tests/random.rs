@@ -37,6 +37,29 @@ impl RandomRun {
         }
     }
 
+    /// With a tiered topic.
+    fn tiered(seed: u64) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
+        Self {
+            cluster: Cluster::tiered(2, rng.random()),
+            rng,
+            may_wipe: true,
+        }
+    }
+
+    /// Like `step`, with uploads and local retention.
+    fn tiered_step(&mut self) {
+        let member = self.any_member();
+        match self.rng.random_range(0..100) {
+            0..6 => self.cluster.upload(member),
+            6..14 => self.cluster.members[member].apply_retention(),
+            14..16 => self.crash_or_restart(member),
+            // Replicas have to get far enough for segments to go.
+            16..19 => self.cluster.run(2),
+            _ => self.step(),
+        }
+    }
+
     fn any_member(&mut self) -> usize {
         self.rng.random_range(0..self.cluster.members.len())
     }
@@ -156,6 +179,20 @@ fn run(seed: u64, steps: usize) {
         run.step();
         run.cluster.check();
     }
+    finish(run);
+}
+
+fn run_tiered(seed: u64, steps: usize) {
+    let mut run = RandomRun::tiered(seed);
+    for _ in 0..steps {
+        run.tiered_step();
+        run.cluster.check();
+        run.cluster.check_local_starts();
+    }
+    finish(run);
+}
+
+fn finish(mut run: RandomRun) {
     run.heal();
     let leader = run.cluster.leader().expect("there is a leader");
     let last = run
@@ -176,6 +213,15 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 20, ..ProptestConfig::default() })]
+
+    #[test]
+    fn rule_19_no_schedule_loses_records_of_a_tiered_topic(seed: u64, steps in 100..350_usize) {
+        run_tiered(seed, steps);
+    }
+}
+
 /// Runs many more schedules; started by hand: `CHRONIK_SCHEDULES=5000 cargo test --lib
 /// many_schedules -- --ignored`.
 #[test]
@@ -192,5 +238,6 @@ fn many_schedules() {
     for seed in first..first + count {
         println!("seed {seed}");
         run(seed, 50 + (seed % 400) as usize);
+        run_tiered(seed, 50 + (seed % 400) as usize);
     }
 }

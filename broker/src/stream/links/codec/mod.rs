@@ -6,7 +6,8 @@
 //!      4      4  length of the header
 //!      8      4  CRC-32C of the two lengths, the header and the payload
 //!     12         header: bincode with fixed-width little-endian integers, see `wire`
-//!                payload: of an `Append`, the record batch as Kafka stores it; otherwise empty
+//!                payload: of an `Append`, the record batch as Kafka stores it; of a `ResumePoint`
+//!                with a remote prefix, the producers as in a snapshot file; otherwise empty
 //! ```
 
 mod error;
@@ -36,10 +37,13 @@ pub(super) const MAX_ENTRIES: usize = 16_384;
 /// Appends a frame to `out`: prefix and header as one chunk, the payload as another, which is not
 /// copied.
 pub fn encode(frame: &Frame, out: &mut impl Extend<Bytes>) {
-    let payload = if let Frame::Append(_, batch) = frame {
-        batch.bytes.clone()
-    } else {
-        Bytes::new()
+    let payload = match frame {
+        Frame::Append(_, batch) => batch.bytes.clone(),
+        Frame::ResumePoint(_, point) => {
+            let prefix = point.remote_prefix.as_ref();
+            prefix.map(|it| it.producers.clone()).unwrap_or_default()
+        }
+        _ => Bytes::new(),
     };
     let mut head = BytesMut::with_capacity(PREFIX + 128).writer();
     head.get_mut().put_bytes(0, PREFIX);

@@ -8,10 +8,12 @@ use proptest::prelude::*;
 use super::wire::{MAX_EPOCHS, MAX_REASON_BYTES};
 use super::*;
 use crate::log::EpochEntry;
+use crate::log::producer_state::MAX_SENT_PRODUCER_BYTES;
 use crate::stream::links::frame::{Hello, Lane, PartitionAck, PartitionProgress};
 use crate::stream::links::testing::{identity, session};
 use crate::stream::replication::{
-    FollowerOffsets, FollowerState, LeaderOffsets, RejectReason, ReplicatedBatch, ResumePoint,
+    FollowerOffsets, FollowerState, LeaderOffsets, RejectReason, RemotePrefix, ReplicatedBatch,
+    ResumePoint,
 };
 
 fn epoch_at(epoch: i32, start: i64) -> EpochEntry {
@@ -31,13 +33,15 @@ fn one_of_each() -> Vec<Frame> {
     };
     let state = FollowerState {
         epochs: vec![epoch_at(1, 0), epoch_at(3, 7)],
-        log_start: Offset::new(2),
+        local_start: Offset::new(2),
         flushed_end: Offset::new(10),
+        starts_at_remote_end: false,
     };
     let resume_point = ResumePoint {
         epochs: vec![epoch_at(4, 9)],
         truncate_to: Offset::new(8),
         start_at: Offset::new(9),
+        remote_prefix: None,
     };
     let leader_offsets = LeaderOffsets {
         high_watermark: Offset::new(12),
@@ -57,7 +61,7 @@ fn one_of_each() -> Vec<Frame> {
         Frame::HelloAck(identity(4, 8)),
         Frame::HelloRefused("no".to_owned()),
         Frame::OpenSession(session(2, 5)),
-        Frame::FollowerState(session(2, 5), state),
+        Frame::FollowerState(session(2, 5), state.clone()),
         Frame::ResumePoint(session(2, 5), resume_point),
         Frame::Ready(session(2, 5)),
         Frame::Append(session(2, 5), batch),
@@ -77,7 +81,48 @@ fn one_of_each() -> Vec<Frame> {
                 got: Offset::new(2),
             },
         ),
+        Frame::FollowerState(
+            session(2, 5),
+            FollowerState {
+                starts_at_remote_end: true,
+                ..state
+            },
+        ),
+        with_remote_prefix(3, Bytes::from_static(b"producers")),
     ]
+}
+
+/// A resume point at offset 9.
+fn with_remote_prefix(log_start: i64, producers: Bytes) -> Frame {
+    let point = ResumePoint {
+        epochs: vec![epoch_at(4, 3)],
+        truncate_to: Offset::FIRST,
+        start_at: Offset::new(9),
+        remote_prefix: Some(RemotePrefix {
+            log_start: Offset::new(log_start),
+            producers,
+        }),
+    };
+    Frame::ResumePoint(session(2, 5), point)
+}
+
+#[test]
+fn a_remote_prefix_is_bounded_and_lies_below_its_start() {
+    let decoded = |log_start, bytes| {
+        let frame = with_remote_prefix(log_start, vec![0; bytes].into());
+        decode(&mut encoded(&frame), MAX_FRAME_BYTES).map(drop)
+    };
+    let limit = MAX_SENT_PRODUCER_BYTES;
+    assert_eq!(decoded(8, limit), Ok(()));
+    let bytes = limit + 1;
+    assert_eq!(
+        decoded(8, bytes),
+        Err(FrameError::TooLarge { bytes, limit })
+    );
+    assert_eq!(
+        decoded(9, 1),
+        Err(FrameError::Inconsistent("offsets out of order"))
+    );
 }
 
 fn encoded(frame: &Frame) -> BytesMut {
@@ -257,8 +302,9 @@ fn long_reasons_and_histories_are_shortened() {
         .collect();
     let state = FollowerState {
         epochs,
-        log_start: Offset::FIRST,
+        local_start: Offset::FIRST,
         flushed_end: Offset::new(1 << 20),
+        starts_at_remote_end: false,
     };
     let Ok(Some(Frame::FollowerState(_, decoded))) = decode(
         &mut encoded(&Frame::FollowerState(session(0, 1), state)),
@@ -298,7 +344,7 @@ fn the_longest_lists_fit() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_decoded_without_a_panic(header in prop::collection::vec(any::<u8>(), 0..100), kind in 0..14_u8) {
+    fn any_bytes_are_decoded_without_a_panic(header in prop::collection::vec(any::<u8>(), 0..100), kind in 0..16_u8) {
         let _ = decode(&mut header.as_slice().into(), MAX_FRAME_BYTES);
         let header = [&[kind, 0, 0, 0][..], &header].concat();
         let _ = decode(&mut framed(&header, b""), MAX_FRAME_BYTES);

@@ -16,13 +16,14 @@ use uuid::Uuid;
 
 use super::error::FrameError;
 use crate::log::EpochEntry;
+use crate::log::producer_state::MAX_SENT_PRODUCER_BYTES;
 use crate::stream::links::frame::{
     BrokerIdentity, Frame, Hello, Lane, MAX_LIVE_LANES, PROTOCOL_VERSION, PartitionAck,
     PartitionProgress, PartitionSession,
 };
 use crate::stream::replication::{
-    FollowerOffsets, FollowerState, LeaderOffsets, RejectReason, ReplicatedBatch, ResumePoint,
-    SessionId,
+    FollowerOffsets, FollowerState, LeaderOffsets, RejectReason, RemotePrefix, ReplicatedBatch,
+    ResumePoint, SessionId,
 };
 
 pub(super) const MAX_HEADER_BYTES: usize = 1 << 20;
@@ -49,18 +50,8 @@ enum WireFrame {
     HelloAck(WireIdentity),
     HelloRefused(String),
     OpenSession(WireSession),
-    FollowerState {
-        session: WireSession,
-        epochs: Vec<(i32, i64)>,
-        log_start: i64,
-        flushed_end: i64,
-    },
-    ResumePoint {
-        session: WireSession,
-        epochs: Vec<(i32, i64)>,
-        truncate_to: i64,
-        start_at: i64,
-    },
+    FollowerState(WireSession, WireFollowerState),
+    ResumePoint(WireSession, WireResumePoint),
     Ready(WireSession),
     Append {
         session: WireSession,
@@ -77,6 +68,25 @@ enum WireFrame {
         session: WireSession,
         reason: WireReject,
     },
+    /// Of a follower that starts at the remote end. Only sent for a partition that has uploads, and so
+    /// from cluster version 4 on, like the next one.
+    TieredFollowerState(WireSession, WireFollowerState),
+    /// With a remote prefix that has this log start.
+    TieredResumePoint(WireSession, WireResumePoint, i64),
+}
+
+#[derive(Encode, Decode)]
+struct WireFollowerState {
+    epochs: Vec<(i32, i64)>,
+    local_start: i64,
+    flushed_end: i64,
+}
+
+#[derive(Encode, Decode)]
+struct WireResumePoint {
+    epochs: Vec<(i32, i64)>,
+    truncate_to: i64,
+    start_at: i64,
 }
 
 #[derive(Encode, Decode)]
@@ -130,13 +140,16 @@ pub(super) fn read_header(header: &[u8], payload: Bytes) -> Result<Frame, FrameE
     if used != header.len() {
         return Err(FrameError::Inconsistent("bytes after the header"));
     }
-    match (
-        matches!(frame, WireFrame::Append { .. }),
-        payload.is_empty(),
-    ) {
-        (true, true) => Err(FrameError::Inconsistent("Append without a batch")),
-        (false, false) => Err(FrameError::Inconsistent("payload without an Append")),
-        _ => frame.into_frame(payload),
+    match (&frame, payload.len()) {
+        (WireFrame::Append { .. }, 0) => Err(FrameError::Inconsistent("Append without a batch")),
+        (WireFrame::TieredResumePoint(..), bytes) if bytes > MAX_SENT_PRODUCER_BYTES => {
+            let limit = MAX_SENT_PRODUCER_BYTES;
+            Err(FrameError::TooLarge { bytes, limit })
+        }
+        (WireFrame::Append { .. } | WireFrame::TieredResumePoint(..), _) | (_, 0) => {
+            frame.into_frame(payload)
+        }
+        _ => Err(FrameError::Inconsistent("payload without an Append")),
     }
 }
 
@@ -157,17 +170,17 @@ impl From<&Frame> for WireFrame {
             Frame::HelloAck(identity) => Self::HelloAck((*identity).into()),
             Frame::HelloRefused(reason) => Self::HelloRefused(shortened(reason)),
             Frame::OpenSession(session) => Self::OpenSession((*session).into()),
-            Frame::FollowerState(session, state) => Self::FollowerState {
-                session: (*session).into(),
-                epochs: wire_epochs(&state.epochs),
-                log_start: state.log_start.get(),
-                flushed_end: state.flushed_end.get(),
-            },
-            Frame::ResumePoint(session, point) => Self::ResumePoint {
-                session: (*session).into(),
-                epochs: wire_epochs(&point.epochs),
-                truncate_to: point.truncate_to.get(),
-                start_at: point.start_at.get(),
+            Frame::FollowerState(session, state) if state.starts_at_remote_end => {
+                Self::TieredFollowerState((*session).into(), state.into())
+            }
+            Frame::FollowerState(session, state) => {
+                Self::FollowerState((*session).into(), state.into())
+            }
+            Frame::ResumePoint(session, point) => match &point.remote_prefix {
+                Some(prefix) => {
+                    Self::TieredResumePoint((*session).into(), point.into(), prefix.log_start.get())
+                }
+                None => Self::ResumePoint((*session).into(), point.into()),
             },
             Frame::Ready(session) => Self::Ready((*session).into()),
             Frame::Append(session, batch) => Self::Append {
@@ -226,31 +239,21 @@ impl WireFrame {
             Self::HelloAck(identity) => Frame::HelloAck(identity.try_into()?),
             Self::HelloRefused(reason) => Frame::HelloRefused(shortened(&reason)),
             Self::OpenSession(session) => Frame::OpenSession(session.try_into()?),
-            Self::FollowerState {
-                session,
-                epochs,
-                log_start,
-                flushed_end,
-            } => {
-                let state = FollowerState {
-                    epochs: checked_epochs(epochs)?,
-                    log_start: Offset::try_from(log_start)?,
-                    flushed_end: Offset::try_from(flushed_end)?,
-                };
-                Frame::FollowerState(session.try_into()?, state)
+            Self::FollowerState(session, state) => {
+                Frame::FollowerState(session.try_into()?, state.into_state(false)?)
             }
-            Self::ResumePoint {
-                session,
-                epochs,
-                truncate_to,
-                start_at,
-            } => {
-                let point = ResumePoint {
-                    epochs: checked_epochs(epochs)?,
-                    truncate_to: Offset::try_from(truncate_to)?,
-                    start_at: Offset::try_from(start_at)?,
+            Self::TieredFollowerState(session, state) => {
+                Frame::FollowerState(session.try_into()?, state.into_state(true)?)
+            }
+            Self::ResumePoint(session, point) => {
+                Frame::ResumePoint(session.try_into()?, point.into_point(None)?)
+            }
+            Self::TieredResumePoint(session, point, log_start) => {
+                let prefix = RemotePrefix {
+                    log_start: Offset::try_from(log_start)?,
+                    producers: payload,
                 };
-                Frame::ResumePoint(session.try_into()?, point)
+                Frame::ResumePoint(session.try_into()?, point.into_point(Some(prefix))?)
             }
             Self::Ready(session) => Frame::Ready(session.try_into()?),
             Self::Append {
@@ -338,6 +341,55 @@ fn checked_epochs(epochs: Vec<(i32, i64)>) -> Result<Vec<EpochEntry>, FrameError
         return Err(FrameError::Inconsistent("epochs out of order"));
     }
     Ok(epochs)
+}
+
+impl From<&FollowerState> for WireFollowerState {
+    fn from(state: &FollowerState) -> Self {
+        Self {
+            epochs: wire_epochs(&state.epochs),
+            local_start: state.local_start.get(),
+            flushed_end: state.flushed_end.get(),
+        }
+    }
+}
+
+impl WireFollowerState {
+    fn into_state(self, starts_at_remote_end: bool) -> Result<FollowerState, FrameError> {
+        Ok(FollowerState {
+            epochs: checked_epochs(self.epochs)?,
+            local_start: Offset::try_from(self.local_start)?,
+            flushed_end: Offset::try_from(self.flushed_end)?,
+            starts_at_remote_end,
+        })
+    }
+}
+
+impl From<&ResumePoint> for WireResumePoint {
+    fn from(point: &ResumePoint) -> Self {
+        Self {
+            epochs: wire_epochs(&point.epochs),
+            truncate_to: point.truncate_to.get(),
+            start_at: point.start_at.get(),
+        }
+    }
+}
+
+impl WireResumePoint {
+    fn into_point(self, remote_prefix: Option<RemotePrefix>) -> Result<ResumePoint, FrameError> {
+        let start_at = Offset::try_from(self.start_at)?;
+        if remote_prefix
+            .as_ref()
+            .is_some_and(|it| it.log_start >= start_at)
+        {
+            return Err(FrameError::Inconsistent("offsets out of order"));
+        }
+        Ok(ResumePoint {
+            epochs: checked_epochs(self.epochs)?,
+            truncate_to: Offset::try_from(self.truncate_to)?,
+            start_at,
+            remote_prefix,
+        })
+    }
 }
 
 impl From<BrokerIdentity> for WireIdentity {

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+use bytes::Bytes;
 use chronik_base::ids::TopicPartition;
 use chronik_base::io::blocking;
 use tokio::time::Instant;
@@ -14,7 +15,7 @@ use super::SenderContext;
 use super::connect::FollowerConnection;
 use super::live_queue::{LiveQueue, QueueBudget};
 use super::progress_delay::ProgressDelay;
-use super::session_manager::{LogRead, READ_BYTES, SessionManager, SessionOutput};
+use super::session_manager::{LogRead, ProducerRead, READ_BYTES, SessionManager, SessionOutput};
 use super::throttle::FollowerThrottle;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{Frame, Lane};
@@ -38,13 +39,16 @@ pub(super) struct OutboundLink {
     live_queue: Arc<LiveQueue>,
     sessions: SessionManager,
     /// The read of the log that is running.
-    log_read: Option<RunningLogRead>,
+    log_read: Option<RunningRead<FinishedLogRead>>,
+    /// Apart from `log_read`, because it may take seconds.
+    producer_read: Option<RunningRead<FinishedProducerRead>>,
     throttle: FollowerThrottle,
     /// Throttled partitions are not read before this.
     throttled_until: Instant,
 }
 
-type RunningLogRead = Pin<Box<dyn Future<Output = FinishedLogRead> + Send>>;
+type RunningRead<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+type FinishedProducerRead = (ProducerRead, Result<Bytes, NotLeading>);
 type FinishedLogRead = (LogRead, Result<LogChunk, NotLeading>);
 
 impl OutboundLink {
@@ -81,6 +85,7 @@ impl OutboundLink {
             live_queue,
             sessions,
             log_read: None,
+            producer_read: None,
             throttle,
             throttled_until: now,
         }
@@ -107,6 +112,7 @@ impl OutboundLink {
         tokio::select! {
             biased;
             finished = wait_for_read(&mut self.log_read) => return Ok(self.finish_read(finished)),
+            finished = wait_for_read(&mut self.producer_read) => self.finish_producer_read(finished),
             // Before writing: if the connection takes everything at once, there may always be more
             // to write, and a link on which nothing is read times out.
             received = self.reader.fill_buffer() => {
@@ -142,6 +148,10 @@ impl OutboundLink {
             drop(image);
             self.log_read = read.map(|read| self.start_read(read));
         }
+        if self.producer_read.is_none() && self.has_room_to_send() {
+            let read = self.sessions.next_producer_read();
+            self.producer_read = read.map(|read| self.start_producer_read(read));
+        }
         if self.liveness.is_timed_out(now) {
             return Err(LinkError::TimedOut(LINK_TIMEOUT));
         }
@@ -164,7 +174,22 @@ impl OutboundLink {
         self.writer.queued_bytes() < MAX_UNSENT_BYTES
     }
 
-    fn start_read(&self, read: LogRead) -> RunningLogRead {
+    fn start_producer_read(&self, read: ProducerRead) -> RunningRead<FinishedProducerRead> {
+        let leaders = Arc::clone(&self.context.leaders);
+        Box::pin(blocking(move || {
+            (read, leaders.read_producers(read.led, read.at))
+        }))
+    }
+
+    fn finish_producer_read(&mut self, (read, producers): FinishedProducerRead) {
+        self.producer_read = None;
+        let mut output = SessionOutput::default();
+        self.sessions
+            .handle_producers(read, producers, Instant::now(), &mut output);
+        self.push_all(output.frames);
+    }
+
+    fn start_read(&self, read: LogRead) -> RunningRead<FinishedLogRead> {
         let leaders = Arc::clone(&self.context.leaders);
         Box::pin(blocking(move || {
             let chunk = leaders.read(read.led, read.follower, read.from, READ_BYTES);
@@ -231,9 +256,9 @@ impl OutboundLink {
 }
 
 /// Waits for the running read; forever if there is none.
-async fn wait_for_read(log_read: &mut Option<RunningLogRead>) -> FinishedLogRead {
-    poll_fn(|context| match log_read {
-        Some(log_read) => log_read.as_mut().poll(context),
+async fn wait_for_read<T>(read: &mut Option<RunningRead<T>>) -> T {
+    poll_fn(|context| match read {
+        Some(read) => read.as_mut().poll(context),
         None => Poll::Pending,
     })
     .await

@@ -7,7 +7,7 @@ use chronik_base::ids::Offset;
 use tokio::time::Instant;
 
 use crate::stream::links::backoff::Backoff;
-use crate::stream::replication::{LedPartition, ReplicatedBatch, SessionId};
+use crate::stream::replication::{LedPartition, ReplicatedBatch, ResumePoint, SessionId};
 
 /// Numbers the sessions of this process. A broker that restarts never resumes a leader epoch (rule
 /// 14), so the numbers within an epoch only grow.
@@ -33,8 +33,8 @@ pub(super) struct ReplicationSession {
 }
 
 /// ```text
-/// AwaitingState → AwaitingReady → ReadingLog → Streaming        (live lane)
-///       ▲                                    → AwaitingFlush    (catch-up lane)
+/// AwaitingState → (ReadingProducers) → AwaitingReady → ReadingLog → Streaming      (live lane)
+///       ▲                                                         → AwaitingFlush  (catch-up lane)
 ///       └─────────── BackingOff ◄── any phase
 /// ```
 pub(super) enum SessionPhase {
@@ -42,6 +42,8 @@ pub(super) enum SessionPhase {
     BackingOff { until: Instant },
     /// `OpenSession` was sent, `FollowerState` is the answer.
     AwaitingState,
+    /// The follower begins above the log start. This is sent once it has the producers' state.
+    ReadingProducers(Box<ResumePoint>),
     /// `ResumePoint` was sent, `Ready` is the answer.
     AwaitingReady { start_at: Offset },
     /// Records are read from the log and sent.
@@ -72,7 +74,9 @@ impl ReplicationSession {
     /// session has a start.
     pub(super) fn position(&self) -> Option<Offset> {
         match &self.phase {
-            SessionPhase::BackingOff { .. } | SessionPhase::AwaitingState => None,
+            SessionPhase::BackingOff { .. }
+            | SessionPhase::AwaitingState
+            | SessionPhase::ReadingProducers(_) => None,
             SessionPhase::AwaitingReady { start_at } => Some(*start_at),
             SessionPhase::ReadingLog(reading) => Some(reading.position),
             SessionPhase::Streaming { position } | SessionPhase::AwaitingFlush { position } => {
@@ -86,6 +90,7 @@ impl ReplicationSession {
         match self.phase {
             SessionPhase::BackingOff { .. }
             | SessionPhase::AwaitingState
+            | SessionPhase::ReadingProducers(_)
             | SessionPhase::AwaitingReady { .. } => false,
             SessionPhase::ReadingLog(_)
             | SessionPhase::Streaming { .. }

@@ -57,8 +57,9 @@ async fn answers_are_read_while_there_is_always_more_to_send() {
     }
     let state = FollowerState {
         epochs: vec![],
-        log_start: Offset::FIRST,
+        local_start: Offset::FIRST,
         flushed_end: Offset::FIRST,
+        starts_at_remote_end: false,
     };
     let ack = PartitionAck {
         session: session(0, 1),

@@ -94,8 +94,9 @@ impl FollowerReplicas for FakeFollowers {
                 log.acks = Some(acks);
                 state = Ok(FollowerState {
                     epochs: vec![],
-                    log_start: Offset::FIRST,
+                    local_start: Offset::FIRST,
                     flushed_end: log.end(),
+                    starts_at_remote_end: false,
                 });
             }
         });

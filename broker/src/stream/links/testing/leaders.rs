@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -10,7 +11,7 @@ use tokio::sync::watch;
 use super::{led_partition, partition};
 use crate::stream::replication::{
     AppendSubscriber, FollowerOffsets, FollowerState, LeaderOffsets, LeaderReplicas, LedPartition,
-    LogChunk, NotLeading, RejectReason, ReplicatedBatch, ResumePoint,
+    LogChunk, NotLeading, RejectReason, RemotePrefix, ReplicatedBatch, ResumePoint,
 };
 
 /// A call from a link to a leader's replicas.
@@ -33,6 +34,7 @@ pub(crate) struct FakeLeaders {
 struct LeaderLog {
     led: LedPartition,
     followers: Vec<NodeId>,
+    local_start: Offset,
     records: Vec<ReplicatedBatch>,
     subscribers: BTreeMap<NodeId, Arc<dyn AppendSubscriber>>,
     acked: BTreeMap<NodeId, Offset>,
@@ -60,6 +62,7 @@ impl FakeLeaders {
         let log = LeaderLog {
             led: led_partition(index),
             followers,
+            local_start: Offset::FIRST,
             records: vec![],
             subscribers: BTreeMap::new(),
             acked,
@@ -93,6 +96,13 @@ impl FakeLeaders {
         for subscriber in log.subscribers.values() {
             subscriber.appended(log.led, batch.clone());
         }
+    }
+
+    pub(crate) fn set_local_start(&self, index: i32, start: i64) {
+        let set = self.with_log(led_partition(index), |log| {
+            log.local_start = Offset::new(start)
+        });
+        set.expect("the partition is led");
     }
 
     pub(crate) fn has_subscribers(&self, index: i32) -> bool {
@@ -159,9 +169,17 @@ impl LeaderReplicas for FakeLeaders {
             ResumePoint {
                 epochs: vec![],
                 truncate_to,
-                start_at: truncate_to,
+                start_at: truncate_to.max(log.local_start),
+                remote_prefix: (truncate_to < log.local_start).then(|| RemotePrefix {
+                    log_start: Offset::FIRST,
+                    producers: Bytes::new(),
+                }),
             }
         })
+    }
+
+    fn read_producers(&self, led: LedPartition, at: Offset) -> Result<Bytes, NotLeading> {
+        self.with_log(led, |_| format!("producers at {at}").into())
     }
 
     fn subscribe(

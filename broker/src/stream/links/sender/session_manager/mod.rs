@@ -9,6 +9,7 @@
 //! Each move opens a new session, which starts at the follower's flushed end. So a partition is on
 //! one lane at a time.
 
+mod producers;
 mod records;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use chronik_base::ids::{Offset, TopicPartition};
+pub(super) use producers::ProducerRead;
 pub(super) use records::{LogRead, READ_BYTES};
 use tokio::time::Instant;
 
@@ -52,6 +54,8 @@ pub(super) struct SessionManager {
     /// The sessions in `SessionPhase::ReadingLog`, by their turn.
     read_order: BTreeSet<(u64, TopicPartition)>,
     last_turn: u64,
+    /// The sessions in `SessionPhase::ReadingProducers` whose read has not begun.
+    producer_reads: BTreeSet<TopicPartition>,
     /// The newest high watermarks and log starts that the follower has not been sent.
     unsent_offsets: BTreeMap<TopicPartition, LeaderOffsets>,
     /// Records sent and not acknowledged.
@@ -77,6 +81,7 @@ impl SessionManager {
             backing_off: BTreeSet::new(),
             read_order: BTreeSet::new(),
             last_turn: 0,
+            producer_reads: BTreeSet::new(),
             unsent_offsets: BTreeMap::new(),
             in_flight: 0,
             counts: SessionCounts::default(),
@@ -123,6 +128,9 @@ impl SessionManager {
                 let live_batches = reading.live_batches.iter();
                 self.queue
                     .release(live_batches.map(|batch| batch.bytes.len()).sum());
+            }
+            SessionPhase::ReadingProducers(_) => {
+                self.producer_reads.remove(&partition);
             }
             SessionPhase::AwaitingState
             | SessionPhase::AwaitingReady { .. }
@@ -175,6 +183,10 @@ impl SessionManager {
             .leaders
             .resume_point(current.led, self.follower.node, state)
         {
+            Ok(resume_point) if resume_point.remote_prefix.is_some() => {
+                current.phase = SessionPhase::ReadingProducers(Box::new(resume_point));
+                self.producer_reads.insert(session.partition);
+            }
             Ok(resume_point) => {
                 current.phase = SessionPhase::AwaitingReady {
                     start_at: resume_point.start_at,

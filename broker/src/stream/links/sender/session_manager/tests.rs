@@ -75,8 +75,9 @@ impl Leader {
         let end = Offset::new(end);
         let state = FollowerState {
             epochs: vec![],
-            log_start: Offset::FIRST,
+            local_start: Offset::FIRST,
             flushed_end: end,
+            starts_at_remote_end: false,
         };
         let answer = self.receive(Frame::FollowerState(session, state));
         assert!(
@@ -126,6 +127,55 @@ fn sent_ends(output: &SessionOutput) -> Vec<i64> {
         }
     };
     output.frames.iter().filter_map(end).collect()
+}
+
+/// A leader whose local start is 2, with a session that waits for the producers' state there.
+fn with_new_follower() -> (Leader, ProducerRead) {
+    let mut leader = Leader::with_records(Lane::Live(0), 3);
+    leader.leaders.set_local_start(0, 2);
+    let state = FollowerState {
+        epochs: vec![],
+        local_start: Offset::FIRST,
+        flushed_end: Offset::FIRST,
+        starts_at_remote_end: false,
+    };
+    let answer = leader.receive(Frame::FollowerState(session(0, 1), state));
+    assert_eq!(answer.frames, []);
+    let read = leader.sessions.next_producer_read().expect("a read is due");
+    assert_eq!(leader.sessions.next_producer_read(), None);
+    (leader, read)
+}
+
+#[test]
+fn rule_19_a_resume_point_above_the_log_start_waits_for_the_producers() {
+    let (mut leader, read) = with_new_follower();
+    let (producers, now) = (leader.leaders.read_producers(read.led, read.at), leader.now);
+    let output =
+        leader.step(|sessions, output| sessions.handle_producers(read, producers, now, output));
+    let [Frame::ResumePoint(_, point)] = &output.frames[..] else {
+        panic!("{output:?}")
+    };
+    let prefix = point.remote_prefix.as_ref().expect("it has one");
+    assert_eq!(prefix.producers, "producers at 2");
+    leader.receive(Frame::Ready(session(0, 1)));
+    assert_eq!(sent_ends(&leader.read_log()), [3]);
+}
+
+#[test]
+fn rule_19_producers_that_cannot_be_read_or_come_too_late_are_not_sent() {
+    let (mut leader, read) = with_new_follower();
+    let now = leader.now;
+    let output = leader
+        .step(|sessions, output| sessions.handle_producers(read, Err(NotLeading), now, output));
+    assert_eq!(output.frames, []);
+    assert!(leader.sessions.next_reopen_at().is_some());
+
+    let (mut leader, read) = with_new_follower();
+    leader.open_session(0);
+    let producers = leader.leaders.read_producers(read.led, read.at);
+    let output =
+        leader.step(|sessions, output| sessions.handle_producers(read, producers, now, output));
+    assert_eq!(output.frames, []);
 }
 
 #[test]

@@ -1,0 +1,221 @@
+//! The recovery of a leader whose log may not continue the records in the object store: after an
+//! unclean election, and after a restore (rule 20).
+//!
+//! Such a replica does not lead until the metadata says that it has recovered. The mark survives
+//! crashes and elections, and each step can be repeated, so a recovery may be interrupted anywhere.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::io::blocking;
+use chronik_base::record::batch::BatchHeader;
+
+use super::Partition;
+use crate::log::producer_state::ProducerStateManager;
+use crate::log::{
+    AppendError, LeaderEpochCache, LocalStart, Log, LogError, OpenTransaction, trim_empty_batch,
+};
+use crate::metadata::RemoteLog;
+use crate::stream::PartitionError;
+use crate::wal::Admission;
+
+/// One attempt to make a leader's log continue its remote log.
+///
+/// Each step fails with [`PartitionError::NotLeader`] once the leader epoch has ended. After any error
+/// the next attempt needs a new `LogRecovery`.
+pub struct LogRecovery {
+    partition: Arc<Partition>,
+    epoch: LeaderEpoch,
+    remote: RemoteLog,
+    /// After `restart`, where the log must end. If it ends below, the disk has refused batches.
+    end: Option<Offset>,
+}
+
+impl Partition {
+    /// The leader epoch in which this node waits for a recovery to lead.
+    pub(in crate::stream) fn recovery_epoch(&self) -> Option<LeaderEpoch> {
+        let state = self.state.lock();
+        state.epoch.filter(|_| state.is_recovering)
+    }
+}
+
+impl LogRecovery {
+    pub(in crate::stream) fn new(
+        partition: Arc<Partition>,
+        epoch: LeaderEpoch,
+        remote: RemoteLog,
+    ) -> Self {
+        Self {
+            partition,
+            epoch,
+            remote,
+            end: None,
+        }
+    }
+
+    pub fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
+
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// The partition's record in the metadata, which cannot change during a recovery.
+    pub fn remote_log(&self) -> RemoteLog {
+        self.remote
+    }
+
+    /// Whether the log ends below the remote end, or has other records there.
+    pub fn needs_restart(&self) -> bool {
+        let (log, remote) = (self.partition.log(), &self.remote);
+        let offsets = log.offsets();
+        let shares_records = remote.end > remote.log_start.max(offsets.log_start);
+        offsets.flushed_end < remote.next_offset()
+            || (shares_records
+                && log.epoch_at(Offset::new(remote.end.get() - 1)) != remote.last_epoch)
+    }
+
+    /// Whether the recovery needs anything from the store.
+    pub fn needs_manifest(&self) -> bool {
+        let log = self.partition.log();
+        self.remote.manifest.is_some()
+            && (self.needs_restart() || !log.transactions_open_below(self.remote.end).is_empty())
+    }
+
+    /// Drops the log. That of a tiered topic begins again at the remote end, with the epochs and the
+    /// open transactions of the manifest. Any other begins at the log start. Returns the offset from
+    /// which `append` has to get the batches up to the remote end.
+    pub async fn restart(
+        &mut self,
+        epochs: &LeaderEpochCache,
+        open: &[OpenTransaction],
+    ) -> Result<Offset, PartitionError> {
+        let remote = self.remote;
+        let is_tiered = self.partition.log().config().tiering.is_tiered;
+        let start = if is_tiered && remote.log_start < remote.end {
+            LocalStart {
+                log_start: remote.log_start,
+                offset: remote.end,
+                epochs: epochs.clone(),
+                producers: ProducerStateManager::with_open_transactions(open),
+            }
+        } else {
+            LocalStart::at(remote.log_start)
+        };
+        let (partition, offset) = (&self.partition, start.offset);
+        tracing::warn!(
+            topic = %partition.topic(), partition = %partition.index(), log_end = %partition.offsets().log_end,
+            remote_end = %remote.end, "the leader's log does not continue the one in the object store, and is replaced with it"
+        );
+        self.change_log(|log| Ok(log.truncate_fully_and_start_at(start)?))
+            .await?;
+        self.end = Some(offset);
+        Ok(offset)
+    }
+
+    /// Appends whole batches from the store, as they are. There may be gaps between them. Returns
+    /// before they are durable.
+    ///
+    /// # Panics
+    ///
+    /// Before `restart`.
+    pub async fn append(&mut self, batches: Bytes) -> Result<(), PartitionError> {
+        let end = self.end.expect("the log is dropped before a download");
+        let admission = self.partition.log().admit(batches.len()).await;
+        let remote = self.remote;
+        let append = move |log: &Log| append_batches(log, end, batches, &remote, admission);
+        self.end = Some(self.change_log(append).await?);
+        Ok(())
+    }
+
+    /// Ends the transactions that are open at the remote end, as `open` says, and makes the log
+    /// durable. Afterwards the metadata may be told.
+    pub async fn finish(self, open: &[OpenTransaction]) -> Result<(), PartitionError> {
+        let (remote, epoch, downloaded_end) = (self.remote, self.epoch, self.end);
+        let open = open.to_vec();
+        let finish = move |log: &Log| {
+            // No batch counts as durable before this file.
+            log.write_metadata_file()?;
+            if let Some(end) = downloaded_end {
+                // Before the gap is filled, which would hide the loss of batches.
+                flush_to(log, end)?;
+                // Compaction may have removed the last batches.
+                log.fill_to(remote.end, remote.last_epoch.unwrap_or(epoch))?;
+            }
+            flush_to(log, log.offsets().log_end.max(remote.next_offset()))?;
+            flush_to(log, log.end_transactions_below(remote.end, &open, epoch)?)?;
+            // These records are committed, also while the ISR is too small to commit more.
+            log.advance_high_watermark(remote.next_offset());
+            Ok(())
+        };
+        self.change_log(finish).await
+    }
+
+    /// Changes the log on a thread that may block. The replica keeps its role meanwhile.
+    async fn change_log<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&Log) -> Result<T, PartitionError> + Send + 'static,
+    ) -> Result<T, PartitionError> {
+        let (partition, epoch) = (Arc::clone(&self.partition), self.epoch);
+        let log = self.partition.log();
+        let changed = blocking(move || {
+            let _session = partition.session.lock();
+            if partition.recovery_epoch() != Some(epoch) {
+                return Err(PartitionError::NotLeader);
+            }
+            change(&partition.log)
+        });
+        tokio::select! {
+            biased;
+            // The change may never end.
+            () = log.until_offline() => Err(LogError::DirOffline(log.folder().to_owned()).into()),
+            changed = changed => changed,
+        }
+    }
+}
+
+/// Appends batches to a log that ends at `end`, and returns its new end. Blocks.
+fn append_batches(
+    log: &Log,
+    mut end: Offset,
+    mut batches: Bytes,
+    remote: &RemoteLog,
+    admission: Admission,
+) -> Result<Offset, PartitionError> {
+    let corrupt = |what: &dyn std::fmt::Display| {
+        AppendError::Corrupt(format!("{what}, in the remote log of {}", log.name()))
+    };
+    let mut admission = Some(admission);
+    while !batches.is_empty() {
+        let header = BatchHeader::read_stored(&batches).map_err(|error| corrupt(&error))?;
+        let mut batch = batches.split_to(header.size());
+        if header.end() <= remote.log_start {
+            continue;
+        }
+        if header.end() > remote.end {
+            return Err(corrupt(&"a batch reaches beyond the remote end").into());
+        }
+        if let Some(trimmed) = trim_empty_batch(&batch, end) {
+            batch = trimmed;
+        } else if header.base() < end && end == remote.log_start {
+            // The log starts within this batch. Its log start follows the metadata later.
+            end = header.base();
+            log.truncate_fully_and_start_at(LocalStart::at(end))?;
+        }
+        // The WAL has room again when the last batch is durable.
+        let admission = admission.take_if(|_| batches.is_empty());
+        end = log.append_as_follower(end, batch, admission.unwrap_or_else(Admission::unbounded))?;
+    }
+    Ok(end)
+}
+
+/// Makes the log durable, and fails if the disk has refused anything below `end`. Blocks.
+fn flush_to(log: &Log, end: Offset) -> Result<(), PartitionError> {
+    log.flush()?;
+    if log.offsets().flushed_end < end {
+        return Err(AppendError::DiskFull.into());
+    }
+    Ok(())
+}

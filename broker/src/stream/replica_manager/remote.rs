@@ -1,0 +1,90 @@
+//! What the code for the object store needs of all replicas of a node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::ReplicaManager;
+use crate::log::RemotePolicy;
+use crate::metadata::propose::propose_each;
+use crate::metadata::{
+    Command, MAX_REMOTE_COMMITS, MetadataPlane, RemoteChange, RemoteCommit, RemoteLog,
+};
+use crate::stream::{LogRecovery, Partition};
+
+/// The time after which `skip_recoveries` proposes again.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// A reply may be lost with its connection.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl ReplicaManager {
+    /// Tells the logs what they may expect of the object store from now on.
+    pub fn set_remote_policy(&self, policy: RemotePolicy) {
+        self.logs.set_remote_policy(policy);
+    }
+
+    /// A new attempt for each replica that has to recover before it leads (rule 20).
+    pub fn recoveries(&self) -> Vec<LogRecovery> {
+        let mut waiting = self.all();
+        waiting.retain(|partition| partition.recovery_epoch().is_some());
+        let Some(image) = self.image.load_full() else {
+            return Vec::new();
+        };
+        let recovery = |partition: Arc<Partition>| {
+            let id = partition.id();
+            // The record must be that of the same epoch, and the replica may be an image behind.
+            let epoch = image.partition(&id)?.leader_epoch;
+            let remote = image.remote_log(&id).copied().unwrap_or(RemoteLog::EMPTY);
+            (partition.recovery_epoch() == Some(epoch))
+                .then(|| LogRecovery::new(partition, epoch, remote))
+        };
+        waiting.into_iter().filter_map(recovery).collect()
+    }
+
+    /// Changes whenever the result of `recoveries` may have changed.
+    pub fn recovery_changes(&self) -> watch::Receiver<u64> {
+        self.signals.led_partitions_version()
+    }
+}
+
+/// Lets the replicas of a node without an object store lead with the logs that they have. Their remote
+/// logs are given up, because these logs may not continue them. A tiered topic keeps waiting, since it
+/// would lose records. Runs until it is dropped.
+pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn MetadataPlane>) {
+    let mut changes = manager.recovery_changes();
+    loop {
+        changes.mark_unchanged();
+        let recoveries = manager.recoveries();
+        let commits: Vec<RemoteCommit> = recoveries
+            .iter()
+            .filter(|it| !it.partition().log().config().tiering.is_tiered)
+            .take(MAX_REMOTE_COMMITS / 2)
+            .flat_map(skipping_commits)
+            .collect();
+        drop(recoveries);
+        if commits.is_empty() {
+            changes.changed().await.expect("the manager has the sender");
+            continue;
+        }
+        let reply = propose_each(&*metadata, Command::CommitRemoteLogs(commits));
+        // The next image shows the outcome.
+        let reply = tokio::time::timeout(REPLY_TIMEOUT, reply).await;
+        tracing::debug!(?reply, "proposed to lead without a recovery");
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+fn skipping_commits(recovery: &LogRecovery) -> [RemoteCommit; 2] {
+    let partition = recovery.partition();
+    tracing::warn!(topic = %partition.topic(), partition = %partition.index(), "this node has no object store, so it leads without comparing its log with the uploaded one");
+    let drop = RemoteChange::Drop {
+        previous: recovery.remote_log().manifest_object(),
+        log_start: partition.offsets().log_start,
+    };
+    [RemoteChange::Recovered, drop].map(|change| RemoteCommit {
+        partition: partition.id(),
+        leader_epoch: recovery.epoch(),
+        change,
+    })
+}
