@@ -1,7 +1,9 @@
 //! Converts effective settings to the options of the log layer.
 
 use chronik_base::record::{Compression, CompressionLevels, TimestampType};
-use chronik_core::log::{CleanupPolicy, LogConfig, LogManagerOptions, TopicCompression};
+use chronik_core::log::{
+    CleanupPolicy, LogConfig, LogManagerOptions, TieringConfig, TopicCompression,
+};
 use chronik_core::metadata::topic_names;
 
 use super::{BrokerConfig, PoolSizes, TopicConfig};
@@ -12,7 +14,12 @@ pub(super) const MAX_CLEANER_THREADS: usize = 64;
 impl TopicConfig {
     /// Returns the settings of the topic's logs. The conversions are safe because the values were
     /// validated when they were parsed.
-    pub fn log_config(&self, max_decompressed_batch_bytes: u32) -> LogConfig {
+    pub fn log_config(
+        &self,
+        broker: &BrokerConfig,
+        max_decompressed_batch_bytes: u32,
+    ) -> LogConfig {
+        let [local_retention_ms, local_retention_bytes] = self.local_retention().map(limit_from);
         LogConfig {
             segment_bytes: self.segment_bytes as u32,
             segment_ms: self.segment_ms,
@@ -45,7 +52,13 @@ impl TopicConfig {
             max_compaction_lag_ms: self.max_compaction_lag_ms as u64,
             delete_retention_ms: self.delete_retention_ms as u64,
             file_delete_delay_ms: self.file_delete_delay_ms as u64,
-            tiering: chronik_core::log::TieringConfig::default(),
+            tiering: TieringConfig {
+                is_tiered: self.remote_storage_enable,
+                is_copy_disabled: self.remote_log_copy_disable,
+                local_retention_bytes,
+                local_retention_ms,
+                starts_at_remote_end: broker.follower_fetch_last_tiered_offset_enable,
+            },
         }
     }
 }
@@ -89,9 +102,32 @@ mod tests {
     use super::*;
     use crate::ConfigLayers;
 
+    fn log_config(topic: &TopicConfig) -> LogConfig {
+        topic.log_config(&ConfigLayers::default().broker_config(), 0)
+    }
+
+    #[test]
+    fn local_retention_is_the_total_one_unless_it_is_set() {
+        let overrides = |name: &str| match name {
+            "remote.storage.enable" => Some("true"),
+            "local.retention.bytes" => Some("5"),
+            _ => None,
+        };
+        let expected = TieringConfig {
+            is_tiered: true,
+            local_retention_bytes: Some(5),
+            local_retention_ms: Some(604_800_000),
+            ..TieringConfig::default()
+        };
+        assert_eq!(
+            log_config(&ConfigLayers::default().topic_config(overrides)).tiering,
+            expected
+        );
+    }
+
     #[test]
     fn defaults_are_kafkas() {
-        let config = ConfigLayers::default().topic_config(|_| None).log_config(0);
+        let config = log_config(&ConfigLayers::default().topic_config(|_| None));
         assert_eq!(config.segment_bytes, 1 << 30);
         assert_eq!(config.retention_ms, Some(604_800_000));
         assert_eq!(config.retention_bytes, None);
@@ -117,7 +153,7 @@ mod tests {
         for (stored, used) in [("200000", 1 << 20), ("2000000", 2_000_000), ("x", 1 << 30)] {
             let overrides = |name: &str| (name == "segment.bytes").then_some(stored);
             let config = ConfigLayers::default().topic_config(overrides);
-            assert_eq!(config.log_config(0).segment_bytes, used);
+            assert_eq!(log_config(&config).segment_bytes, used);
         }
     }
 
@@ -129,9 +165,7 @@ mod tests {
             "retention.ms" => Some("-1"),
             _ => None,
         };
-        let config = ConfigLayers::default()
-            .topic_config(overrides)
-            .log_config(0);
+        let config = log_config(&ConfigLayers::default().topic_config(overrides));
         assert_eq!(
             config.compression,
             TopicCompression::Always(Compression::None)

@@ -127,7 +127,9 @@ impl Settings {
             }
             let config = topic_config(&cache.layers, image, topic);
             let settings = CachedTopicSettings {
-                log_config: Arc::new(config.log_config(self.config.max_decompressed_batch_bytes)),
+                log_config: Arc::new(
+                    config.log_config(&cache.broker, self.config.max_decompressed_batch_bytes),
+                ),
                 min_insync_replicas: config.min_insync_replicas.max(1) as usize,
             };
             let result = read(&settings);
