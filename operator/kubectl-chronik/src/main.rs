@@ -96,6 +96,13 @@ enum Command {
         #[arg(last = true, value_name = "OPTION")]
         options: Vec<String>,
     },
+    /// Take a backup now, and wait until it is in the object store
+    Backup {
+        #[command(flatten)]
+        cluster: ClusterArgument,
+        #[command(flatten)]
+        action: BackupAction,
+    },
     /// Move all replicas to other nodes, and assign no new ones to the node
     Drain {
         #[command(flatten)]
@@ -140,6 +147,36 @@ enum Command {
         #[arg(long, value_name = "NAMESPACE")]
         operator_namespace: Option<String>,
     },
+}
+
+#[derive(Debug, Args)]
+struct BackupAction {
+    /// List the backups in the object store instead
+    #[arg(long, group = "action")]
+    list: bool,
+    /// Check instead that the newest backup is whole
+    #[arg(long, group = "action")]
+    verify: bool,
+    /// Show the state of the cluster and its backups instead, as reported by the brokers
+    #[arg(long, group = "action")]
+    status: bool,
+    /// Further arguments of `chronik backup now`, `list` or `verify`
+    #[arg(last = true, value_name = "ARGUMENT")]
+    arguments: Vec<String>,
+}
+
+impl BackupAction {
+    /// The arguments of `chronik`. In a pod it finds the store's settings in its environment.
+    fn command(&self) -> Vec<&str> {
+        let command = match self {
+            Self { list: true, .. } => ["backup", "list"],
+            Self { verify: true, .. } => ["backup", "verify"],
+            Self { status: true, .. } => ["cluster", "status"],
+            _ => ["backup", "now"],
+        };
+        let further = self.arguments.iter().map(String::as_str);
+        command.into_iter().chain(further).collect()
+    }
 }
 
 #[derive(Debug, Args)]
@@ -235,6 +272,9 @@ fn main() -> ExitCode {
                 &cluster.name,
                 &["cluster", verb, &node.to_string()],
             )
+        }
+        Command::Backup { cluster, action } => {
+            brokers::run_chronik(&kubectl, &cluster.name, &action.command())
         }
         Command::Console { cluster, port } => console::forward(&kubectl, &cluster.name, port),
         Command::Roll { cluster, pool } => roll::roll(&kubectl, &cluster.name, pool.as_deref()),

@@ -77,7 +77,11 @@ fn format_status(resource: &Value, pods: &[BrokerPod], now: Timestamp) -> String
             "The operator has not reported the latest changes yet. Is it running?".to_owned(),
         );
     }
-    lines.extend(aligned(&summary(status)).iter().map(|it| format!("  {it}")));
+    lines.extend(
+        aligned(&summary(status, now))
+            .iter()
+            .map(|it| format!("  {it}")),
+    );
     lines.push(String::new());
     lines.extend(aligned(&node_table(status, pods)));
     lines.join("\n") + "\n"
@@ -98,7 +102,7 @@ fn aligned<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Vec<String> {
 }
 
 /// The names and values of everything but the nodes.
-fn summary(status: &Value) -> Vec<[String; 2]> {
+fn summary(status: &Value, now: Timestamp) -> Vec<[String; 2]> {
     let mut rows = Vec::new();
     let mut add = |name: &str, value: String| {
         if !value.is_empty() {
@@ -151,6 +155,14 @@ fn summary(status: &Value) -> Vec<[String; 2]> {
             format!("{moves} moves, {mebibytes} MiB left to copy"),
         );
     }
+    add("last backup", last_backup(status, now).unwrap_or_default());
+    add(
+        "restored from",
+        status["restoredFrom"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned(),
+    );
     if let Some(image) = status["upgradeAvailable"].as_str() {
         add(
             "upgrade",
@@ -162,6 +174,13 @@ fn summary(status: &Value) -> Vec<[String; 2]> {
         add(&field(&condition["type"]), format!("{value:<8} {message}"));
     }
     rows
+}
+
+/// When the last complete backup began, and how long ago that is.
+fn last_backup(status: &Value, now: Timestamp) -> Option<String> {
+    let time: Timestamp = status["lastBackupTime"].as_str()?.parse().ok()?;
+    let age = SignedDuration::from_secs(now.duration_since(time).as_secs().max(0));
+    Some(format!("{time} ({age:#} ago)"))
 }
 
 fn node_table(status: &Value, pods: &[BrokerPod]) -> Vec<[String; 7]> {
@@ -235,6 +254,19 @@ mod tests {
         ] {
             assert!(shown.contains(expected), "{expected} is missing:\n{shown}");
         }
+    }
+
+    #[test]
+    fn the_last_backup_is_shown_with_its_age() {
+        let status = json!({ "lastBackupTime": "2026-01-01T00:00:00Z", "restoredFrom": "1-42" });
+        let now = "2026-01-01T00:03:20.5Z".parse().expect("a time");
+        let shown = format_status(&json!({ "status": status }), &[], now);
+        assert!(
+            shown.contains("last backup    2026-01-01T00:00:00Z (3m 20s ago)"),
+            "{shown}"
+        );
+        assert!(shown.contains("restored from  1-42"), "{shown}");
+        assert!(!format_status(&json!({}), &[], now).contains("backup"));
     }
 
     #[test]

@@ -132,6 +132,31 @@ fn a_restart_changes_only_pods() {
 }
 
 #[test]
+fn backups_are_taken_listed_and_verified_in_a_ready_pod() {
+    let kubectl = Kubectl::new(
+        &cluster(),
+        &[("events-main-0", false), ("events-main-1", true)],
+    );
+    for (options, command) in [
+        (&[][..], "backup now"),
+        (
+            &["--list", "--", "--output", "json"],
+            "backup list --output json",
+        ),
+        (&["--verify", "--", "1-42"], "backup verify 1-42"),
+        (&["--status"], "cluster status"),
+    ] {
+        let output = kubectl.chronik(&[&["backup", "events"], options].concat());
+        assert!(output.status.success(), "{output:?}");
+        let calls = fs::read_to_string(kubectl.path("calls")).expect("the calls");
+        let expected = format!("exec events-main-1 -c chronik -- /chronik {command}");
+        assert_eq!(calls.lines().last(), Some(expected.as_str()));
+    }
+    let both = kubectl.chronik(&["backup", "events", "--list", "--verify"]);
+    assert!(!both.status.success());
+}
+
+#[test]
 fn a_suspended_cluster_says_how_to_start_it() {
     let mut cluster = cluster();
     cluster["spec"] = json!({ "pools": [{ "name": "main" }], "replicas": 3, "suspend": true });
