@@ -136,3 +136,32 @@ groups:
             The certificate of the listener {{ $labels.listener }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
             expires within two weeks
           description: No client can connect with TLS after that. The nodes read a renewed certificate without a restart.
+      - alert: ChronikBackupLate
+        expr: >-
+          max by (namespace, chronik_cluster) (chronik_backup_age_seconds) > 300
+          and max by (namespace, chronik_cluster) (chronik_backup_age_seconds / chronik_backup_interval_seconds) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.chronik_cluster }} has had no complete backup for {{ $value | humanizeDuration }}'
+          description: >-
+            A restore may lose all that was written since. `chronik cluster status` says why: the object store fails, or
+            partitions are offline or have a long transaction.
+      - alert: ChronikUploadsBehind
+        expr: max by (namespace, chronik_cluster, pod) (chronik_remote_pending_bytes) > 10 * 1073741824
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} has not uploaded {{ $value | humanize1024 }}B of records'
+          description: >-
+            They are in no backup, and tiered topics keep them on the disks until these are full. Check the object store,
+            and remote.log.manager.copy.max.bytes.per.second.
+      - alert: ChronikObjectStoreNotOwned
+        expr: max by (namespace, chronik_cluster) (chronik_remote_stopped) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.chronik_cluster }} does not own its prefix in the object store'
+          description: >-
+            It takes no backups, and tiered topics grow on the disks, until somebody acts. Another cluster uses the prefix
+            or was restored from it, or its objects are gone. `chronik cluster status` says which.
