@@ -48,6 +48,16 @@ listenersCa: null
 # The web console, such as {listener: kafka}. With null it is off.
 console: null
 
+# The object store for backups and tiered topics, such as {url: s3://bucket/events, region: eu-west-1, credentials: Keys,
+# secretName: store-keys}. With null there are no backups. docs/kubernetes/backups.md explains it.
+objectStorage: null
+
+# How often backups are taken and how long they are kept, such as {interval: 5m, retention: 7d}.
+backup: {}
+
+# Makes a new cluster begin with a backup, such as {backup: latest}. Later upgrades of the release must keep the value.
+restore: null
+
 # Container image of the brokers. Defaults to the operator's default image at the time when the cluster is created.
 image: ""
 

@@ -36,6 +36,8 @@ pub const FILL_FROM: &str = "chronik.io/fill-from";
 pub const FORMER_SIZE: &str = "chronik.io/former-size";
 /// Annotation of a `ChronikCluster`, set by a person: the operator leaves the cluster as it is.
 pub const PAUSE: &str = "chronik.io/pause-reconciliation";
+/// Annotation of a `ChronikCluster`, set by a person: the URL to which all objects of its store were copied.
+pub const STORE_COPIED_TO: &str = "chronik.io/store-copied-to";
 /// Annotation of a pod: the hash of the template that it was created from.
 pub const TEMPLATE_HASH: &str = "chronik.io/template-hash";
 /// Annotation of a pod: its rack, which is the zone of its Kubernetes node. A space if it has none.

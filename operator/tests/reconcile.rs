@@ -8,6 +8,7 @@ mod entities;
 mod fixture;
 mod listeners;
 mod machines;
+mod object_storage;
 mod overrides;
 mod serving;
 mod steps;

@@ -50,6 +50,18 @@ spec:
   console:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+  {{- with .Values.objectStorage }}
+  objectStorage:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with .Values.backup }}
+  backup:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with .Values.restore }}
+  restore:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.image }}
   image: {{ . | quote }}
   {{- end }}

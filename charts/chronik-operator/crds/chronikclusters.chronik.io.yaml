@@ -61,6 +61,37 @@ spec:
                     maxItems: 100
                     type: array
                 type: object
+              backup:
+                description: |-
+                  How often backups are taken, and how long they are kept. A change restarts the nodes one after
+                  the other.
+                nullable: true
+                properties:
+                  enabled:
+                    description: |-
+                      Whether backups have all topics and the offsets of groups. Defaults to `true`. With `false`
+                      they have only the metadata and the tiered topics.
+                    nullable: true
+                    type: boolean
+                  interval:
+                    description: Time between two backups, such as `30s` or `1h30m`. A restore loses up to this much. Defaults to `5m`.
+                    maxLength: 24
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: This must be a duration above zero in days, hours, minutes and seconds, such as 30s, 1h30m or 7d.
+                      rule: self.matches('^([0-9]{1,4}d)?([0-9]{1,5}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$') && self.matches('[1-9]')
+                  retention:
+                    description: |-
+                      How long backups are kept, such as `12h` or `7d`. Deleted records stay in the bucket for as
+                      long. Defaults to `1d`.
+                    maxLength: 24
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: This must be a duration above zero in days, hours, minutes and seconds, such as 30s, 1h30m or 7d.
+                      rule: self.matches('^([0-9]{1,4}d)?([0-9]{1,5}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$') && self.matches('[1-9]')
+                type: object
               balancing:
                 description: 'Goals and limits of `rebalance: Continuous`. They have no effect otherwise.'
                 nullable: true
@@ -858,6 +889,90 @@ spec:
                 x-kubernetes-validations:
                 - message: 'metadataVoters must be 1, 3 or 5: an even number tolerates no more failures than the odd number below it.'
                   rule: self in [1, 3, 5]
+              objectStorage:
+                description: |-
+                  Object store for backups and for tiered topics. With it, backups begin. A change restarts the
+                  nodes one after the other. It waits until all nodes run a release after 0.2. The operator itself
+                  never reads, writes or deletes anything in the store.
+                nullable: true
+                properties:
+                  azureAccount:
+                    description: Storage account of an Azure container.
+                    maxLength: 24
+                    nullable: true
+                    pattern: ^[a-z0-9]{3,24}$
+                    type: string
+                  caSecretName:
+                    description: Secret with the CA of the server's certificate in `ca.crt`. Defaults to the public CAs.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  credentials:
+                    description: |-
+                      Where the credentials come from. Required unless `url` is a directory. `Keys`: the Secret
+                      `secretName`. `WebIdentity`: IAM roles for service accounts, or Azure's workload identity.
+                      `PodIdentity`: EKS Pod Identity. `Instance`: the machine's metadata server, which also serves
+                      the workload identity of GKE.
+                    enum:
+                    - Keys
+                    - WebIdentity
+                    - PodIdentity
+                    - Instance
+                    nullable: true
+                    type: string
+                  endpoint:
+                    description: Address of the server, as `https://HOST[:PORT]` or `http://HOST[:PORT]`. Defaults to that of the cloud.
+                    maxLength: 280
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: endpoint must be https://HOST[:PORT] or http://HOST[:PORT]. The bucket belongs in url.
+                      rule: self.matches('^https?://([-.A-Za-z0-9]+|[[][0-9A-Fa-f:.]+[]])(:[1-9][0-9]{0,4})?/?$')
+                  region:
+                    description: Region of an S3 bucket. Required without an `endpoint`.
+                    maxLength: 63
+                    nullable: true
+                    pattern: ^[A-Za-z0-9][-A-Za-z0-9]*$
+                    type: string
+                  secretName:
+                    description: |-
+                      Secret with the keys. For S3 it has `access-key-id` and `secret-access-key`, and may have
+                      `session-token`; for GCS `service-account.json`; for Azure `account-key` or `sas-token`. New
+                      keys take effect without a restart.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  url:
+                    description: |-
+                      Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Or
+                      `file:///PATH`, a volume that all pools mount in their `template`. Each cluster needs a prefix of its own.
+                    maxLength: 1024
+                    type: string
+                    x-kubernetes-validations:
+                    - message: url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH. A prefix has letters, digits and - . _ = /. The server's address belongs in endpoint.
+                      rule: self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[-A-Za-z0-9._=]+)*/?|file:///[^$?#]+)$')
+                required:
+                - url
+                type: object
+                x-kubernetes-validations:
+                - message: Set credentials to Keys, WebIdentity, PodIdentity or Instance. They are never guessed.
+                  rule: self.url.startsWith('file:') || has(self.credentials)
+                - message: secretName names the Secret with the keys. Set it with the credentials Keys, and only then.
+                  rule: has(self.secretName) == (has(self.credentials) && self.credentials == 'Keys')
+                - message: A directory (file://) has no credentials, endpoint or caSecretName. Remove them.
+                  rule: '!self.url.startsWith(''file:'') || !(has(self.credentials) || has(self.endpoint) || has(self.caSecretName))'
+                - message: Set the region of the bucket, or the endpoint of a store that is not Amazon's.
+                  rule: '!self.url.startsWith(''s3:'') || has(self.region) || has(self.endpoint)'
+                - message: Only s3:// has a region. Remove it.
+                  rule: self.url.startsWith('s3:') || !has(self.region)
+                - message: azureAccount is the storage account of an az:// URL. Set it with such a URL, and only then.
+                  rule: self.url.startsWith('az:') == has(self.azureAccount)
+                - message: PodIdentity is EKS Pod Identity, and needs s3://. For Azure's workload identity use WebIdentity, and for that of GKE use Instance.
+                  rule: '!has(self.credentials) || self.credentials != ''PodIdentity'' || self.url.startsWith(''s3:'')'
+                - message: gs:// has the credentials Keys and Instance. For the workload identity of GKE use Instance.
+                  rule: '!has(self.credentials) || self.credentials != ''WebIdentity'' || !self.url.startsWith(''gs:'')'
               pools:
                 description: |-
                   Pools of identical nodes. Each pool is one StatefulSet. A pool that is removed from this
@@ -3613,6 +3728,28 @@ spec:
                 x-kubernetes-validations:
                 - message: A pool has at least one node. To stop all nodes and keep their data, set spec.suspend to true.
                   rule: self >= 1
+              restore:
+                description: |-
+                  Makes a new cluster begin with a backup from `objectStorage`. It can't be added, changed or
+                  removed later. It has no effect if an earlier cluster of this name has left volumes with data.
+                nullable: true
+                properties:
+                  backup:
+                    description: '`latest`, or the name of a backup from `chronik backup list`.'
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: backup must be latest, or a name that `chronik backup list` shows.
+                      rule: self.matches('^(latest|[0-9]{1,10}-[0-9]{1,20})$')
+                  readOnly:
+                    default: false
+                    description: |-
+                      Whether the cluster leaves the bucket as it is, for drills. It then takes no backups.
+                      Otherwise it takes the prefix over, and the cluster that made the backup stops its uploads.
+                    type: boolean
+                required:
+                - backup
+                type: object
               suspend:
                 description: |-
                   Whether all nodes are stopped. Volumes, Secrets and Services stay. When it is `false` again,
@@ -3638,6 +3775,13 @@ spec:
               rule: '!has(self.console) || self.listeners.exists(l, l.name == self.console.listener)'
             - message: With a console, no listener can have its port 9591, or be called console.
               rule: '!has(self.console) || self.listeners.all(l, l.port != 9591 && l.name != ''console'')'
+            - message: backup needs objectStorage, which says where backups are kept.
+              rule: '!has(self.backup) || has(self.objectStorage)'
+            - message: restore needs objectStorage, with the URL of the cluster that made the backup.
+              optionalOldSelf: true
+              rule: has(self.objectStorage) || !has(self.restore) || oldSelf.hasValue()
+            - message: restore can't be added, changed or removed, because a restore makes a new cluster. It has no further effect once it is done. To restore another backup, create another ChronikCluster.
+              rule: has(self.restore) == has(oldSelf.restore) && (!has(self.restore) || self.restore == oldSelf.restore)
           status:
             default:
               conditions:
@@ -3670,7 +3814,8 @@ spec:
                   the message says what to do. `DataSafe`: every partition has all its replicas in sync.
                   `ListenersReady`: all nodes have the listeners and the authorization of the spec. `Balanced`:
                   the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
-                  no partitions.
+                  no partitions. `BackupHealthy`: the last backup is recent and complete. It is present with
+                  `objectStorage`, and has no effect on `Ready`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -3716,6 +3861,12 @@ spec:
                   minimum: -2147483648.0
                   type: integer
                 type: array
+              lastBackupTime:
+                description: When the last complete backup began. A restore has all records that were committed by then.
+                format: date-time
+                nullable: true
+                pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt][0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?([Zz]|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                type: string
               listeners:
                 description: Listeners and their addresses.
                 items:
@@ -3834,7 +3985,7 @@ spec:
                   kind:
                     default: ''
                     description: |-
-                      Kind of the operation: `Form`, `Recover`, `Roll`, `ScaleUp`, `ScaleDown`, `VoterChange`,
+                      Kind of the operation: `Form`, `Restore`, `Recover`, `Roll`, `ScaleUp`, `ScaleDown`, `VoterChange`,
                       `VolumeGrowth`, `VolumeChange`, `VolumeReplacement`, `Upgrade`, `Configure`, `Suspend` or `Resume`.
                     type: string
                   progress:
@@ -3895,10 +4046,23 @@ spec:
                 minimum: -2147483648.0
                 nullable: true
                 type: integer
+              restoredFrom:
+                description: Name of the backup from which the cluster was restored.
+                nullable: true
+                type: string
               selector:
                 description: Labels that select these pods, for autoscalers.
                 nullable: true
                 type: string
+              tieredTopics:
+                description: |-
+                  Number of tiered topics. Absent if there are none. While there are some, `objectStorage` can't
+                  be removed.
+                format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
+                nullable: true
+                type: integer
               upgradeAvailable:
                 description: |-
                   The operator's default image, if the cluster uses another one that is not newer. Set

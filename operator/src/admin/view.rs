@@ -61,6 +61,7 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         under_replicated: partitions.under_replicated,
         offline: partitions.offline,
         leaderless: leaderless.collect(),
+        recovering: (cluster.object_storage.as_ref()).map_or(0, |it| it.recovering_partitions),
         only_copies: BTreeMap::new(),
         rebalance: running.map(|it| RunningRebalance {
             by_operator: it.by_operator,

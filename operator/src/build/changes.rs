@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::object_storage::{CA_VOLUME, KEYS_VOLUME};
 use super::pod::CONFIG_HASH;
 use super::{DesiredCluster, DesiredPool, pod};
 use crate::{names, quantity};
@@ -36,6 +37,15 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
             "spec.console".to_owned(),
             variables_differ(&["CHRONIK_CONSOLE_"]),
         ),
+        (
+            "spec.objectStorage".to_owned(),
+            variables_differ(&["CHRONIK_REMOTE_"])
+                || store_secrets(pod) != store_secrets(&template),
+        ),
+        (
+            "spec.backup".to_owned(),
+            variables_differ(&["CHRONIK_BACKUP_"]),
+        ),
         (of_pool("storage"), variables_differ(&["CHRONIK_LOG_DIRS"])),
         (of_pool("resources"), resources_differ(old, new)),
     ];
@@ -51,6 +61,13 @@ fn broker(pod: &Value) -> &Value {
     let mut containers = pod["spec"]["containers"].as_array().into_iter().flatten();
     let found = containers.find(|it| it["name"] == names::BROKER_CONTAINER);
     found.unwrap_or(&Value::Null)
+}
+
+/// The names of the Secrets for the object store.
+fn store_secrets(pod: &Value) -> Vec<&Value> {
+    let volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
+    let own = volumes.filter(|it| it["name"] == KEYS_VOLUME || it["name"] == CA_VOLUME);
+    own.map(|it| &it["secret"]["secretName"]).collect()
 }
 
 /// The variables whose names contain one of `parts`. The API server leaves empty values out.

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::console::DesiredConsole;
 use super::listener_settings::{self, CERTIFICATES_PATH};
+use super::object_storage::DesiredStore;
 use super::{DesiredCluster, DesiredPool, config};
 use crate::crd::{DataVolume, PoolTemplate};
 use crate::names;
@@ -116,6 +117,9 @@ pub(super) fn broker(
         let (name, path) = listener_settings::jwks_volume(listener);
         mounts.push(json!({ "name": name, "mountPath": path, "readOnly": true }));
     }
+    if let Some(store) = DesiredStore::of(desired) {
+        mounts.extend(store.volumes().map(|(_, mount)| mount));
+    }
     mounts.extend(overrides.volume_mounts.iter().map(|it| json!(it)));
     let ports = listeners.all.iter().map(|it| (it.name.as_str(), it.port));
     let ports: Vec<Value> = ports
@@ -216,6 +220,10 @@ fn environment(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
     ]);
     if let Some(console) = DesiredConsole::of(desired) {
         let settings = console.variables(any_address).into_iter();
+        variables.extend(settings.map(|(name, it)| value(name, it)));
+    }
+    if let Some(store) = DesiredStore::of(desired) {
+        let settings = store.variables().into_iter();
         variables.extend(settings.map(|(name, it)| value(name, it)));
     }
     variables

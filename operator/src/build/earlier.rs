@@ -17,7 +17,7 @@ const DEFAULT_ADDRESSES: [&str; 3] = [
 /// The dynamic settings that earlier operators wrote into the configuration file, in the order in which
 /// they have become dynamic. So each operator wrote one of these lists and all after it. When such a value
 /// changes, the pods that they have created are replaced once.
-const FORMERLY_STATIC: [&[&str]; 4] = [
+const FORMERLY_STATIC: [&[&str]; 5] = [
     &["log.roll.jitter.ms"],
     &[
         "max.connection.creation.rate",
@@ -29,6 +29,15 @@ const FORMERLY_STATIC: [&[&str]; 4] = [
         "num.network.threads",
         "num.recovery.threads.per.data.dir",
         "num.replica.fetchers",
+    ],
+    &[
+        "follower.fetch.last.tiered.offset.enable",
+        "log.local.retention.bytes",
+        "log.local.retention.ms",
+        "remote.fetch.max.wait.ms",
+        "remote.list.offsets.request.timeout.ms",
+        "remote.log.manager.copy.max.bytes.per.second",
+        "remote.log.manager.fetch.max.bytes.per.second",
     ],
 ];
 

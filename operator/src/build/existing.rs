@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::containers::{ANY_IPV4, broker_container};
 use super::layout::{Layout, ListenerPort};
-use super::{Kind, console};
+use super::{Kind, console, object_storage};
 use crate::certificates::listeners::CLIENTS_CA;
 use crate::names;
 
@@ -27,6 +27,8 @@ pub struct ExistingObjects {
     layouts: Vec<Layout>,
     /// The listeners of the brokers' consoles. `None` stands for an only listener without a name.
     console_listeners: BTreeSet<Option<String>>,
+    /// The URLs of the brokers' object stores.
+    store_urls: BTreeSet<String>,
     /// The rules of the NetworkPolicy.
     ingress_rules: Vec<Value>,
     /// The images of brokers that listen on IPv4 addresses only.
@@ -101,6 +103,8 @@ impl ExistingObjects {
             let listener = variable(console::LISTENER_VARIABLE).and_then(|it| it.value.clone());
             self.console_listeners.insert(listener);
         }
+        let store_url = variable(object_storage::URL_VARIABLE).and_then(|it| it.value.clone());
+        self.store_urls.extend(store_url);
         let mut variables = broker.env.iter().flatten();
         let is_ipv4 = variables.any(|variable| {
             let address = variable.value.as_deref().unwrap_or_default();
@@ -161,6 +165,11 @@ impl ExistingObjects {
     pub(super) fn has_other_console(&self, listener: Option<&str>) -> bool {
         let mut listeners = self.console_listeners.iter();
         listeners.any(|it| it.as_deref() != listener)
+    }
+
+    /// Empty if no StatefulSet and no pod has an object store.
+    pub fn store_urls(&self) -> &BTreeSet<String> {
+        &self.store_urls
     }
 
     pub(super) fn pods(&self) -> i32 {

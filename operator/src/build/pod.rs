@@ -7,6 +7,7 @@ use super::containers::{
     certificate,
 };
 use super::listener_settings::jwks_volume;
+use super::object_storage::DesiredStore;
 use super::{DesiredCluster, DesiredPool, config, earlier, hash, profile, template_hash};
 use crate::certificates::CA;
 use crate::crd::{PoolTemplate, SecretRef};
@@ -39,6 +40,7 @@ fn current_template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
     let overrides = pool.pool.template.clone().unwrap_or_default();
     let mut labels = overrides.labels.clone();
     labels.extend(names::pool_labels(&desired.name, &pool.pool.name));
+    labels.extend(DesiredStore::of(desired).and_then(|store| store.label()));
     let listeners = desired.listeners();
     if listeners.named {
         let all = listeners.all.iter();
@@ -120,6 +122,9 @@ fn own_volumes(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
         // The Secret may also have the server's key, which brokers must not see.
         let volume = |it: &SecretRef| json!({ "name": name, "secret": { "secretName": it.secret_name, "items": [{ "key": CA, "path": CA }] } });
         volumes.extend(listener.jwks_ca().map(volume));
+    }
+    if let Some(store) = DesiredStore::of(desired) {
+        volumes.extend(store.volumes().map(|(volume, _)| volume));
     }
     volumes
 }

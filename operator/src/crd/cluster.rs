@@ -12,6 +12,7 @@ use super::balancing::{Balancing, Rebalance};
 use super::console::Console;
 use super::listener::{Authorization, Listener, SecretRef};
 use super::metadata::InheritedMetadata;
+use super::object_storage::{Backup, ObjectStorage, Restore};
 use super::pool::Pool;
 use super::status::ChronikClusterStatus;
 
@@ -86,6 +87,13 @@ use super::status::ChronikClusterStatus;
         .message("console.listener must be the name of a listener. The default listener is called kafka."),
     validation = Rule::new("!has(self.console) || self.listeners.all(l, l.port != 9591 && l.name != 'console')")
         .message("With a console, no listener can have its port 9591, or be called console."),
+    validation = Rule::new("!has(self.backup) || has(self.objectStorage)")
+        .message("backup needs objectStorage, which says where backups are kept."),
+    validation = Rule::new("has(self.objectStorage) || !has(self.restore) || oldSelf.hasValue()")
+        .optional_old_self(true)
+        .message("restore needs objectStorage, with the URL of the cluster that made the backup."),
+    validation = Rule::new("has(self.restore) == has(oldSelf.restore) && (!has(self.restore) || self.restore == oldSelf.restore)")
+        .message("restore can't be added, changed or removed, because a restore makes a new cluster. It has no further effect once it is done. To restore another backup, create another ChronikCluster."),
 )]
 pub struct ChronikClusterSpec {
     /// Pools of identical nodes. Each pool is one StatefulSet. A pool that is removed from this
@@ -163,6 +171,22 @@ pub struct ChronikClusterSpec {
     /// nodes run a release after 0.2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub console: Option<Console>,
+
+    /// Object store for backups and for tiered topics. With it, backups begin. A change restarts the
+    /// nodes one after the other. It waits until all nodes run a release after 0.2. The operator itself
+    /// never reads, writes or deletes anything in the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object_storage: Option<ObjectStorage>,
+
+    /// How often backups are taken, and how long they are kept. A change restarts the nodes one after
+    /// the other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
+
+    /// Makes a new cluster begin with a backup from `objectStorage`. It can't be added, changed or
+    /// removed later. It has no effect if an earlier cluster of this name has left volumes with data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
 
     /// Container image of the brokers. A change replaces the nodes one after the other. Defaults to
     /// the operator's default image at the time when the cluster is created. That image is kept in

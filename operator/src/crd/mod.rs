@@ -15,6 +15,7 @@ mod external;
 mod listener;
 mod metadata;
 mod object;
+mod object_storage;
 mod pool;
 pub mod reference;
 mod status;
@@ -44,10 +45,11 @@ pub use listener::{
 };
 pub use metadata::InheritedMetadata;
 pub use object::{ClusterObject, UnreadableCluster};
+pub use object_storage::{Backup, ObjectStorage, Restore, StoreCredentials, duration_ms};
 pub use pool::{ClaimTemplate, DataVolume, Pool, Storage};
 pub use status::{
-    BALANCED, ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, ListenerStatus, MetadataStatus,
-    NodeStatus, OperationStatus, READY, RECONCILING, STALLED,
+    BACKUP_HEALTHY, BALANCED, ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, ListenerStatus,
+    MetadataStatus, NodeStatus, OperationStatus, READY, RECONCILING, STALLED,
 };
 pub use template::{AdditionalVolume, DnsPolicy, PoolTemplate};
 pub use topic::{ChronikTopic, ChronikTopicSpec, ChronikTopicStatus, TopicDeletionPolicy};

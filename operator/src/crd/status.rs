@@ -1,7 +1,7 @@
 //! The status of a `ChronikCluster`. Its conditions follow kstatus, so that `kubectl wait` and
 //! GitOps tools understand them.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,8 @@ pub const DATA_SAFE: &str = "DataSafe";
 pub const LISTENERS_READY: &str = "ListenersReady";
 /// Condition type: the load of the nodes is even.
 pub const BALANCED: &str = "Balanced";
+/// Condition type: the last backup is recent and complete. It has no effect on [`READY`].
+pub const BACKUP_HEALTHY: &str = "BackupHealthy";
 
 /// Observed state of the cluster.
 // The API server adds the default to a new resource. Without it, kstatus takes the resource for
@@ -42,7 +44,8 @@ pub struct ChronikClusterStatus {
     /// the message says what to do. `DataSafe`: every partition has all its replicas in sync.
     /// `ListenersReady`: all nodes have the listeners and the authorization of the spec. `Balanced`:
     /// the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
-    /// no partitions.
+    /// no partitions. `BackupHealthy`: the last backup is recent and complete. It is present with
+    /// `objectStorage`, and has no effect on `Ready`.
     pub conditions: Vec<Condition>,
     /// Number of ready nodes and of desired nodes, such as `3/3`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,6 +79,16 @@ pub struct ChronikClusterStatus {
     /// The rebalance in progress with `rebalance: Continuous`, or else the last one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<RebalanceStatus>,
+    /// When the last complete backup began. A restore has all records that were committed by then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup_time: Option<Time>,
+    /// Name of the backup from which the cluster was restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<String>,
+    /// Number of tiered topics. Absent if there are none. While there are some, `objectStorage` can't
+    /// be removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tiered_topics: Option<i32>,
     /// The first 20 partitions without a leader, as `TOPIC:PARTITION`. The condition `DataSafe` has
     /// their number.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -146,7 +159,7 @@ pub struct NodeStatus {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OperationStatus {
-    /// Kind of the operation: `Form`, `Recover`, `Roll`, `ScaleUp`, `ScaleDown`, `VoterChange`,
+    /// Kind of the operation: `Form`, `Restore`, `Recover`, `Roll`, `ScaleUp`, `ScaleDown`, `VoterChange`,
     /// `VolumeGrowth`, `VolumeChange`, `VolumeReplacement`, `Upgrade`, `Configure`, `Suspend` or `Resume`.
     pub kind: String,
     /// Why the operation began, in words.

@@ -3,6 +3,7 @@
 pub const CONFIGURE: &str = "Configure";
 pub const FORM: &str = "Form";
 pub const RECOVER: &str = "Recover";
+pub const RESTORE: &str = "Restore";
 pub const RESUME: &str = "Resume";
 pub const ROLL: &str = "Roll";
 pub const SCALE_DOWN: &str = "ScaleDown";
@@ -14,10 +15,11 @@ pub const VOLUME_GROWTH: &str = "VolumeGrowth";
 pub const VOLUME_REPLACEMENT: &str = "VolumeReplacement";
 pub const VOTER_CHANGE: &str = "VoterChange";
 
-pub const ALL: [&str; 13] = [
+pub const ALL: [&str; 14] = [
     CONFIGURE,
     FORM,
     RECOVER,
+    RESTORE,
     RESUME,
     ROLL,
     SCALE_DOWN,

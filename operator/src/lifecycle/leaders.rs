@@ -5,7 +5,7 @@
 //! A node that has failed gets nothing back here, because it may fail again.
 
 use super::decision::Step;
-use super::kinds::{FORM, RECOVER, ROLL, UPGRADE};
+use super::kinds::{FORM, RECOVER, RESTORE, ROLL, UPGRADE};
 use super::recommendation::Recommendation;
 use super::state::{ClusterMember, ClusterState};
 use crate::text::nodes;
@@ -75,7 +75,7 @@ pub(super) fn end_roll(state: &ClusterState) -> Recommendation {
 /// The last step of an operation that has nothing else left to do.
 pub(super) fn end_operation(state: &ClusterState) -> Recommendation {
     match state.previous_kind() {
-        None | Some(RECOVER | FORM) => Recommendation::Nothing,
+        None | Some(RECOVER | FORM | RESTORE) => Recommendation::Nothing,
         Some(kind) => elect(state, kind),
     }
 }

@@ -15,6 +15,7 @@ mod lost_volumes;
 mod problems;
 mod recommendation;
 mod replicas;
+mod restore;
 mod roll;
 mod scale;
 mod settings;
@@ -31,7 +32,7 @@ pub use additional_volumes::LOG_DIRS_VERSION;
 pub use balancing::{BalancingState, RunningRebalance};
 pub use decision::{ClaimRef, Decision, Operation, PodRef, Problem, Step};
 pub use leaders::MAX_ELECTIONS;
-pub use problems::{VOLUME_OFFLINE, volumes_cannot_grow};
+pub use problems::{POD_CANNOT_START, VOLUME_OFFLINE, volumes_cannot_grow};
 pub use state::{
     BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata, ClusterState,
     ConfigChanges, Fill, LeaderlessPartition, NodeState, OnlyCopies, PodState, PoolState,
@@ -72,6 +73,7 @@ pub fn decide(state: &ClusterState) -> Decision {
             .or_else(|| scale::drain_dead_nodes(state))
             .or_else(|| roll::replace_outdated_pods(state))
             .or_else(|| settings::update(state))
+            .or_else(|| restore::await_partitions(state))
             .or_else(|| scale::remove_drained_nodes(state))
             .or_else(|| scale::drain_surplus_nodes(state))
             .or_else(|| voters::change(state))

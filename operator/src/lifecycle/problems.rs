@@ -7,6 +7,8 @@ use crate::text::{count, first_names};
 
 /// The reason of the problem that a data directory has failed or stalled.
 pub const VOLUME_OFFLINE: &str = "VolumeOffline";
+/// The reason of the problem that a container fails again and again.
+pub const POD_CANNOT_START: &str = "PodCannotStart";
 
 /// Pods whose broker has another node id or cluster id than the pod should have. Somebody has mixed
 /// up volumes or names, and any step could hit the wrong node.
@@ -44,7 +46,7 @@ pub(super) fn pod_cannot_start(state: &ClusterState) -> Option<Problem> {
         others => format!(" (and {others} more)"),
     };
     Some(Problem {
-        reason: "PodCannotStart",
+        reason: POD_CANNOT_START,
         message: format!(
             "Pod {}{others} can't start: {error}. The operator stops no other node meanwhile. Correct the spec, and the pod \
              is replaced.",

@@ -310,6 +310,8 @@ pub struct ClusterMetadata {
     pub offline: u32,
     /// Those of them that the brokers have listed.
     pub leaderless: Vec<LeaderlessPartition>,
+    /// Partitions whose leaders still load their records from the object store.
+    pub recovering: u32,
     /// What would be lost with each volume that a person has marked, by node.
     pub only_copies: BTreeMap<i32, OnlyCopies>,
     pub rebalance: Option<RunningRebalance>,

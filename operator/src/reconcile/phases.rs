@@ -29,13 +29,13 @@ use super::secrets::internal::{
 use super::secrets::listeners::{listener_secrets, missing_certificates};
 use super::secrets::stored::present_credentials;
 use super::status::conditions::first_conditions;
-use super::status::lasting_error;
 use super::status::listeners::listener_report;
 use super::status::publish::{publish_results, write_status};
 use super::status::results::ReconcileResults;
+use super::status::{backups, lasting_error};
 use super::step::gate;
-use super::validate::checks;
 use super::validate::identity::{self, ClusterIdentity, present_image};
+use super::validate::{checks, object_storage};
 use crate::build::{self, DesiredCluster};
 use crate::crd::{ChronikCluster, ChronikClusterStatus};
 use crate::lifecycle::{self, Decision, Problem};
@@ -120,6 +120,9 @@ async fn run_phases(
     if problems.is_empty() {
         problems = checks::unlabelled_volumes(context, &observed).await?;
     }
+    if problems.is_empty() {
+        problems = object_storage::problems(context, &observed).await?;
+    }
     let undecided = desired_cluster(context, &observed, &identity, &Decision::default());
     if problems.is_empty() {
         let addresses = addresses::find(context, &observed, &undecided, memory).await;
@@ -136,6 +139,10 @@ async fn run_phases(
     let certificates = cluster_certificates(context, &observed, &undecided, now).await?;
     let credentials = Some(certificates.credentials.clone());
     let mut responses = ask_brokers(context, &observed, memory, credentials).await?;
+    if let Some(problem) = object_storage::store_in_use(&observed.cluster, &undecided, &responses) {
+        let problems = iter::once(problem).chain(rack_problem).collect();
+        return report_problems(context, &observed, identity, problems, memory, now).await;
+    }
     responses.config_error = config_error(&undecided, &responses, memory).await?;
     let growth_obstacles = claims::growth_obstacles(context, &observed, memory, now).await;
     memory.refused_steps.expire(now);
@@ -206,7 +213,9 @@ async fn run_phases(
         label_problem,
         address_problem,
         listeners.outdated_image(&state, &decision),
+        backups::outdated_image(&desired, &state, &decision),
     ];
+    backups::explain_failed_start(&desired.spec, &state, &mut decision.problems);
     decision
         .problems
         .extend(other_problems.into_iter().flatten());

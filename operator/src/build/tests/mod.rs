@@ -2,6 +2,7 @@
 
 mod console;
 mod listeners;
+mod object_storage;
 mod overrides;
 mod released;
 mod volumes;

@@ -71,6 +71,7 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
 
     let settings = json!({
         "log.cleaner.threads": "2",
+        "log.local.retention.ms": "60000",
         "log.roll.jitter.ms": "60000",
         "max.connection.creation.rate": "100",
         "max.connections.per.ip.overrides": "proxy:10",

@@ -40,6 +40,7 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         under_replicated: 0,
         offline: 0,
         leaderless: Vec::new(),
+        recovering: 0,
         only_copies: [].into(),
         rebalance: None,
     };

@@ -24,3 +24,9 @@ pub(crate) const EMPTY_NODES: &str = "EmptyNodes";
 
 /// The reason of the problem that Kubernetes lacks the kind of route that a listener needs, or forbids it.
 pub(crate) const ROUTES_UNAVAILABLE: &str = "RoutesUnavailable";
+
+/// The reason of the problem that a pod can't start before a restore has formed the cluster.
+pub(crate) const RESTORE_FAILED: &str = "RestoreFailed";
+
+/// The reason of conditions while a part of the spec waits for a newer cluster version.
+pub(crate) const VERSION_TOO_LOW: &str = "ClusterVersionTooLow";

@@ -35,6 +35,13 @@ pub(crate) fn cause(
                 "the cluster needs {voters}, spread over its zones and pools"
             ));
         }
+        kinds::FORM if let Some(restore) = &spec.restore => {
+            return Some(format!(
+                "the cluster is restored from the backup {}",
+                restore.backup
+            ));
+        }
+        kinds::RESTORE => "the object store has records that leaders lack",
         kinds::RECOVER => "no Raft leader answers",
         kinds::FORM => "the cluster is new",
         kinds::CONFIGURE => "the brokers' settings differ from spec.config",

@@ -4,11 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Secret;
-use kube::api::Api;
 
 use super::ca::authority;
-use super::stored::{data, read, stored_files};
+use super::stored::{data, read, read_provided, stored_files};
 use super::trust::trust_secret;
 use crate::build::{self, DesiredCluster, Kind, Object};
 use crate::certificates::listeners::{CLIENTS_CA, CopyError, ListenerFiles, Source, Usage};
@@ -17,7 +15,7 @@ use crate::crd::{AuthenticationType, DeletionPolicy, Listener};
 use crate::lifecycle::Problem;
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError};
+use crate::reconcile::common::error::ReconcileError;
 use crate::reconcile::common::reasons::CERTIFICATE_UNUSABLE;
 use crate::reconcile::observe::addresses::{self, Addresses, ListenerAddresses};
 use crate::reconcile::observe::claims;
@@ -261,21 +259,6 @@ fn required_hosts(
     let assigned = addresses.get(&listener.name).into_iter();
     let assigned = assigned.flat_map(ListenerAddresses::hosts);
     Some(in_spec.chain(assigned).collect())
-}
-
-/// Reads a person's Secret, which is in no cache.
-async fn read_provided(
-    context: &Context,
-    observed: &ObservedObjects,
-    name: &str,
-) -> Result<Option<ProvidedSecret>, ReconcileError> {
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), &observed.namespace);
-    let found = api.get_opt(name).await;
-    let found = found.attempt(|| format!("look for the Secret {name}"))?;
-    Ok(found.map(|secret| ProvidedSecret {
-        data: data(Some(&secret)).unwrap_or_default(),
-        annotations: secret.metadata.annotations.unwrap_or_default(),
-    }))
 }
 
 /// The CA in the Secret `name`, or why it can't be used.

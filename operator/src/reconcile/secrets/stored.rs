@@ -1,4 +1,4 @@
-//! Reads the Secrets that the operator has written.
+//! Reads the Secrets that the operator has written, and those that the spec names.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
@@ -6,7 +6,7 @@ use kube::api::Api;
 use crate::admin::Credentials;
 use crate::build::Kind;
 use crate::certificates::listeners::ListenerFiles;
-use crate::certificates::{self, SecretData};
+use crate::certificates::{self, ProvidedSecret, SecretData};
 use crate::decode::decode;
 use crate::names;
 use crate::reconcile::common::context::Context;
@@ -41,6 +41,21 @@ pub(crate) async fn read(
         .await
         .attempt(|| format!("look for the Secret {name}"))?;
     Ok(found.filter(|secret| belongs_to(secret, &observed.name, &observed.uid)))
+}
+
+/// Reads a person's Secret, which is in no cache.
+pub(crate) async fn read_provided(
+    context: &Context,
+    observed: &ObservedObjects,
+    name: &str,
+) -> Result<Option<ProvidedSecret>, ReconcileError> {
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &observed.namespace);
+    let found = api.get_opt(name).await;
+    let found = found.attempt(|| format!("look for the Secret {name}"))?;
+    Ok(found.map(|secret| ProvidedSecret {
+        data: data(Some(&secret)).unwrap_or_default(),
+        annotations: secret.metadata.annotations.unwrap_or_default(),
+    }))
 }
 
 pub(crate) fn data(secret: Option<&Secret>) -> Option<SecretData> {

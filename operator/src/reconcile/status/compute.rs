@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 
+use super::backups::{backup_condition, last_backup_time, restored_from};
 use super::balance::{balanced_condition, rebalance_status};
 use super::conditions::conditions;
 use super::results::ReconcileResults;
@@ -12,6 +13,7 @@ use crate::crd::{
 };
 use crate::lifecycle::ClusterState;
 use crate::reconcile::validate::identity::ClusterIdentity;
+use crate::reconcile::validate::object_storage::tiered_topics;
 use crate::{names, versions};
 
 /// How many partitions without a leader the status lists.
@@ -60,6 +62,7 @@ pub(crate) fn cluster_status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus 
         conditions: conditions
             .into_iter()
             .chain(balanced_condition(inputs.cluster, inputs.results))
+            .chain(backup_condition(inputs.cluster, inputs.results))
             .map(|condition| condition.with_transition_time(&before, inputs.now))
             .collect(),
         ready: Some(format!("{ready}/{desired}")),
@@ -94,6 +97,9 @@ pub(crate) fn cluster_status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus 
                 unavoidable: inputs.unavoidable.clone(),
             }),
         rebalance: rebalance_status(inputs.cluster, inputs.results),
+        last_backup_time: last_backup_time(inputs.cluster, inputs.results),
+        restored_from: restored_from(inputs.cluster, inputs.results),
+        tiered_topics: tiered_topics(inputs.cluster, responses),
         offline_partitions: state.as_ref().map_or_else(Vec::new, offline_partitions),
         upgrade_available: chosen_image
             .filter(|image| versions::is_upgrade(inputs.default_image, image, version.as_deref()))

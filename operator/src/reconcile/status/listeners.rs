@@ -7,11 +7,11 @@ use crate::build::{DesiredCluster, SECURITY_VERSION};
 use crate::crd::{Listener, ListenerStatus};
 use crate::lifecycle::{ClusterState, Decision, Problem};
 use crate::names;
-use crate::reconcile::common::reasons::{CERTIFICATE_UNUSABLE, ROUTES_UNAVAILABLE};
+use crate::reconcile::common::reasons::{
+    CERTIFICATE_UNUSABLE, ROUTES_UNAVAILABLE, VERSION_TOO_LOW,
+};
 use crate::reconcile::observe::addresses::{self, Addresses};
 use crate::reconcile::observe::dereference::ObservedObjects;
-
-const VERSION_TOO_LOW: &str = "ClusterVersionTooLow";
 
 #[derive(Debug)]
 pub(crate) struct ListenerReport {

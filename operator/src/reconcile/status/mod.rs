@@ -7,11 +7,13 @@
 //! - [`results`]: what a reconciliation found out and decided
 //! - [`conditions`]: the conditions
 //! - [`balance`]: the part about the load of the nodes
+//! - [`backups`]: the part about the object store
 //! - [`compute`]: the whole status, without I/O
 //! - [`transitions`]: the events for its changes
 //! - [`publish`]: writes it and the events at the end of a reconciliation
 //! - [`lasting_error`]: writes the conditions if reconciliations keep failing
 
+pub(super) mod backups;
 mod balance;
 pub(super) mod compute;
 pub(super) mod conditions;

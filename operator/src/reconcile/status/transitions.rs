@@ -4,7 +4,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
 use kube::runtime::events::EventType;
 
-use crate::crd::{ChronikCluster, ChronikClusterStatus, OperationStatus, RebalanceStatus, STALLED};
+use super::backups::READ_ONLY;
+use crate::crd::{
+    BACKUP_HEALTHY, ChronikCluster, ChronikClusterStatus, OperationStatus, RebalanceStatus, STALLED,
+};
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::events;
 
@@ -32,7 +35,11 @@ pub(crate) async fn report(
 ) {
     let before = cluster.status.clone().unwrap_or_default();
     let regarding = cluster.object_ref(&());
-    for it in between(&before, status, has_decided) {
+    let mut transitions = between(&before, status, has_decided);
+    if cluster.spec.restore.is_some() {
+        transitions.extend(restore(&before, status));
+    }
+    for it in transitions {
         events::publish(context, &regarding, it.type_, &it.reason, &it.note).await;
     }
 }
@@ -49,6 +56,7 @@ pub(crate) fn between(
         before.rebalance.as_ref(),
         after.rebalance.as_ref(),
     ));
+    events.extend(backups(before, after));
     if has_decided {
         events.extend(operation(
             before.operation.as_ref(),
@@ -74,6 +82,53 @@ fn problem(before: Option<&Condition>, after: Option<&Condition>) -> Option<Tran
         type_: EventType::Warning,
         reason: after.reason.clone(),
         note: after.message.clone(),
+    })
+}
+
+/// A warning when backups fail for a new reason, and a note when they work after that.
+fn backups(before: &ChronikClusterStatus, after: &ChronikClusterStatus) -> Option<Transition> {
+    let condition = |status: &ChronikClusterStatus| {
+        let mut conditions = status.conditions.iter();
+        conditions.find(|it| it.type_ == BACKUP_HEALTHY).cloned()
+    };
+    let (former, present) = (condition(before), condition(after)?);
+    if former
+        .as_ref()
+        .is_some_and(|it| it.reason == present.reason)
+    {
+        return None;
+    }
+    match present.status.as_str() {
+        "False" if present.reason != READ_ONLY => Some(Transition {
+            type_: EventType::Warning,
+            reason: present.reason,
+            note: present.message,
+        }),
+        // A short loss of the Raft leader is no news about backups.
+        "True"
+            if before.last_backup_time.is_none()
+                || former.is_some_and(|it| it.status == "False") =>
+        {
+            Some(normal(BACKUP_HEALTHY, present.message))
+        }
+        _ => None,
+    }
+}
+
+/// What became of `spec.restore`, when the cluster has its first Raft leader.
+fn restore(before: &ChronikClusterStatus, after: &ChronikClusterStatus) -> Option<Transition> {
+    if before.metadata.is_some() || after.metadata.is_none() {
+        return None;
+    }
+    Some(match &after.restored_from {
+        Some(backup) => normal("Restored", format!("The cluster has the metadata of the backup {backup}.")),
+        None => Transition {
+            type_: EventType::Warning,
+            reason: "RestoreIgnored".to_owned(),
+            note: "No backup was restored, because the volumes have the data of an earlier cluster of this name. To \
+                   restore one, create a ChronikCluster with another name."
+                .to_owned(),
+        },
     })
 }
 

@@ -11,6 +11,7 @@ mod listeners;
 mod listeners_ca;
 mod merge;
 mod nodes;
+mod object_storage;
 mod paths;
 mod pause;
 mod pod_problems;

@@ -24,6 +24,7 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         under_replicated: 0,
         offline: 0,
         leaderless: Vec::new(),
+        recovering: 0,
         only_copies: [].into(),
         rebalance: None,
     };

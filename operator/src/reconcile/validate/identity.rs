@@ -72,6 +72,11 @@ fn former_cluster(observed: &ObservedObjects) -> Result<Option<FormerCluster>, P
     with_data.retain(|claim| {
         claim.metadata.deletion_timestamp.is_none() && claim_phase(claim) != ClaimPhase::Pending
     });
+    // A restore makes a new cluster. With the id of the deleted one it would also get its ledger, and the
+    // operator would remove the restored users and topics whose resources are not applied yet.
+    if with_data.is_empty() && observed.cluster.spec.restore.is_some() {
+        return Ok(None);
+    }
     let claims = if with_data.is_empty() {
         &all
     } else {

@@ -3,6 +3,8 @@
 //! Reading order:
 //! - [`identity`]: its id, its image and its first voters
 //! - [`checks`]: what the resource's schema can't check
+//! - [`object_storage`]: the same for the object store
 
 pub(super) mod checks;
 pub(super) mod identity;
+pub(super) mod object_storage;

@@ -52,6 +52,15 @@ listeners:
 listenersCa: {secretName: kafka-ca}
 authorization: {}
 clientsCa: {secretName: clients-ca}
+objectStorage:
+  url: s3://backups/events
+  endpoint: https://store.example.org
+  region: eu-west-1
+  credentials: Keys
+  secretName: store-keys
+  caSecretName: store-ca
+backup: {enabled: false, interval: 1m, retention: 7d}
+restore: {backup: latest, readOnly: true}
 image: registry.example/chronik:1.2.3
 deletionPolicy: Delete
 rebalance: Continuous

@@ -92,6 +92,7 @@ impl Simulation {
             under_replicated: 0,
             offline: 0,
             leaderless: Vec::new(),
+            recovering: 0,
             only_copies: [].into(),
             rebalance: self.is_rebalancing.then(|| RunningRebalance {
                 by_operator: true,

@@ -7,8 +7,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::deadline::is_reported;
 use crate::crd::ChronikCluster;
-use crate::lifecycle::{Problem, VOLUME_OFFLINE};
-use crate::reconcile::common::reasons::{FAILED_CREATE, FAILED_SCHEDULING, FORMER_OBJECT};
+use crate::lifecycle::{POD_CANNOT_START, Problem, VOLUME_OFFLINE};
+use crate::reconcile::common::reasons::{
+    FAILED_CREATE, FAILED_SCHEDULING, FORMER_OBJECT, RESTORE_FAILED,
+};
 
 /// A problem that is absent for this long is over. A broker in a crash loop runs for a
 /// few seconds in between.
@@ -18,7 +20,7 @@ const ABSENCE: SignedDuration = SignedDuration::from_mins(1);
 fn grace_period(reason: &str) -> Option<SignedDuration> {
     match reason {
         // Kubernetes retries after a few seconds, and a disk that has stalled may answer again.
-        "PodCannotStart" | FAILED_CREATE | FORMER_OBJECT | VOLUME_OFFLINE => {
+        POD_CANNOT_START | RESTORE_FAILED | FAILED_CREATE | FORMER_OBJECT | VOLUME_OFFLINE => {
             Some(SignedDuration::from_mins(1))
         }
         // An autoscaler may add a machine.

@@ -32,6 +32,8 @@ pub(super) struct FakeCluster {
     pub(super) moves_needed: u32,
     pub(super) hold: Option<proto::HoldReason>,
     pub(super) rebalance: Option<proto::Rebalance>,
+    pub(super) cluster_version: u32,
+    pub(super) object_storage: Option<proto::ObjectStorage>,
     /// How often the load was checked.
     pub(super) checks: u32,
     /// The requests that would have written to the metadata.
@@ -77,6 +79,7 @@ impl FakeLeader {
                 .expect("an id")
                 .to_owned(),
             nodes: (0..3).map(node).collect(),
+            cluster_version: 4,
             ..FakeCluster::default()
         }));
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
@@ -149,7 +152,8 @@ impl FakeCluster {
         };
         proto::DescribeClusterResponse {
             cluster_id: self.id.clone(),
-            cluster_version: 4,
+            cluster_version: self.cluster_version,
+            object_storage: self.object_storage.clone(),
             raft: Some(proto::RaftGroup {
                 leader: Some(0),
                 members: self.nodes.iter().map(member).collect(),

@@ -2,6 +2,7 @@
 
 mod balancing;
 mod brokers;
+mod object_storage;
 mod on_call;
 
 use parking_lot::MutexGuard;
@@ -19,12 +20,20 @@ struct Fixture {
 
 impl Fixture {
     /// A cluster that is ready. `overrides` replaces fields of its spec.
-    async fn start(mut overrides: Value) -> Self {
+    async fn start(overrides: Value) -> Self {
+        let fixture = Self::form(overrides, |_| {}).await;
+        assert_eq!(fixture.condition("Ready"), "True Serving");
+        fixture
+    }
+
+    /// A cluster whose pods are ready. `prepare` changes its brokers before the operator first asks them.
+    async fn form(mut overrides: Value, prepare: fn(&mut FakeCluster)) -> Self {
         overrides["metadataVoters"] = json!(1);
         let server = ApiServer::new();
         server.put("chronikclusters", cluster("events", &overrides));
         Reconciler::new(&server).settle().await;
         let leader = FakeLeader::start(&server);
+        prepare(&mut leader.cluster.lock());
         let operator = Reconciler::with_admin_port(&server, leader.port);
         let fixture = Self {
             server,
@@ -36,7 +45,6 @@ impl Fixture {
         fixture.operator.settle().await;
         fixture.start_pods(&[2]);
         fixture.operator.settle().await;
-        assert_eq!(fixture.condition("Ready"), "True Serving");
         fixture
     }
 
