@@ -8,6 +8,7 @@
 //! whether the rest is used unchanged, or gets valid lengths and checksums.
 
 pub mod certificate;
+pub mod log_object;
 pub mod sasl;
 pub mod seeds;
 

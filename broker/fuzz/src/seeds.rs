@@ -20,6 +20,7 @@ pub fn seeds() -> Vec<Seed> {
         .chain(files())
         .chain(link_frames())
         .chain(super::certificate::seeds())
+        .chain(super::log_object::seeds())
         .chain(super::sasl::seeds())
         .collect()
 }

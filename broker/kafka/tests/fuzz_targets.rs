@@ -87,6 +87,11 @@ fn log_files() {
 }
 
 #[test]
+fn log_object() {
+    run_target("log_object", targets::log_object::log_object);
+}
+
+#[test]
 fn journal() {
     run_target("journal", targets::journal);
 }

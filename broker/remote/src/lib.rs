@@ -1,3 +1,26 @@
 //! Object storage: uploads, reads of tiered topics, backups and restore.
+//!
+//! `docs/internals/object-storage.md` has the rules that comments cite by their number, and the order
+//! of the modules. A node starts [`Remote`].
 
+mod backoff;
+mod commit;
+mod context;
+pub mod format;
+pub mod keys;
+pub mod manifest;
+mod memory;
+pub mod ownership;
+pub mod recovery;
+mod retention;
+mod service;
 pub mod store;
+#[cfg(test)]
+mod test_leader;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod upload;
+
+pub use backoff::Backoff;
+pub use context::RemoteContext;
+pub use service::{Remote, RemoteOptions, RemoteParts};

@@ -9,19 +9,19 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &str)] = &[
     (
         "cli",
-        "server node admin client config datadir logging log wal security protocol record io ids",
+        "server node admin client remote config datadir logging log wal security protocol record io ids",
     ),
     (
         "server",
-        "http node console kafka client config datadir logging raft wal metadata security io",
+        "http node console kafka client remote config datadir logging raft wal metadata security io",
     ),
     (
         "http",
-        "node latest_offsets kafka coordinator client logging stream raft log wal metadata security io ids",
+        "node latest_offsets kafka coordinator client remote logging stream raft log wal metadata security io ids",
     ),
     (
         "node",
-        "console_backend kafka coordinator admin config datadir stream raft log wal metadata protocol io ids",
+        "console_backend kafka coordinator admin remote config datadir stream raft log wal metadata protocol io ids",
     ),
     (
         "console_backend",
@@ -32,14 +32,15 @@ const LAYERS: &[(&str, &str)] = &[
     ("console", "client security protocol record io ids"),
     (
         "kafka",
-        "coordinator config stream log wal metadata security protocol record io ids",
+        "coordinator remote config stream log wal metadata security protocol record io ids",
     ),
     (
         "coordinator",
         "config stream log metadata protocol record io ids",
     ),
-    ("admin", "config stream metadata security io ids"),
+    ("admin", "remote config stream metadata security io ids"),
     ("client", "security protocol record io ids"),
+    ("remote", "config stream log metadata record io ids"),
     ("config", "stream log wal metadata security record io ids"),
     ("datadir", "log wal io ids"),
     ("logging", "io"),
@@ -63,13 +64,14 @@ const CRATES_OF_MODULES: [(&str, &str); 3] = [
 ];
 
 /// The crates that are one row of [`LAYERS`] each. `kafka` is `chronik_kafka`, in `broker/kafka`.
-const MODULE_CRATES: [&str; 6] = [
+const MODULE_CRATES: [&str; 7] = [
     "client",
     "config",
     "console",
     "coordinator",
     "kafka",
     "protocol",
+    "remote",
 ];
 
 /// The modules of the metadata plane. They must not use modules that handle messages.

@@ -15,6 +15,7 @@
 //! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
 //! - `upgrade` raises the cluster version of a standalone node, and the format of the data directory.
 //! - `endpoints` publishes the addresses of its listeners.
+//! - `remote` starts the uploads to the object store.
 //! - `replication` starts the links between leaders and followers.
 
 pub mod addresses;
@@ -26,6 +27,7 @@ mod lifecycle;
 mod maintenance;
 mod rack;
 mod raft_group;
+mod remote;
 mod replication;
 mod storage;
 pub(crate) mod tasks;
@@ -65,10 +67,12 @@ use chronik_kafka::share_partition::SharePartitions;
 use chronik_kafka::throttling::Throttler;
 use chronik_kafka::{Broker, WebAuthenticator};
 use chronik_protocol::response_memory::ResponseMemory;
+use chronik_remote::Remote;
 pub use disk_watchdog::DiskWatchdog;
 use endpoints::EndpointPublisher;
 use futures::TryFutureExt as _;
 use grpc::{ConsoleRoute, GrpcServer};
+pub use remote::RemoteStore;
 use storage::Storage;
 pub use storage::{JOURNAL_DIR, wal_options};
 use tasks::{TaskGroup, TaskResult};
@@ -126,6 +130,8 @@ pub struct PlanesOptions {
     pub advertised_addr: HostPort,
     /// The advertised addresses of the named listeners.
     pub endpoints: ListenerEndpoints,
+    /// `None` without `chronik.remote.url`.
+    pub remote: Option<RemoteStore>,
 }
 
 /// Both planes of a node that is registered in its cluster. It leads and follows partitions, and
@@ -144,6 +150,8 @@ pub struct Planes {
     pub logs: Arc<LogDirs>,
     storage: Storage,
     pub partitions: Arc<ReplicaManager>,
+    /// `None` without an object store.
+    pub remote: Option<Arc<Remote>>,
     pub coordinators: Coordinators,
     shares: Arc<SharePartitions>,
     pub link_metrics: LinkMetrics,
@@ -159,6 +167,8 @@ pub struct Planes {
     cluster_reachable: bool,
     /// Apply the metadata to the replicas, and maintain the logs.
     replica_tasks: TaskGroup,
+    /// Use the object store. They stop at once, whatever the store does.
+    remote_tasks: TaskGroup,
     /// Replicate to and from other nodes.
     link_tasks: TaskGroup,
     /// Send heartbeats, and publish the addresses of the listeners.
@@ -187,6 +197,7 @@ impl Planes {
             settings,
             advertised_addr,
             endpoints,
+            remote: store,
         } = options;
         let disk_monitor = DiskMonitor::new(io.clock.clone());
         io.disk = Arc::new(WatchedDisk::new(io.disk, disk_monitor.clone()));
@@ -232,6 +243,9 @@ impl Planes {
             rack::rack(&settings),
         )
         .map_err(|error| actual_reason(error, &mut fatal_errors))?;
+        if store.is_none() {
+            remote::check_no_tiered_topic(&raft.image())?;
+        }
         let logs = storage.logs.clone();
         let registration =
             lifecycle::registration(&dir, &settings, &advertised_addr, &addresses, rack);
@@ -290,6 +304,8 @@ impl Planes {
                 return Err(actual_reason(failed(reason), &mut fatal_errors));
             }
         }
+        let mut remote_tasks = TaskGroup::new();
+        let remote = remote::start(store, &io, &raft, &partitions, &settings, &mut remote_tasks);
         // Only now do all logs have the settings of their topics.
         maintenance::spawn(&storage, &settings, raft.subscribe(), &mut replica_tasks);
         replica_tasks.spawn("move replicas between data directories", |stop| {
@@ -344,6 +360,7 @@ impl Planes {
             logs,
             storage,
             partitions,
+            remote,
             coordinators,
             shares,
             link_metrics,
@@ -355,6 +372,7 @@ impl Planes {
             dir,
             cluster_reachable: true,
             replica_tasks,
+            remote_tasks,
             link_tasks,
             registration_tasks,
             metadata_tasks,
@@ -437,6 +455,7 @@ impl Planes {
             biased;
             Some(reason) = self.fatal_errors.recv() => reason,
             reason = self.replica_tasks.failure() => reason,
+            reason = self.remote_tasks.failure() => reason,
             reason = self.link_tasks.failure() => reason,
             reason = self.registration_tasks.failure() => reason,
             reason = self.metadata_tasks.failure() => reason,
@@ -455,6 +474,7 @@ impl Planes {
     /// the shutdown as clean if nothing has failed. The data directories stay locked until the
     /// returned value is dropped.
     pub async fn stop(self) -> Result<Vec<DataDir>, NodeError> {
+        self.remote_tasks.stop().await;
         self.coordinators.stop().await;
         self.registration_tasks.stop().await;
         if self.cluster_reachable {

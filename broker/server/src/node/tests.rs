@@ -39,6 +39,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
     .expect("no faults");
     Planes::start(PlanesOptions {
         endpoints: Default::default(),
+        remote: None,
         io: Io {
             disk,
             clock: Arc::new(SystemClock::start()),

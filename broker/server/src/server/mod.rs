@@ -36,7 +36,9 @@ use crate::datadir::{DataDirError, DataDirs, DataDirsOptions};
 use crate::http::metrics::NodeMetrics;
 use crate::http::{self, BrokerState, HttpState, Readiness};
 use crate::node::tasks::{TaskGroup, TaskResult};
-use crate::node::{Io, NodeError, Planes, PlanesOptions, failed, refused, wal_options};
+use crate::node::{
+    Io, NodeError, Planes, PlanesOptions, RemoteStore, failed, refused, wal_options,
+};
 
 /// Maximum duration of an orderly shutdown. The next start recovers what was not finished.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
@@ -150,6 +152,8 @@ struct Server {
     http_tasks: TaskGroup,
     transaction_threads: wal::EventLoops,
     link_threads: wal::EventLoops,
+    /// `None` without an object store.
+    remote_thread: Option<wal::EventLoops>,
 }
 
 impl Server {
@@ -207,6 +211,9 @@ impl Server {
         let link_threads = wal::EventLoops::start("links", sizes.link_threads).map_err(failed)?;
         let is_shared = sizes.shares_link_thread() && !settings.config().cluster.is_standalone();
         let shared_thread = link_threads.runtimes().pop().filter(|_| is_shared);
+        let remote = settings.config().remote.as_ref();
+        let remote = remote.map(|it| RemoteStore::open(it, sizes.remote_bytes, disk.clone()));
+        let (remote, remote_thread) = remote.transpose()?.unzip();
         let planes = Planes::start(PlanesOptions {
             io: Io {
                 disk,
@@ -224,6 +231,7 @@ impl Server {
             settings,
             advertised_addr: advertised_addr.clone(),
             endpoints,
+            remote,
         })
         .await?;
 
@@ -267,6 +275,7 @@ impl Server {
             http_tasks,
             transaction_threads,
             link_threads,
+            remote_thread,
         })
     }
 
@@ -313,6 +322,9 @@ impl Server {
         let dirs = self.planes.stop().await?;
         self.transaction_threads.stop().await;
         self.link_threads.stop().await;
+        if let Some(thread) = self.remote_thread {
+            thread.stop().await;
+        }
         self.http_tasks.stop().await;
         // This unlocks the data directories. All ports are free by now, so the next process can start.
         drop(dirs);

@@ -498,6 +498,7 @@ impl NodeProcess {
             Duration::from_micros(flush_rng.lock().random_range(0..=max_us))
         };
         let mut planes = Planes::start(PlanesOptions {
+            remote: None,
             io: Io {
                 disk,
                 clock: machine.clock.clone(),

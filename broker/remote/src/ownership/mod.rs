@@ -1,0 +1,356 @@
+//! Makes sure that only one cluster writes to a prefix (rule 21 in `docs/internals/object-storage.md`).
+//!
+//! The owner is the cluster of the newest object in `timelines/`. Every node checks that for itself,
+//! because each has its own settings, and may be looking at another store than its peers.
+//!
+//! In reading order:
+//! - `timeline_object`: the objects in `timelines/`
+//! - `not_owner`: the reasons not to write
+//! - this file: [`Ownership`], which claims a timeline and checks it
+
+mod not_owner;
+#[cfg(test)]
+mod tests;
+mod timeline_object;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::io::rng::Rng;
+use chronik_core::metadata::{
+    BackupId, ClaimState, ClusterVersion, Command, Image, MetadataPlane, Refused, Timeline,
+    TimelineClaim, TimelineCommand,
+};
+use futures::TryStreamExt as _;
+pub use not_owner::{NotOwner, ResetError};
+pub(crate) use timeline_object::TimelineError;
+pub use timeline_object::TimelineObject;
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
+
+use crate::keys;
+use crate::store::{Store, StoreError};
+
+/// The timeline in which a node may upload, remove local segments, back up and delete. Reads need none.
+pub type OwnershipState = Result<Timeline, NotOwner>;
+
+/// For how many intervals a node stays the owner while its checks fail.
+const GRACE_INTERVALS: u32 = 2;
+/// The longest pause after a failed check, as a multiple of the shortest.
+const MAX_BACKOFF: u32 = 10;
+
+#[derive(Debug, Clone, Copy)]
+pub struct OwnershipOptions {
+    pub check_interval: Duration,
+    /// The pause after the first check that failed. It doubles with each further one.
+    pub retry_delay: Duration,
+}
+
+impl OwnershipOptions {
+    pub fn new(check_interval: Duration) -> Self {
+        Self {
+            check_interval,
+            retry_delay: check_interval.min(Duration::from_secs(1)),
+        }
+    }
+}
+
+/// What one node knows about its cluster's right to the prefix.
+pub struct Ownership {
+    store: Store,
+    metadata: Arc<dyn MetadataPlane>,
+    rng: Rng,
+    options: OwnershipOptions,
+    state: watch::Sender<OwnershipState>,
+    /// When the last successful check began. Locked during a check, so that an old result never
+    /// replaces a newer one.
+    last_success: Mutex<Instant>,
+}
+
+impl Ownership {
+    pub fn new(
+        store: Store,
+        metadata: Arc<dyn MetadataPlane>,
+        rng: Rng,
+        options: OwnershipOptions,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            store,
+            metadata,
+            rng,
+            options,
+            state: watch::Sender::new(Err(NotOwner::Unchecked)),
+            last_success: Mutex::new(Instant::now()),
+        })
+    }
+
+    /// The result of the last check. A store that was down only briefly does not change it.
+    pub fn state(&self) -> OwnershipState {
+        self.state.borrow().clone()
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<OwnershipState> {
+        self.state.subscribe()
+    }
+
+    /// Checks at once, then each interval and whenever the cluster's claim changes. Never returns.
+    pub async fn run(&self) {
+        let basis = |image: &Image| (image.cluster_version(), image.timeline_claim().copied());
+        let mut images = self.metadata.subscribe();
+        let mut backoff = 1;
+        loop {
+            let checked = basis(&images.borrow_and_update());
+            let mut pause = self.options.check_interval;
+            if let Err(NotOwner::Unreachable(_) | NotOwner::Damaged { .. }) = self.check().await {
+                pause = pause.min(self.options.retry_delay * backoff);
+                backoff = MAX_BACKOFF.min(2 * backoff);
+            } else {
+                backoff = 1;
+            }
+            let changed = async {
+                if images.wait_for(|it| basis(it) != checked).await.is_err() {
+                    // The metadata plane has stopped, and the node is about to.
+                    std::future::pending::<()>().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = changed => {}
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Asks the store now. Claims a timeline first, if the cluster has none and the prefix is empty.
+    pub async fn check(&self) -> OwnershipState {
+        let mut last_success = self.last_success.lock().await;
+        let began = Instant::now();
+        let result = self.claim_and_verify().await;
+        let keeps_state = matches!(result, Err(NotOwner::Unreachable(_)))
+            && match self.state() {
+                Ok(timeline) => {
+                    last_success.elapsed() < self.options.check_interval * GRACE_INTERVALS
+                        && self.metadata.image().writable_timeline() == Some(timeline)
+                }
+                Err(reason) => reason.is_stopped(),
+            };
+        if result.is_ok() {
+            *last_success = began;
+        }
+        if !keeps_state {
+            self.publish(result.clone());
+        }
+        result
+    }
+
+    /// Begins anew in an empty prefix: the cluster forgets its objects and backups, and uploads its logs
+    /// again. Only an administrator asks for this, because a mistyped URL looks the same to a node.
+    pub async fn reset(&self) -> Result<Timeline, ResetError> {
+        let image = self.metadata.image();
+        if let Some(claim) = image.timeline_claim() {
+            if let Some(key) = self
+                .any_key(&[keys::LOGS, keys::BACKUPS, keys::TIMELINES])
+                .await?
+            {
+                let store = self.store.name().to_owned();
+                return Err(ResetError::NotEmpty { store, key });
+            }
+            let (token, replaces) = (self.rng.uuid(), Some(claim.token));
+            let refusal = self
+                .propose(TimelineCommand::Begin { token, replaces })
+                .await?;
+            if refusal == Some(Refused::TopicTiered) {
+                let image = self.metadata.image();
+                let topic = image.tiered_topics().next().unwrap_or_default();
+                return Err(ResetError::Tiered(topic.to_owned()));
+            }
+        }
+        Ok(self.check().await?)
+    }
+
+    async fn claim_and_verify(&self) -> OwnershipState {
+        // Each round but the last moves the claim on to its next state.
+        loop {
+            let image = self.metadata.image();
+            if let Some(reason) = known_without_store(&image) {
+                return Err(reason);
+            }
+            let command = match image.timeline_claim() {
+                None => TimelineCommand::Begin {
+                    token: self.rng.uuid(),
+                    replaces: None,
+                },
+                Some(claim) if claim.state == ClaimState::Pending => {
+                    let object = self.create_object(claim, image.cluster_id()).await?.id;
+                    let token = claim.token;
+                    TimelineCommand::Confirm { token, object }
+                }
+                Some(claim) => {
+                    self.verify_object(claim).await?;
+                    let newest = self.newest_backup(claim.timeline, &image).await?;
+                    let Some(index) = newest.filter(|it| *it > self.metadata.image().index())
+                    else {
+                        return Ok(claim.timeline);
+                    };
+                    // This node may just be behind. The order of the Raft log tells.
+                    let token = claim.token;
+                    TimelineCommand::CheckBackup { token, index }
+                }
+            };
+            // After a refusal, the image shows what another node has done meanwhile.
+            self.propose(command).await?;
+        }
+    }
+
+    /// Returns the object of a pending claim. Any node may have created it, also before a crash.
+    async fn create_object(
+        &self,
+        claim: &TimelineClaim,
+        cluster_id: &str,
+    ) -> Result<TimelineObject, NotOwner> {
+        // In this order, because the cluster's other nodes write the timeline first.
+        let other_key = self.any_key(&[keys::LOGS, keys::BACKUPS]).await?;
+        let newest = match (timelines(&self.store).await?.pop(), other_key) {
+            (Some(newest), _) => TimelineObject::read(&self.store, newest).await?,
+            (None, Some(_)) => return Err(self.in_use(None)),
+            (None, None) => {
+                let object = TimelineObject {
+                    timeline: claim.timeline,
+                    id: self.rng.uuid(),
+                    claim: claim.token,
+                    cluster_id: cluster_id.to_owned(),
+                    restored_from: None,
+                };
+                object.create(&self.store).await?
+            }
+        };
+        if newest.claim == claim.token {
+            Ok(newest)
+        } else {
+            Err(self.in_use(Some(newest.cluster_id)))
+        }
+    }
+
+    /// Checks that the newest timeline is that of the confirmed claim.
+    async fn verify_object(&self, claim: &TimelineClaim) -> Result<(), NotOwner> {
+        let newest = timelines(&self.store).await?.pop();
+        let newest = newest.ok_or_else(|| self.missing(keys::timeline(claim.timeline)))?;
+        let object = TimelineObject::read(&self.store, newest).await?;
+        if object.id == claim.token {
+            Ok(())
+        } else if newest > claim.timeline && object.restored_from.is_some() {
+            Err(NotOwner::Superseded {
+                store: self.store.name().to_owned(),
+                cluster_id: object.cluster_id,
+                timeline: newest,
+            })
+        } else {
+            Err(self.in_use(Some(object.cluster_id)))
+        }
+    }
+
+    /// The index of the timeline's newest backup in the store. The newest is never deleted, so a store
+    /// with an older one than the `earlier` image has lost objects, or is an old copy.
+    async fn newest_backup(
+        &self,
+        timeline: Timeline,
+        earlier: &Image,
+    ) -> Result<Option<u64>, NotOwner> {
+        let ids = backup_ids(&self.store).await?;
+        let newest = ids.into_iter().rfind(|id| id.timeline == timeline);
+        match earlier.last_backup() {
+            Some(last) if newest < Some(last.id) => Err(self.missing(keys::backup(last.id))),
+            _ => Ok(newest.map(|id| id.index)),
+        }
+    }
+
+    /// A key below one of the prefixes.
+    async fn any_key(&self, prefixes: &[&str]) -> Result<Option<String>, NotOwner> {
+        for prefix in prefixes {
+            let page = self.store.list_page(prefix, None).await?;
+            if let Some(object) = page.objects.into_iter().next() {
+                return Ok(Some(object.key));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns why the command was refused, if it was.
+    async fn propose(&self, command: TimelineCommand) -> Result<Option<Refused>, NotOwner> {
+        let outcome = self.metadata.propose(Command::Timeline(command)).await;
+        let outcome = outcome.map_err(|error| NotOwner::Unreachable(error.to_string()))?;
+        Ok(outcome.refused())
+    }
+
+    fn in_use(&self, cluster_id: Option<String>) -> NotOwner {
+        let store = self.store.name().to_owned();
+        NotOwner::PrefixInUse { store, cluster_id }
+    }
+
+    fn missing(&self, key: String) -> NotOwner {
+        let store = self.store.name().to_owned();
+        NotOwner::Missing { store, key }
+    }
+
+    /// Logs only a change of the kind, because the text of a store's error may differ each time.
+    fn publish(&self, state: OwnershipState) {
+        let kind = |state: &OwnershipState| state.as_ref().copied().map_err(NotOwner::label);
+        let before = self.state();
+        if kind(&before) != kind(&state) {
+            log(self.store.name(), &state);
+        }
+        if before != state {
+            self.state.send_modify(|it| *it = state);
+        }
+    }
+}
+
+fn log(store: &str, state: &OwnershipState) {
+    match state {
+        Ok(timeline) => tracing::info!(store, %timeline, "this cluster owns the object store"),
+        Err(reason @ NotOwner::ReadOnly) => tracing::info!(store, "{reason}"),
+        Err(reason) if reason.is_stopped() => {
+            tracing::error!(
+                store,
+                "uploads, backups and removals have stopped: {reason}"
+            );
+        }
+        Err(reason) => tracing::warn!(store, "uploads, backups and removals wait: {reason}"),
+    }
+}
+
+/// The reason not to write, if the metadata alone has one.
+fn known_without_store(image: &Image) -> Option<NotOwner> {
+    if image.cluster_version() < ClusterVersion::OPERATIONS {
+        return Some(NotOwner::ClusterVersionTooOld);
+    }
+    match image.timeline_claim()?.state {
+        ClaimState::ReadOnly => Some(NotOwner::ReadOnly),
+        ClaimState::Diverged => Some(NotOwner::Diverged),
+        ClaimState::Pending | ClaimState::Confirmed => None,
+    }
+}
+
+/// The timelines in the store, oldest first.
+pub async fn timelines(store: &Store) -> Result<Vec<Timeline>, StoreError> {
+    list_sorted(store, keys::TIMELINES, keys::parse_timeline).await
+}
+
+/// The ids of all objects in `backups/`, oldest first.
+pub async fn backup_ids(store: &Store) -> Result<Vec<BackupId>, StoreError> {
+    list_sorted(store, keys::BACKUPS, keys::parse_backup).await
+}
+
+/// Leaves out the files of others.
+async fn list_sorted<T: Ord>(
+    store: &Store,
+    prefix: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Result<Vec<T>, StoreError> {
+    let (mut objects, mut ids) = (store.list(prefix, None), Vec::new());
+    while let Some(object) = objects.try_next().await? {
+        ids.extend(parse(&object.key));
+    }
+    ids.sort_unstable();
+    Ok(ids)
+}
