@@ -26,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 pub struct SeaweedFs {
     child: Child,
     dir: TempDir,
+    /// It creates these outside of its directory, and no flag changes that.
+    sockets: Vec<String>,
     /// `127.0.0.1:PORT`.
     pub address: String,
     /// For `chronik.remote.keys.dir`.
@@ -55,17 +57,20 @@ impl SeaweedFs {
         command.args(["-master.volumeSizeLimitMB=256", "-volume.preStopSeconds=0"]);
         command.args(["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"]);
         command.args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
+        let mut sockets = Vec::new();
         for (part, ports) in ["s3", "master", "volume", "filer"]
             .iter()
             .zip(ports.chunks(2))
         {
             command.arg(format!("-{part}.port={}", ports[0]));
             command.arg(format!("-{part}.port.grpc={}", ports[1]));
+            sockets.push(format!("/tmp/seaweedfs-{part}-grpc-{}.sock", ports[1]));
         }
         let child = command.stdout(Stdio::null()).stderr(log).spawn();
         let mut server = Self {
             child: child.expect("weed can be started"),
             dir,
+            sockets,
             address: format!("127.0.0.1:{}", ports[0]),
             keys_dir,
         };
@@ -118,6 +123,9 @@ impl Drop for SeaweedFs {
         // It may have ended by itself.
         let _ = self.child.kill();
         let _ = self.child.wait();
+        for socket in &self.sockets {
+            let _ = std::fs::remove_file(socket);
+        }
     }
 }
 

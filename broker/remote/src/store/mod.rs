@@ -5,6 +5,8 @@
 //!
 //! A key is relative to the store's URL. Its segments are letters, digits and `._=-`, don't begin
 //! with a dot, and are joined by slashes. No key may be a directory of another, as `a` is of `a/b`.
+//! Nor may a name be that of a directory beside it, followed by `-` or `.`: SeaweedFS lists `a/b`
+//! before `a-1`.
 
 mod cloud;
 mod directory;

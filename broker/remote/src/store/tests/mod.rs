@@ -38,13 +38,14 @@ fn open(settings: &[(&str, &str)]) -> Store {
     Store::open(&store_config(settings), Arc::new(RealDisk), Rng::from_os()).unwrap()
 }
 
-/// Runs on an empty store. It lists pages of three objects.
-async fn suite(mut store: Store, seeds: u64) {
+/// Runs on an empty store. It lists pages of three objects. Some names begin with that of a directory
+/// and `separator`: `-` sorts before a slash, and `_` after it.
+async fn suite(mut store: Store, seeds: u64, separator: &str) {
     store.options.page_size = 3;
     objects_are_written_once_and_read_back(&store).await;
     one_of_several_puts_wins(&store).await;
     for seed in 0..seeds {
-        it_behaves_as_a_sorted_map(&store, seed).await;
+        it_behaves_as_a_sorted_map(&store, seed, separator).await;
     }
     assert_eq!(keys(&store, "", None).await, [""; 0]);
 }
@@ -97,12 +98,11 @@ async fn one_of_several_puts_wins(store: &Store) {
     }
 }
 
-async fn it_behaves_as_a_sorted_map(store: &Store, seed: u64) {
-    // `-` and `.` sort before a slash, and digits after it.
+async fn it_behaves_as_a_sorted_map(store: &Store, seed: u64, separator: &str) {
     const DIRS: [&str; 6] = ["", "d/", "d-1/", "d0/", "d/e/", "d/e/f/"];
-    const NAMES: [&str; 4] = ["d.1", "d1", "e-1", "z"];
+    const NAMES: [&str; 4] = ["d-2", "d1", "e-1", "z"];
     let rng = Rng::seeded(seed);
-    let pick = |from: &[&'static str]| from[rng.below(from.len() as u64) as usize];
+    let pick = |from: &[&str]| from[rng.below(from.len() as u64) as usize].replace('-', separator);
     let any_key = || format!("{}{}", pick(&DIRS), pick(&NAMES));
     let mut model = BTreeMap::<String, u64>::new();
     for _ in 0..60 {
@@ -122,10 +122,10 @@ async fn it_behaves_as_a_sorted_map(store: &Store, seed: u64) {
             _ => {
                 let prefix = pick(&DIRS);
                 let after = (rng.below(2) == 0).then_some(key.as_str());
-                let listed = store.list(prefix, after).map_ok(|it| (it.key, it.size));
+                let listed = store.list(&prefix, after).map_ok(|it| (it.key, it.size));
                 let listed: Vec<_> = listed.try_collect().await.unwrap();
                 let mut expected: Vec<_> = model.clone().into_iter().collect();
-                expected.retain(|(key, _)| key.starts_with(prefix) && Some(&**key) > after);
+                expected.retain(|(key, _)| key.starts_with(&prefix) && Some(&**key) > after);
                 assert_eq!(listed, expected, "seed {seed}: {prefix:?} after {after:?}");
             }
         }
@@ -138,14 +138,14 @@ async fn it_behaves_as_a_sorted_map(store: &Store, seed: u64) {
 
 #[tokio::test]
 async fn the_simulated_store_passes_the_suite() {
-    suite(SimStore::new(0).store(), short_or_long(20, 2000)).await;
+    suite(SimStore::new(0).store(), short_or_long(20, 2000), "-").await;
 }
 
 #[tokio::test]
 async fn a_directory_passes_the_suite() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("file://{}", dir.path().display());
-    suite(open(&[("url", &url)]), short_or_long(3, 100)).await;
+    suite(open(&[("url", &url)]), short_or_long(3, 100), "-").await;
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
@@ -168,7 +168,7 @@ async fn an_s3_server_passes_the_suite() {
     let neighbour = open_s3(&format!("s3://{bucket}/prod2"), &server.keys_dir);
     neighbour.put("z", chunks("z")).await.unwrap();
     let store = open_s3(&format!("s3://{bucket}/prod"), &server.keys_dir);
-    suite(store.clone(), short_or_long(3, 100)).await;
+    suite(store.clone(), short_or_long(3, 100), "_").await;
     assert_eq!(keys(&neighbour, "", None).await, ["z"]);
 
     for name in ["a%20b", "b%20b", "c"] {
