@@ -126,6 +126,17 @@ mod tests {
     }
 
     #[test]
+    fn a_default_of_the_brokers_does_not_compact_a_tiered_topic() {
+        let defaults = [("log.cleanup.policy".to_owned(), "compact,delete".to_owned())];
+        let layers = ConfigLayers::default().with_dynamic([].into(), defaults.into());
+        for (is_tiered, is_compacted) in [("true", false), ("false", true)] {
+            let overrides = |name: &str| (name == "remote.storage.enable").then_some(is_tiered);
+            let config = log_config(&layers.topic_config(overrides));
+            assert_eq!(config.cleanup_policy.compact, is_compacted);
+        }
+    }
+
+    #[test]
     fn defaults_are_kafkas() {
         let config = log_config(&ConfigLayers::default().topic_config(|_| None));
         assert_eq!(config.segment_bytes, 1 << 30);

@@ -38,7 +38,7 @@ impl TestStore {
         }
     }
 
-    /// Starts SeaweedFS, which takes seconds. Without it the test counts as skipped.
+    /// Starts SeaweedFS, which takes 20 s. Without it the test counts as skipped.
     pub fn s3() -> Option<Self> {
         let Some(server) = SeaweedFs::start(&free_ports(8)) else {
             crate::skip(MISSING);

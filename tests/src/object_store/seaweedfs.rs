@@ -75,8 +75,11 @@ impl SeaweedFs {
             keys_dir,
         };
         server.wait_for("PUT", BUCKET, b"");
-        // The first object that is not empty needs a volume.
-        server.wait_for("PUT", &format!("{BUCKET}/probe"), b"probe");
+        // The first put creates a volume. After that, version 4.18 holds puts back until it has run for
+        // 15 s.
+        for _ in 0..2 {
+            server.wait_for("PUT", &format!("{BUCKET}/probe"), b"probe");
+        }
         server.wait_for("DELETE", &format!("{BUCKET}/probe"), b"");
         Some(server)
     }

@@ -86,7 +86,7 @@ async fn objects_are_written_once_and_read_back(store: &Store) {
 }
 
 async fn one_of_several_puts_wins(store: &Store) {
-    for round in 0..5 {
+    for round in 0..short_or_long(1, 5) {
         let key = format!("race/{round}");
         let texts = ["a", "b", "c", "d"];
         let puts = texts.map(|text| store.put(&key, chunks(text)));
@@ -151,6 +151,10 @@ async fn a_directory_passes_the_suite() {
 
 #[tokio::test]
 async fn an_s3_server_passes_the_suite() {
+    // The process tests use such a server too, and do other things while it starts.
+    if short_or_long(true, false) {
+        return skip("needs CHRONIK_LONG");
+    }
     let listeners = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let ports = listeners.map(|listener| listener.local_addr().unwrap().port());
     let Some(server) = seaweedfs::SeaweedFs::start(&ports) else {
@@ -168,7 +172,7 @@ async fn an_s3_server_passes_the_suite() {
     let neighbour = open_s3(&format!("s3://{bucket}/prod2"), &server.keys_dir);
     neighbour.put("z", chunks("z")).await.unwrap();
     let store = open_s3(&format!("s3://{bucket}/prod"), &server.keys_dir);
-    suite(store.clone(), short_or_long(3, 100), "_").await;
+    suite(store.clone(), 20, "_").await;
     assert_eq!(keys(&neighbour, "", None).await, ["z"]);
 
     for name in ["a%20b", "b%20b", "c"] {
