@@ -302,5 +302,7 @@ pub(crate) fn local(partition: &Partition) -> (Vec<u8>, Vec<(ProducerId, Offset)
         aborted.extend(read.aborted);
         from = read.end.expect("there are batches");
     }
+    aborted.sort_unstable();
+    aborted.dedup();
     (bytes, aborted)
 }

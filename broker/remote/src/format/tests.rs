@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use chronik_base::record::{BatchBuilder, Compression, EndTransactionMarker, TransactionResult};
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::part::{Reader, Writer};
@@ -103,7 +104,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(48, 2000)))]
 
     #[test]
     fn objects_have_the_batches_unchanged_in_blocks_that_cover_their_offsets(

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_base::record::{BatchBuilder, Compression};
+use chronik_base::testing::short_or_long;
 use chronik_core::metadata::{RemoteLog, Timeline};
 use proptest::prelude::*;
 
@@ -206,7 +207,7 @@ fn changes() -> impl Strategy<Value = Vec<Change>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(48, 2000)))]
 
     #[test]
     fn both_levels_together_are_the_list_of_objects(changes in changes(), max_entries in 1..7_usize) {

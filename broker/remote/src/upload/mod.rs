@@ -32,11 +32,11 @@ use error::UploadError;
 use job::{Job, JobOutcome, Resources};
 pub use options::UploadOptions;
 use parking_lot::Mutex;
-use plan::LogFacts;
 pub use plan::UploadMode;
+use plan::{Demand, LogFacts};
 pub use schedule::Behind;
 use schedule::Schedule;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -132,6 +132,9 @@ pub struct Uploader {
     resources: Arc<Resources>,
     state: Mutex<State>,
     requests: Notify,
+    /// A rewrite of a compacted log holds one. They are long and often due together, and would otherwise
+    /// take all turns from the uploads that backups wait for.
+    rewrites: Arc<Semaphore>,
 }
 
 impl Uploader {
@@ -142,6 +145,7 @@ impl Uploader {
         memory: Arc<MemoryBudget>,
     ) -> Self {
         Self {
+            rewrites: Arc::new(Semaphore::new(options.max_uploads.div_ceil(8))),
             resources: Arc::new(Resources::new(context, options, committer, memory)),
             state: Mutex::default(),
             requests: Notify::new(),
@@ -233,7 +237,8 @@ impl Uploader {
     /// Runs the uploads. Never returns; they end when the future is dropped.
     pub(crate) async fn run(&self) {
         let mut jobs = Jobs::new();
-        let mut checks = tokio::time::interval(self.resources.options.check_interval);
+        let interval = self.resources.options.check_interval;
+        let mut checks = tokio::time::interval_at(Instant::now() + interval, interval);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -293,15 +298,20 @@ impl Uploader {
         let registration = image.partition(&id);
         schedule.set_reassigning(registration.is_some_and(|it| it.reassignment.is_some()));
         let now = (Instant::now(), context.clock.wall_ms());
+        let rewrite = Arc::clone(&self.rewrites).try_acquire_owned().ok();
         let demand = context
             .is_owner()
-            .then(|| schedule.demand(&facts, &record, options, now))
+            .then(|| schedule.demand(&facts, &record, options, rewrite.is_some(), now))
             .flatten();
         let is_idle = demand.is_none() && schedule.is_idle(&facts, &record);
         leadership.idle_at = is_idle.then_some((facts.offsets.high_watermark, config));
         if let Some(demand) = demand {
             let job = Job::new(Arc::clone(&self.resources), Arc::clone(partition), epoch);
-            let task = async move { (id, epoch, job.run(demand).await) };
+            let rewrite = rewrite.filter(|_| demand == Demand::Rewrite);
+            let task = async move {
+                let _rewrite = rewrite;
+                (id, epoch, job.run(demand).await)
+            };
             leadership.job = Some(jobs.spawn(task));
         }
     }

@@ -138,6 +138,7 @@ impl Schedule {
         facts: &LogFacts,
         record: &RemoteLog,
         options: &UploadOptions,
+        may_rewrite: bool,
         (now, now_ms): (Instant, i64),
     ) -> Option<Demand> {
         if self.failures.as_ref().is_some_and(|it| now < it.retry_at) {
@@ -166,9 +167,11 @@ impl Schedule {
             return Some(Demand::Everything);
         }
         // After the upload for the backup, so that a rewrite has the time until the next one.
-        if self.goal.is_none() && std::mem::take(&mut self.checks_rewrite) && record.bytes > 0 {
+        if self.checks_rewrite && self.goal.is_none() {
             let is_due = |it: ManifestSummary| it.is_rewrite_due(facts, record, options, now_ms);
-            if self.summary(record).is_none_or(is_due) {
+            let may_be_due = record.bytes > 0 && self.summary(record).is_none_or(is_due);
+            self.checks_rewrite = may_be_due && !may_rewrite;
+            if may_be_due && may_rewrite {
                 return Some(Demand::Rewrite);
             }
         }
@@ -208,7 +211,11 @@ impl Schedule {
     pub(super) fn is_idle(&self, facts: &LogFacts, record: &RemoteLog) -> bool {
         let is_uploaded =
             facts.mode != UploadMode::On || facts.offsets.high_watermark <= record.next_offset();
-        is_uploaded && self.goal.is_none() && self.failures.is_none() && !self.is_reassigning
+        is_uploaded
+            && self.goal.is_none()
+            && self.failures.is_none()
+            && !self.is_reassigning
+            && !self.checks_rewrite
     }
 
     pub(super) fn succeeded(&mut self, summary: Option<ManifestSummary>) {

@@ -346,7 +346,7 @@ async fn rule_16_uploads_stop_when_copying_is_disabled_and_the_remote_log_goes_w
     assert_eq!(leader.uploaded(&partition).await, local(&partition).0);
 }
 
-fn start_compacted(rewrite_interval: Duration) -> (TestLeader, Arc<Partition>) {
+fn compacted(rewrite_interval: Duration) -> LeaderSetup {
     let mut setup = LeaderSetup::default();
     setup.options.rewrite_interval = rewrite_interval;
     setup.log.segment_bytes = 4500;
@@ -355,7 +355,7 @@ fn start_compacted(rewrite_interval: Duration) -> (TestLeader, Arc<Partition>) {
         delete: false,
         compact: true,
     };
-    start(setup)
+    setup
 }
 
 /// Compacts all sealed segments, which needs a checkpoint after them.
@@ -373,7 +373,7 @@ fn compact(leader: &TestLeader, partition: &Partition) {
 
 #[tokio::test(start_paused = true)]
 async fn rule_15_a_compacted_log_is_uploaded_anew_when_the_remote_log_is_twice_as_large() {
-    let (leader, partition) = start_compacted(Duration::from_hours(24));
+    let (leader, partition) = start(compacted(Duration::from_hours(24)));
     append(&partition, records(1000), 30).await;
     assert_backs_up(&leader, &partition).await;
     pass(MINUTE).await;
@@ -389,7 +389,7 @@ async fn rule_15_a_compacted_log_is_uploaded_anew_when_the_remote_log_is_twice_a
 
 #[tokio::test(start_paused = true)]
 async fn rule_15_a_compacted_log_is_uploaded_anew_after_the_interval_only_if_it_has_changed() {
-    let (leader, partition) = start_compacted(Duration::ZERO);
+    let (leader, partition) = start(compacted(Duration::ZERO));
     append(&partition, records(1000), 2).await;
     for key in 0..20_u8 {
         let batch = BatchBuilder::new(Compression::None).record(1, Some(&[key]), Some(&[0; 930]));
@@ -408,7 +408,7 @@ async fn rule_15_a_compacted_log_is_uploaded_anew_after_the_interval_only_if_it_
 
 #[tokio::test(start_paused = true)]
 async fn rule_15_a_log_that_has_lost_a_tombstone_before_its_upload_is_uploaded_anew() {
-    let (leader, partition) = start_compacted(Duration::from_hours(24));
+    let (leader, partition) = start(compacted(Duration::from_hours(24)));
     configure(&leader, &partition, |it| it.delete_retention_ms = 0);
     let keyed = |key: u8, value: Option<&[u8]>| {
         BatchBuilder::new(Compression::None).record(1, Some(&[key]), value)
@@ -434,6 +434,37 @@ async fn rule_15_a_log_that_has_lost_a_tombstone_before_its_upload_is_uploaded_a
         .unwrap_err();
     assert_eq!(leader.back_up(&partition).await, None);
     assert_eq!(leader.uploaded(&partition).await, local(&partition).0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_15_rewrites_that_are_due_together_keep_no_backup_waiting() {
+    let mut setup = compacted(Duration::ZERO);
+    setup.options.max_uploads = 2;
+    let leader = setup.start();
+    leader.node.create("many", 6);
+    let many = leader.node.partitions.all();
+    for partition in &many {
+        append(partition, records(1000), 8).await;
+        assert_backs_up(&leader, partition).await;
+    }
+    compact(&leader, &many[0]);
+    let other = leader.node.partition("other");
+    append(&other, records(1000), 1).await;
+    let delay = Duration::from_secs(5);
+    leader.bucket.set_faults(Faults {
+        min_delay: delay,
+        max_delay: delay,
+        ..Faults::default()
+    });
+    for partition in &many {
+        assert_eq!(leader.back_up(partition).await, None);
+    }
+    pass(Duration::from_secs(2)).await;
+    let start = Instant::now();
+    assert_backs_up(&leader, &other).await;
+    assert!(start.elapsed() < 2 * delay, "{:?}", start.elapsed());
+    pass(2 * MINUTE).await;
+    assert!(many.iter().all(|it| leader.record(it).bytes < 8000));
 }
 
 /// Each object lists the aborted transactions with records in it, as the log does.
@@ -469,7 +500,7 @@ async fn assert_objects_know_their_transactions(leader: &TestLeader, partition: 
 #[tokio::test(start_paused = true)]
 async fn rule_3_no_fault_of_the_store_damages_a_remote_log_or_leaves_an_object_above_its_manifest()
 {
-    for seed in 0..short_or_long(8, 300) {
+    for seed in 0..short_or_long(4, 300) {
         println!("seed {seed}");
         let mut rng = StdRng::seed_from_u64(seed);
         let (leader, partition) = start(LeaderSetup::default());
