@@ -11,6 +11,7 @@ pub mod keys;
 pub mod manifest;
 mod memory;
 pub mod ownership;
+pub mod read;
 pub mod recovery;
 mod retention;
 mod service;

@@ -13,6 +13,7 @@ use crate::commit::Committer;
 use crate::context::RemoteContext;
 use crate::memory::MemoryBudget;
 use crate::ownership::{NotOwner, Ownership, OwnershipOptions, OwnershipState};
+use crate::read::{ReadOptions, RemoteReader};
 use crate::recovery::Recovery;
 use crate::retention::Retention;
 use crate::store::Store;
@@ -22,6 +23,7 @@ use crate::upload::{UploadMode, UploadOptions, Uploader};
 #[derive(Debug, Clone)]
 pub struct RemoteOptions {
     pub ownership: OwnershipOptions,
+    pub read: ReadOptions,
     pub upload: UploadOptions,
 }
 
@@ -30,6 +32,10 @@ impl RemoteOptions {
     pub fn new(config: &RemoteConfig, memory_bytes: usize) -> Self {
         Self {
             ownership: OwnershipOptions::new(config.backup.interval),
+            read: ReadOptions {
+                memory_bytes: memory_bytes / 2,
+                ..ReadOptions::default()
+            },
             upload: UploadOptions::new(config.object_bytes as usize, memory_bytes / 2),
         }
     }
@@ -50,6 +56,8 @@ pub struct Remote {
     pub context: RemoteContext,
     pub options: RemoteOptions,
     pub ownership: Arc<Ownership>,
+    /// Has its own task, see [`RemoteReader::run`].
+    pub reader: Arc<RemoteReader>,
     pub uploader: Arc<Uploader>,
     pub recovery: Arc<Recovery>,
     retention: Retention,
@@ -80,6 +88,12 @@ impl Remote {
         let committer = Arc::new(Committer::new(metadata, upload.commit_interval));
         let memory = Arc::new(MemoryBudget::new(upload.memory_bytes));
         let remote = Self {
+            reader: RemoteReader::new(
+                context.store.clone(),
+                Arc::clone(&context.metadata),
+                Arc::clone(&context.settings),
+                options.read.clone(),
+            ),
             uploader: Arc::new(Uploader::new(
                 context.clone(),
                 upload.clone(),
