@@ -12,6 +12,7 @@ use chronik_core::metadata::MetadataPlane;
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::stream::ReplicaManager;
 use chronik_protocol::response_memory::ResponseMemory;
+use chronik_remote::read::RemoteReader;
 use tokio::sync::watch;
 
 use crate::authorization::AuditLog;
@@ -34,6 +35,9 @@ pub struct Broker {
     pub partitions: Arc<ReplicaManager>,
     /// The data directories of this node, with their logs.
     pub logs: Arc<LogDirs>,
+    /// Reads the records of tiered topics that are no longer on the disks. `None` without an object
+    /// store.
+    pub remote: Option<Arc<RemoteReader>>,
     /// True while the node serves no clients, because its disk has stalled and other nodes have taken
     /// over.
     pub withdrawn: watch::Receiver<bool>,

@@ -14,8 +14,11 @@ use chronik_core::stream::testing::{NODE, TestNode};
 use chronik_protocol::response_memory::ResponseMemory;
 pub use chronik_protocol::testing::decoded;
 use chronik_protocol::{StrBytes, Uuid};
+use chronik_remote::read::{ReadOptions, RemoteReader};
+use chronik_remote::store::Store;
 use kafka_wire::KafkaRequest;
 use kafka_wire_core::{ApiVersion, KafkaEncode};
+use tokio_util::sync::CancellationToken;
 
 use crate::authorization::AuditLog;
 use crate::common::fenced_brokers::FencedBrokers;
@@ -41,27 +44,49 @@ impl TestBroker {
     pub fn with(settings: &[(&str, &str)]) -> Self {
         let node = TestNode::stepped();
         let metadata = Arc::clone(&node.plane);
-        Self::on(node, metadata, settings)
+        Self::on(node, metadata, settings, None)
+    }
+
+    /// A broker that reads tiered topics from this store.
+    pub fn with_store(store: Store, settings: &[(&str, &str)]) -> Self {
+        let node = TestNode::stepped();
+        let metadata = Arc::clone(&node.plane);
+        Self::on(node, metadata, settings, Some(store))
     }
 
     /// A broker that cannot change any metadata.
     pub fn without_metadata_leader() -> Self {
         let node = TestNode::stepped();
         let metadata = Arc::new(LeaderlessMetadata(Arc::clone(&node.plane)));
-        Self::on(node, metadata, &[])
+        Self::on(node, metadata, &[], None)
     }
 
     /// A broker whose cluster was not upgraded yet.
     pub fn at_first_version() -> Self {
         let metadata = InMemoryMetadata::at(ClusterVersion::FIRST);
-        Self::on(TestNode::stepped(), metadata, &[])
+        Self::on(TestNode::stepped(), metadata, &[], None)
     }
 
-    fn on(node: TestNode, metadata: Arc<dyn MetadataPlane>, settings: &[(&str, &str)]) -> Self {
+    fn on(
+        node: TestNode,
+        metadata: Arc<dyn MetadataPlane>,
+        settings: &[(&str, &str)],
+        store: Option<Store>,
+    ) -> Self {
         let context = chronik_coordinator::testing::context(&node, Arc::clone(&metadata), settings);
         let (settings, clock) = (Arc::clone(&context.settings), Arc::clone(&context.clock));
         let coordinators = Coordinators::start(&context);
-        let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
+        let remote = store.map(|store| {
+            let (metadata, settings) = (Arc::clone(&metadata), Arc::clone(&settings));
+            let reader = RemoteReader::new(store, metadata, settings, ReadOptions::default());
+            tokio::spawn(Arc::clone(&reader).run(CancellationToken::new()));
+            reader
+        });
+        let shares = SharePartitions::new(
+            &context,
+            &coordinators.share_groups.coordinator,
+            remote.clone(),
+        );
         let throttler = Throttler::new(
             &*metadata,
             &settings.static_broker_config(),
@@ -79,6 +104,7 @@ impl TestBroker {
             quorum: TestMember::for_nodes(&node.plane, [NODE].into_iter()).remove(0),
             partitions: Arc::clone(&node.partitions),
             logs: Arc::clone(&node.dirs),
+            remote,
             settings,
             withdrawn: tokio::sync::watch::channel(false).1,
             audit: AuditLog::default(),

@@ -1,15 +1,19 @@
 //! DeleteRecords (KIP-107): advances the log start offset of partitions. Responds once all alive
-//! replicas have deleted the records.
+//! replicas have deleted the records. For a tiered topic the new log start is committed to the metadata
+//! first, because the records also live on in the object store, where the next leader would find them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::Offset;
+use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::security::acl::AclOperation;
+use chronik_core::metadata::propose::{CommandError, propose_each};
+use chronik_core::metadata::{Command, MAX_REMOTE_COMMITS, Refused, RemoteChange, RemoteCommit};
 use chronik_core::stream::Partition;
 use chronik_protocol::message;
 use chronik_protocol::{ErrorCode, StrBytes};
 use futures::future::join_all;
+use kafka_wire::delete_records_request::DeleteRecordsPartition;
 use kafka_wire::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_wire::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::time::{Instant, timeout_at};
@@ -35,16 +39,28 @@ pub async fn handle(
     }
     let deadline =
         Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let topics = request.topics.iter().map(async |topic| {
-        let partitions = topic.partitions.iter().map(async |requested| {
-            let index = requested.partition_index;
-            let (error, low_watermark) = match delete(context, &topic.name, index, requested.offset)
-            {
+    let mut deletions: Vec<Vec<_>> = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let begin = |requested: &DeleteRecordsPartition| begin(context, &topic.name, requested);
+        deletions.push(topic.partitions.iter().map(begin).collect());
+    }
+    let uncommitted = deletions.iter_mut().flatten();
+    let mut uncommitted: Vec<_> = uncommitted
+        .filter(|it| it.as_ref().is_ok_and(|it| it.needs_commit))
+        .collect();
+    for some in uncommitted.chunks_mut(MAX_REMOTE_COMMITS) {
+        commit_and_delete(context, some, deadline).await;
+    }
+    let topics = request.topics.iter().zip(&deletions);
+    let topics = topics.map(async |(topic, deletions)| {
+        let partitions = topic.partitions.iter().zip(deletions);
+        let partitions = partitions.map(async |(requested, deletion)| {
+            let (error, low_watermark) = match deletion {
                 Ok(deletion) => deletion.wait(context, &topic.name, deadline).await,
-                Err(error) => (error, NO_LOW_WATERMARK),
+                Err(error) => (*error, NO_LOW_WATERMARK),
             };
             message!(DeleteRecordsPartitionResult {
-                partition_index: index,
+                partition_index: requested.partition_index,
                 low_watermark,
                 error_code: error.code()
             })
@@ -59,47 +75,111 @@ pub async fn handle(
     })
 }
 
-/// Deletes the records below `end_offset` on this node. Followers delete them later.
-fn delete(
+/// Checks a deletion, and unless it needs a commit, makes it on this node. Followers make it later.
+fn begin(
     context: &RequestContext,
     topic: &str,
-    index: i32,
-    end_offset: i64,
+    requested: &DeleteRecordsPartition,
 ) -> Result<Deletion, ErrorCode> {
     context
         .access()
         .authorize_topic(AclOperation::Delete, topic)?;
-    let partition = find_replica_by_name(&context.broker, topic, index)?;
+    let partition = find_replica_by_name(&context.broker, topic, requested.partition_index)?;
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    partition
+    let leader_epoch = partition
         .check_leader(None)
         .map_err(|error| error.error_code())?;
-    let policy = partition.log().config().cleanup_policy;
-    if policy.compact && !policy.delete {
+    let config = partition.log().config();
+    if config.cleanup_policy.compact && !config.cleanup_policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let end_offset = match end_offset {
-        HIGH_WATERMARK => partition.offsets().high_watermark,
+    let offsets = partition.offsets();
+    let end_offset = match requested.offset {
+        HIGH_WATERMARK => offsets.high_watermark,
         end_offset => Offset::try_from(end_offset).map_err(|_| ErrorCode::OffsetOutOfRange)?,
     };
-    partition
-        .delete_records(end_offset)
-        .map_err(|error| error.error_code())?;
-    Ok(Deletion {
+    if end_offset > offsets.high_watermark {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    let deletion = Deletion {
+        needs_commit: config.tiering.is_tiered && end_offset > offsets.log_start,
         partition,
+        leader_epoch,
         end_offset,
-    })
+    };
+    if !deletion.needs_commit {
+        deletion.delete_locally()?;
+    }
+    Ok(deletion)
 }
 
-/// A deletion that followers may not have made yet.
+/// Commits the log starts of tiered partitions with one command, and then deletes on this node.
+/// Replaces the deletions that fail by their errors.
+async fn commit_and_delete(
+    context: &RequestContext,
+    deletions: &mut [&mut Result<Deletion, ErrorCode>],
+    deadline: Instant,
+) {
+    let mut commits = Vec::with_capacity(deletions.len());
+    commits.extend(
+        deletions
+            .iter()
+            .flat_map(|it| it.iter())
+            .map(Deletion::commit),
+    );
+    let proposal = propose_each(
+        &*context.broker.metadata,
+        Command::CommitRemoteLogs(commits),
+    );
+    let outcomes = timeout_at(deadline, proposal).await;
+    for (index, deletion) in deletions.iter_mut().enumerate() {
+        let committed = match &outcomes {
+            Ok(Ok(each)) => each[index].map_err(refusal_code),
+            Ok(Err(CommandError::Refused(refused))) => Err(refusal_code(*refused)),
+            // It may still be committed. The replicas then take their log start from the metadata.
+            Ok(Err(CommandError::NotCommitted(_))) | Err(_) => Err(ErrorCode::RequestTimedOut),
+        };
+        let deleted =
+            committed.and_then(|()| deletion.iter().try_for_each(Deletion::delete_locally));
+        if let Err(error) = deleted {
+            **deletion = Err(error);
+        }
+    }
+}
+
+fn refusal_code(refused: Refused) -> ErrorCode {
+    match refused {
+        Refused::UnknownTopic | Refused::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+        // All others say that this leadership has ended, or has not begun yet.
+        _ => ErrorCode::NotLeaderOrFollower,
+    }
+}
+
+/// A deletion of the records below `end_offset`, which followers may not have made yet.
 struct Deletion {
     partition: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
     end_offset: Offset,
+    /// Whether the metadata must have the new log start before the replicas.
+    needs_commit: bool,
 }
 
 impl Deletion {
+    fn commit(&self) -> RemoteCommit {
+        RemoteCommit {
+            partition: self.partition.id(),
+            leader_epoch: self.leader_epoch,
+            change: RemoteChange::LogStart(self.end_offset),
+        }
+    }
+
+    fn delete_locally(&self) -> Result<(), ErrorCode> {
+        let deleted = self.partition.delete_records(self.end_offset);
+        deleted.map(drop).map_err(|error| error.error_code())
+    }
+
     /// Waits until the low watermark has reached `end_offset`. Returns the error code and the low
     /// watermark.
     async fn wait(
@@ -155,14 +235,14 @@ impl Deletion {
 mod tests {
     use std::sync::Arc;
 
-    use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId};
+    use chronik_base::ids::{BrokerEpoch, NodeId};
     use chronik_core::log::{CleanupPolicy, LogConfig};
+    use chronik_core::metadata::MetadataPlane;
     use chronik_core::metadata::testing::node;
-    use chronik_core::metadata::{Command, MetadataPlane};
     use chronik_core::stream::Acks;
     use chronik_core::stream::replication::{FollowerOffsets, LeaderReplicas, LedPartition};
     use chronik_core::stream::testing::{batch, follow, lead, registration};
-    use kafka_wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+    use kafka_wire::delete_records_request::DeleteRecordsTopic;
 
     use super::*;
     use crate::testing::TestBroker;

@@ -1,4 +1,5 @@
 //! DescribeLogDirs (KIP-113, KIP-827): the data directories, their disk space, and the size of their logs.
+//! As in Kafka, the size of a tiered partition is that of its local segments.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;

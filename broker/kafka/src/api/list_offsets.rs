@@ -2,26 +2,32 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
-use chronik_base::io::blocking;
 use chronik_base::security::acl::AclOperation;
-use chronik_core::log::TimestampOffset;
-use chronik_core::stream::{Partition, PartitionError};
+use chronik_core::log::{LogOffsets, TimestampOffset};
+use chronik_core::metadata::RemoteLog;
+use chronik_core::stream::Partition;
 use chronik_protocol::message;
 use chronik_protocol::{ErrorCode, StrBytes};
+use futures::{StreamExt, stream};
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_wire::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::RequestContext;
-use crate::common::errors::{ToErrorCode, log_storage_error};
+use crate::common::controller_client::RequestDeadline;
+use crate::common::errors::{ReadFailure, ToErrorCode, log_storage_error};
 use crate::common::replica_lookup::find_replica_by_name;
+use crate::common::time_search::TimeSearch;
 
 /// First version with leader epochs (KIP-320).
 const LEADER_EPOCH_VERSION: i16 = 4;
 /// First version with the error OFFSET_NOT_AVAILABLE (KIP-207).
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
+/// So many partitions of a request are searched in the object store at once.
+const MAX_REMOTE_SEARCHES: usize = 16;
 
 /// The meaning of the timestamp in a request. Negative values are special.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,12 +38,11 @@ enum OffsetSpec {
     Earliest,
     /// The record with the largest timestamp (KIP-734).
     MaxTimestamp,
-    /// The first offset on local storage (KIP-405). Chronik has no tiered storage, so this is the log
-    /// start offset.
+    /// The first offset on local storage (KIP-405).
     EarliestLocal,
-    /// The last offset in tiered storage (KIP-1005). There is none.
+    /// The last offset in tiered storage (KIP-1005).
     LatestTiered,
-    /// The first offset that is not in tiered storage yet (KIP-1023). There is none.
+    /// The first offset that is not in tiered storage yet (KIP-1023).
     EarliestPendingUpload,
     /// The first record with this timestamp or a later one, in ms.
     At(i64),
@@ -101,6 +106,7 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
     let duplicates = find_duplicates(&request.topics);
     let mut answered = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
+    let mut remote_searches = Vec::new();
     for topic in &request.topics {
         let allowed = context
             .access()
@@ -116,7 +122,15 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
                 }
                 Err(ErrorCode::InvalidRequest)
             } else {
-                look_up(context, &topic.name, partition, read_committed).await
+                match Lookup::new(context, &topic.name, partition, read_committed) {
+                    Ok(lookup) if lookup.needs_store() => {
+                        remote_searches.push((topics.len(), partitions.len(), lookup));
+                        // Unless the search ends in time.
+                        Err(ErrorCode::RequestTimedOut)
+                    }
+                    Ok(lookup) => lookup.run(context).await,
+                    Err(error) => Err(error),
+                }
             };
             partitions.push(respond(context.version, partition.partition_index, found));
         }
@@ -125,7 +139,43 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
             partitions
         }));
     }
+    if !remote_searches.is_empty() {
+        let deadline = remote_deadline(context, request.timeout_ms);
+        let searches = search_remote(context, remote_searches, &mut topics);
+        deadline.wait_for(Box::pin(searches)).await;
+    }
     message!(ListOffsetsResponse { topics })
+}
+
+/// Requests have a timeout from version 10 on (KIP-1075). As in Kafka, it applies only to searches in
+/// the object store.
+fn remote_deadline(context: &RequestContext, timeout_ms: i32) -> RequestDeadline {
+    RequestDeadline::from_timeout_ms(timeout_ms).unwrap_or_else(|_| {
+        let broker = &context.broker;
+        let settings = broker.settings.broker(&broker.metadata.image());
+        let timeout_ms = settings.remote_list_offsets_request_timeout_ms;
+        RequestDeadline::after(Duration::from_millis(
+            timeout_ms.clamp(0, i32::MAX.into()) as u64
+        ))
+    })
+}
+
+/// Runs searches, each with the place of its topic and its partition in the response.
+async fn search_remote(
+    context: &RequestContext,
+    searches: Vec<(usize, usize, Lookup)>,
+    topics: &mut [ListOffsetsTopicResponse],
+) {
+    let search = |(topic, partition, lookup): (usize, usize, Lookup)| async move {
+        (topic, partition, lookup.run(context).await)
+    };
+    let mut results = stream::iter(searches)
+        .map(search)
+        .buffer_unordered(MAX_REMOTE_SEARCHES);
+    while let Some((topic, partition, found)) = results.next().await {
+        let response = &mut topics[topic].partitions[partition];
+        *response = respond(context.version, response.partition_index, found);
+    }
 }
 
 fn find_duplicates(topics: &[ListOffsetsTopic]) -> HashSet<(StrBytes, i32)> {
@@ -161,83 +211,120 @@ fn respond(
     })
 }
 
-async fn look_up(
-    context: &RequestContext,
-    topic: &str,
-    requested: &ListOffsetsPartition,
-    read_committed: bool,
-) -> Result<OffsetResult, ErrorCode> {
-    let spec = OffsetSpec::from_timestamp(requested.timestamp, context.version)?;
-    let partition = find_replica_by_name(&context.broker, topic, requested.partition_index)?;
-    let leader_epoch = partition
-        .check_leader(Some(requested.current_leader_epoch))
-        .map_err(|error| error.error_code())?;
-    let found = find(Arc::clone(&partition), leader_epoch, spec, read_committed);
-    found.await.map_err(|error| {
-        log_storage_error(&partition, &error);
-        match error.error_code() {
-            ErrorCode::OffsetNotAvailable if context.version < OFFSET_NOT_AVAILABLE_VERSION => {
-                ErrorCode::LeaderNotAvailable
-            }
-            error => error,
-        }
-    })
-}
-
-async fn find(
+/// A question about a partition that this node leads.
+struct Lookup {
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     spec: OffsetSpec,
     read_committed: bool,
-) -> Result<OffsetResult, PartitionError> {
-    let time = match spec {
-        OffsetSpec::Latest => {
-            let offsets = partition.latest_offsets()?;
-            let end = if read_committed {
-                offsets.last_stable
-            } else {
-                offsets.high_watermark
-            };
-            return Ok(OffsetResult::at(end, Some(leader_epoch)));
-        }
-        OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
-            let start = partition.offsets().log_start;
-            let log = partition.log();
-            return Ok(OffsetResult::at(
-                start,
-                log.epoch_at(start).or(Some(leader_epoch)),
-            ));
-        }
-        OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => {
-            return Ok(OffsetResult::NONE);
-        }
-        OffsetSpec::MaxTimestamp => None,
-        OffsetSpec::At(time) => Some(time),
-    };
-    // The search may read from the disk.
-    blocking(move || {
+}
+
+impl Lookup {
+    fn new(
+        context: &RequestContext,
+        topic: &str,
+        requested: &ListOffsetsPartition,
+        read_committed: bool,
+    ) -> Result<Self, ErrorCode> {
+        let spec = OffsetSpec::from_timestamp(requested.timestamp, context.version)?;
+        let partition = find_replica_by_name(&context.broker, topic, requested.partition_index)?;
+        let leader_epoch = partition
+            .check_leader(Some(requested.current_leader_epoch))
+            .map_err(|error| error.error_code())?;
+        Ok(Self {
+            partition,
+            leader_epoch,
+            spec,
+            read_committed,
+        })
+    }
+
+    /// Whether the answer may have to come from the object store.
+    fn needs_store(&self) -> bool {
+        matches!(self.spec, OffsetSpec::At(_) | OffsetSpec::MaxTimestamp) && self.is_tiered()
+    }
+
+    fn is_tiered(&self) -> bool {
+        self.partition.log().config().tiering.is_tiered
+    }
+
+    async fn run(self, context: &RequestContext) -> Result<OffsetResult, ErrorCode> {
+        self.find(context).await.map_err(|error| {
+            log_storage_error(&self.partition, &error);
+            match error.error_code() {
+                ErrorCode::OffsetNotAvailable if context.version < OFFSET_NOT_AVAILABLE_VERSION => {
+                    ErrorCode::LeaderNotAvailable
+                }
+                error => error,
+            }
+        })
+    }
+
+    async fn find(&self, context: &RequestContext) -> Result<OffsetResult, ReadFailure> {
+        let partition = &self.partition;
+        // A topic that is only backed up has no tiered records for clients.
+        let remote_log = || {
+            let image = context.broker.metadata.image();
+            let log = image.remote_log(&partition.id()).copied();
+            self.is_tiered().then(|| log.unwrap_or(RemoteLog::EMPTY))
+        };
+        Ok(match self.spec {
+            OffsetSpec::Latest => {
+                let end = self.readable_end(&partition.latest_offsets()?);
+                OffsetResult::at(end, Some(self.leader_epoch))
+            }
+            OffsetSpec::Earliest => self.with_epoch(partition.offsets().log_start),
+            OffsetSpec::EarliestLocal => self.with_epoch(partition.offsets().local_start),
+            OffsetSpec::LatestTiered => remote_log()
+                .filter(|log| log.manifest.is_some() && log.end > Offset::FIRST)
+                .map_or(OffsetResult::NONE, |log| {
+                    OffsetResult::at(Offset::new(log.end.get() - 1), log.last_epoch)
+                }),
+            OffsetSpec::EarliestPendingUpload => remote_log().map_or(OffsetResult::NONE, |log| {
+                self.with_epoch(log.next_offset().max(partition.offsets().log_start))
+            }),
+            OffsetSpec::MaxTimestamp => Box::pin(self.search(context, None)).await?,
+            OffsetSpec::At(time) => Box::pin(self.search(context, Some(time))).await?,
+        })
+    }
+
+    /// Finds the first record at or after a time, or without one, that with the largest timestamp.
+    async fn search(
+        &self,
+        context: &RequestContext,
+        time: Option<i64>,
+    ) -> Result<OffsetResult, ReadFailure> {
         // A new leader does not know the high watermark yet, so there may be more committed records
         // than the search can find.
-        let latest = partition.latest_offsets();
-        let offsets = partition.offsets();
-        let upto = if read_committed {
-            offsets.last_stable
-        } else {
-            offsets.high_watermark
+        let latest = self.partition.latest_offsets();
+        let search = TimeSearch {
+            partition: &self.partition,
+            remote: context.broker.remote.as_deref(),
+            upto: self.readable_end(&self.partition.offsets()),
         };
-        let log = partition.log();
         let found = match time {
-            Some(time) => log.offset_for_timestamp(time, upto)?,
-            None => log
-                .offset_of_max_timestamp(upto)?
-                .filter(|_| latest.is_ok()),
+            Some(time) => search.offset_for_timestamp(time).await?,
+            None if latest.is_ok() => search.offset_of_max_timestamp().await?,
+            None => None,
         };
         match found {
             Some(found) => Ok(OffsetResult::record(found)),
-            None => latest.map(|_| OffsetResult::NONE),
+            None => Ok(latest.map(|_| OffsetResult::NONE)?),
         }
-    })
-    .await
+    }
+
+    fn readable_end(&self, offsets: &LogOffsets) -> Offset {
+        if self.read_committed {
+            offsets.last_stable
+        } else {
+            offsets.high_watermark
+        }
+    }
+
+    fn with_epoch(&self, offset: Offset) -> OffsetResult {
+        let epoch = self.partition.log().epoch_at(offset);
+        OffsetResult::at(offset, epoch.or(Some(self.leader_epoch)))
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use chronik_core::metadata::propose::CommandError;
 use chronik_core::metadata::{ProposeError, Refused};
 use chronik_core::stream::{Partition, PartitionError};
 use chronik_protocol::{ErrorCode, StrBytes};
+use chronik_remote::read::RemoteReadError;
 
 static READ_FAILURES: RateLimitedLog = RateLimitedLog::new("partitions that could not be read");
 
@@ -111,9 +112,26 @@ impl From<Refused> for ApiError {
     }
 }
 
+/// Why records could not be read or searched.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadFailure {
+    #[error(transparent)]
+    Local(#[from] PartitionError),
+    #[error(transparent)]
+    Remote(#[from] RemoteReadError),
+}
+
+impl From<ReadError> for ReadFailure {
+    fn from(error: ReadError) -> Self {
+        Self::Local(error.into())
+    }
+}
+
 /// Logs errors of the disk. The client only gets an error code, and the operator must know too.
-pub(crate) fn log_storage_error(partition: &Partition, error: &PartitionError) {
-    if let PartitionError::Log(_) | PartitionError::Read(ReadError::Log(_)) = error
+/// Those of the object store were logged when the download failed.
+pub(crate) fn log_storage_error(partition: &Partition, error: &ReadFailure) {
+    if let ReadFailure::Local(error) = error
+        && let PartitionError::Log(_) | PartitionError::Read(ReadError::Log(_)) = error
         && let Some(line) = READ_FAILURES.line()
     {
         let (topic, partition) = (partition.topic(), partition.index());
@@ -124,6 +142,16 @@ pub(crate) fn log_storage_error(partition: &Partition, error: &PartitionError) {
 /// An error of the data plane that a response reports by its code.
 pub(crate) trait ToErrorCode {
     fn error_code(&self) -> ErrorCode;
+}
+
+impl ToErrorCode for ReadFailure {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::Local(error) => error.error_code(),
+            // Clients retry after this one. After OFFSET_OUT_OF_RANGE they would skip records.
+            Self::Remote(_) => ErrorCode::KafkaStorageError,
+        }
+    }
 }
 
 impl ToErrorCode for PartitionError {

@@ -13,6 +13,7 @@ pub mod offload;
 pub(crate) mod partition_reads;
 pub(crate) mod replica_lookup;
 pub(crate) mod share_requests;
+pub(crate) mod time_search;
 pub mod topics;
 pub(crate) mod transaction_requests;
 pub(crate) mod version_negotiation;

@@ -24,6 +24,7 @@ use chronik_base::ids::TopicPartition;
 use chronik_coordinator::share_state::{ShareCoordinator, SharePartitionKey};
 use chronik_coordinator::{CoordinatorContext, CoordinatorTasks};
 use chronik_core::stream::Partition;
+use chronik_remote::read::RemoteReader;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use self::error::ShareError;
@@ -51,12 +52,17 @@ pub struct SharePartitions {
 }
 
 impl SharePartitions {
-    pub fn new(context: &CoordinatorContext, coordinator: &Arc<ShareCoordinator>) -> Arc<Self> {
+    pub fn new(
+        context: &CoordinatorContext,
+        coordinator: &Arc<ShareCoordinator>,
+        remote: Option<Arc<RemoteReader>>,
+    ) -> Arc<Self> {
         let broker = context.settings.static_broker_config();
         Arc::new(Self {
             context: Arc::new(PartitionContext {
                 coordinator: Arc::clone(coordinator),
                 clock: Arc::clone(&context.clock),
+                remote,
                 counters: Mutex::default(),
             }),
             tasks: context.tasks.clone(),

@@ -11,6 +11,7 @@ mod ordering;
 mod quotas;
 mod share_groups;
 mod slow_clients;
+mod tiered;
 mod tls;
 mod transactions;
 mod withdrawal;

@@ -14,6 +14,7 @@ use chronik_core::stream::testing::{append, batch, lead, registration, timed_bat
 use chronik_core::stream::{Acks, Partition};
 use chronik_protocol::message;
 use chronik_protocol::{EncodeResponse as _, ErrorCode};
+use chronik_remote::store::sim::SimStore;
 use futures::FutureExt as _;
 use kafka_wire::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use kafka_wire::describe_share_group_offsets_request::{
@@ -27,6 +28,7 @@ use kafka_wire::{
     ShareGroupHeartbeatRequest,
 };
 
+use super::tiered::{enable_tiering, move_to_store};
 use crate::api::{
     alter_share_group_offsets, delete_groups, delete_share_group_offsets, describe_groups,
     describe_share_group_offsets, share_fetch, share_group_heartbeat,
@@ -36,6 +38,11 @@ use crate::testing::{TestBroker, decoded, encoded, wire_id};
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
+const SETTINGS: &[(&str, &str)] = &[
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("offsets.commit.timeout.ms", "60000"),
+    ("share.coordinator.write.timeout.ms", "60000"),
+];
 
 /// The share group `g`, and a topic with two batches of three records.
 struct Queue {
@@ -45,11 +52,10 @@ struct Queue {
 
 impl Queue {
     async fn starting_at(offset: Option<i64>) -> Self {
-        let test = TestBroker::with(&[
-            ("group.share.min.record.lock.duration.ms", "1000"),
-            ("offsets.commit.timeout.ms", "60000"),
-            ("share.coordinator.write.timeout.ms", "60000"),
-        ]);
+        Self::on(TestBroker::with(SETTINGS), offset).await
+    }
+
+    async fn on(test: TestBroker, offset: Option<i64>) -> Self {
         test.node.create(OFFSETS_TOPIC, 1);
         test.node.create(SHARE_STATE_TOPIC, 1);
         let queue = Self {
@@ -255,6 +261,33 @@ async fn the_start_offset_follows_the_setting_and_is_stored_before_the_first_del
         assert_eq!(ranges[0].0, start, "{setting}");
         assert_eq!(queue.start_and_lag().await, Some((start, 8 - start)));
     }
+}
+
+#[tokio::test]
+async fn a_group_finds_its_start_and_its_records_in_the_object_store() {
+    let store = SimStore::new(1);
+    let settings = [SETTINGS, &[("remote.fetch.max.wait.ms", "60000")]].concat();
+    let test = TestBroker::with_store(store.store(), &settings);
+    enable_tiering(&test);
+    let queue = Queue::on(test, None).await;
+    queue.configure("share.auto.offset.reset", "by_duration:P1D");
+    for _ in 0..3 {
+        queue.produce(timed_batch(&[queue.test.broker.clock.wall_ms(); 20]));
+    }
+    let keys = move_to_store(&queue.test, &store, &queue.partition);
+    store.remove(keys.last().expect("each large batch is an object"));
+    assert_eq!(queue.fetch("a").await, [(6, 25, 1)]);
+
+    // A fetch that does not want to wait does so for its download.
+    let mut request = queue.request("b");
+    request.max_wait_ms = 0;
+    assert_eq!(acquired(&queue.send(request).await), [(26, 45, 1)]);
+
+    let failed = queue.send(queue.request("c")).await;
+    assert_eq!(
+        data(&failed).error_code,
+        ErrorCode::KafkaStorageError.code()
+    );
 }
 
 #[tokio::test]

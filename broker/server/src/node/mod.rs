@@ -345,7 +345,11 @@ impl Planes {
             load_buffers: Arc::new(Semaphore::new(load_buffers)),
         };
         let coordinators = Coordinators::start(&context);
-        let shares = SharePartitions::new(&context, &coordinators.share_groups.coordinator);
+        let shares = SharePartitions::new(
+            &context,
+            &coordinators.share_groups.coordinator,
+            remote.as_ref().map(|it| it.reader.clone()),
+        );
         grpc_server.serve_coordinators(&local_node, &coordinators);
         let (admin, quorum) =
             grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings, load);
@@ -402,6 +406,7 @@ impl Planes {
             quorum: self.quorum.clone(),
             partitions: self.partitions.clone(),
             logs: self.logs.clone(),
+            remote: self.remote.as_ref().map(|it| it.reader.clone()),
             withdrawn: self.disk.withdrawn(),
             audit: AuditLog::default(),
             diagnostics: has_console.then(|| Diagnostics::new(self.clock.clone())),

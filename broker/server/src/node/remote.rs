@@ -82,6 +82,11 @@ pub(super) fn start(
         stop.run_until_cancelled(running.run()).await;
         Ok(())
     });
+    let reader = remote.reader.clone();
+    tasks.spawn("read from the object store", |stop| async move {
+        reader.run(stop).await;
+        Ok(())
+    });
     Some(remote)
 }
 

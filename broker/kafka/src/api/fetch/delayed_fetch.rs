@@ -1,6 +1,7 @@
 //! Reads partitions until there are enough records for a response, or until the timeout.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset};
@@ -12,9 +13,8 @@ use chronik_protocol::{Chunk, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::preferred_replica::RackAwareReplicaSelector;
-use crate::common::errors::{ToErrorCode, log_storage_error};
-use crate::common::offload::OffloadPool;
-use crate::common::partition_reads::{ChangeNotifier, read_partition};
+use crate::common::errors::{ReadFailure, ToErrorCode, log_storage_error};
+use crate::common::partition_reads::{ChangeNotifier, ERROR_DELAY, PartitionRead, PartitionReader};
 
 /// Records of at least this size are sent from their file. Fewer are cheaper to copy, because a
 /// write to the socket can then carry several partitions.
@@ -27,6 +27,9 @@ pub(super) struct FetchTarget<'a> {
 }
 
 pub(super) struct FetchParams {
+    pub(super) max_wait: Duration,
+    /// A response without records waits at least so long for downloads from the object store.
+    pub(super) download_wait: Duration,
     /// The response is delayed until there are this many bytes.
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
@@ -41,7 +44,7 @@ pub(super) struct DelayedFetch<'a> {
     pub(super) params: FetchParams,
     pub(super) replica_selector: Option<RackAwareReplicaSelector<'a>>,
     pub(super) memory: &'a ResponseMemory,
-    pub(super) disk_reads: &'a OffloadPool,
+    pub(super) reader: PartitionReader<'a>,
 }
 
 /// The records of a partition that were too few for a response. They were counted and dropped,
@@ -70,17 +73,36 @@ pub(super) struct ReadResult {
     is_out_of_memory: bool,
     /// Whether there is something to report at once, such as an error or a diverging log.
     respond_now: bool,
+    /// The targets whose next records are being downloaded, by their index, with the offset of these.
+    downloads: Vec<(usize, Offset)>,
+    /// Whether a download has failed.
+    has_remote_error: bool,
+}
+
+impl ReadResult {
+    /// How long after its arrival a request with this result is answered at the latest.
+    fn max_wait(&self, params: &FetchParams) -> Duration {
+        if self.has_remote_error {
+            params.max_wait.min(ERROR_DELAY)
+        } else if self.bytes == 0 && !self.downloads.is_empty() {
+            params.max_wait.max(params.download_wait)
+        } else {
+            params.max_wait
+        }
+    }
 }
 
 impl DelayedFetch<'_> {
     /// Reads until there are `min_bytes`, until there is something to report at once, or until the
     /// deadline.
-    pub(super) async fn run(&self, deadline: Instant) -> ReadResult {
+    pub(super) async fn run(&self) -> ReadResult {
+        let started = Instant::now();
         let min_bytes = self.params.min_bytes.min(self.params.max_bytes);
         let mut counted = self.none_counted();
         loop {
             let is_complete = counted.iter().all(|records| records.bytes == 0);
             let mut result = self.read_all(counted).await;
+            let deadline = started + result.max_wait(&self.params);
             if result.bytes >= min_bytes
                 || result.respond_now
                 || self.targets.is_empty()
@@ -102,6 +124,11 @@ impl DelayedFetch<'_> {
                     if check_epoch(partition, target.fetch, &self.params).is_err() {
                         notifier.changed();
                     }
+                }
+            }
+            for &(index, offset) in &result.downloads {
+                if let Ok(partition) = &self.targets[index].replica {
+                    self.reader.when_downloaded(partition, offset, &notifier);
                 }
             }
             counted = std::mem::take(&mut result.counted);
@@ -134,14 +161,18 @@ impl DelayedFetch<'_> {
             bytes_since_yield: 0,
             is_out_of_memory: false,
             respond_now: false,
+            downloads: Vec::new(),
+            has_remote_error: false,
         };
         for (index, FetchTarget { fetch, replica }) in self.targets.iter().enumerate() {
+            let mut is_remote_error = false;
             let read = match replica {
                 Ok(partition) => self
                     .read_partition(partition, fetch, index, &mut result)
                     .await
                     .map_err(|error| {
                         log_storage_error(partition, &error);
+                        is_remote_error = matches!(error, ReadFailure::Remote(_));
                         error.error_code()
                     }),
                 Err(error) => Err(*error),
@@ -152,7 +183,8 @@ impl DelayedFetch<'_> {
                     Offset::FIRST,
                 )
             });
-            result.respond_now |= data.error != ErrorCode::None
+            result.has_remote_error |= is_remote_error;
+            result.respond_now |= (data.error != ErrorCode::None && !is_remote_error)
                 || data.diverging_epoch.is_some()
                 || data.preferred_read_replica.is_some();
             result.next_offsets.push(next_offset);
@@ -170,7 +202,7 @@ impl DelayedFetch<'_> {
         fetch: &FetchPartition,
         index: usize,
         result: &mut ReadResult,
-    ) -> Result<(PartitionData, Offset), PartitionError> {
+    ) -> Result<(PartitionData, Offset), ReadFailure> {
         let committed = self.params.read_committed;
         let (mut data, offsets, end) = check_partition(partition, fetch, &self.params)?;
         let next_offset = Offset::try_from(fetch.fetch_offset).map_or(end, |from| from.max(end));
@@ -214,11 +246,15 @@ impl DelayedFetch<'_> {
                 may_block: false,
                 min_region_bytes: Some(MIN_REGION_BYTES),
             };
-            let read = read_partition(partition, request, self.disk_reads).await;
-            let batches = match read {
+            let batches = match self.reader.read(partition, request).await {
+                Ok(PartitionRead::Batches(batches)) => batches,
+                Ok(PartitionRead::Downloading(offset)) => {
+                    result.downloads.push((index, offset));
+                    break;
+                }
                 // The records that were read before the error are valid. The next fetch reports it.
                 Err(_) if !data.records.is_empty() => break,
-                outcome => outcome?,
+                Err(error) => return Err(error),
             };
             let copied_bytes: usize = batches.data.iter().map(Bytes::len).sum();
             if !result.reservation.add_read(copied_bytes) {
@@ -257,7 +293,8 @@ impl DelayedFetch<'_> {
                 break;
             }
         }
-        // There is more, but it does not fit. So there is no point in waiting for `min_bytes`.
+        // There is more, but it does not fit, or is not downloaded yet. So there is no point in waiting
+        // for `min_bytes`, or the wait would be one for the store.
         result.respond_now |= result.bytes > 0 && from < end.get();
         if let Some(aborted) = data.aborted.as_mut().filter(|_| data.records.len() > 1) {
             aborted.sort_unstable_by_key(|(producer, first)| (first.get(), producer.get()));

@@ -1,7 +1,7 @@
 //! Fetch: reads records for consumers, and delays the response until there are enough.
 //!
 //! Consumers can fetch from followers too. The leader may direct a consumer to a closer one
-//! (KIP-392).
+//! (KIP-392). Any replica reads the older records of a tiered topic from the object store.
 
 mod delayed_fetch;
 mod preferred_replica;
@@ -17,11 +17,11 @@ use chronik_protocol::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchedPartitions, PartitionData,
 };
 use chronik_protocol::response_memory::ResponseReservation;
-use tokio::time::Instant;
 
 use self::delayed_fetch::{DelayedFetch, FetchParams, FetchTarget};
 use self::preferred_replica::RackAwareReplicaSelector;
 use crate::RequestContext;
+use crate::common::partition_reads::PartitionReader;
 use crate::common::replica_lookup::{current_leader, find_replica};
 
 /// First version whose errors name the current leader (KIP-951).
@@ -108,12 +108,14 @@ async fn read(
     let broker = &context.broker;
     let image = broker.metadata.image();
     let settings = broker.settings.broker(&image);
-    let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
     let max_bytes = request.max_bytes.clamp(0, settings.fetch_max_bytes) as usize;
     let (targets, unknown) = find_targets(context, partitions);
     let delayed_fetch = DelayedFetch {
         targets,
         params: FetchParams {
+            max_wait: duration(request.max_wait_ms),
+            download_wait: duration(settings.remote_fetch_max_wait_ms),
             min_bytes: request.min_bytes.max(0) as usize,
             max_bytes: context.throttle.limit_fetch(max_bytes),
             read_committed: request.read_committed,
@@ -127,9 +129,9 @@ async fn read(
             &request.rack_id,
         ),
         memory: &broker.response_memory,
-        disk_reads: &broker.offload.disk,
+        reader: PartitionReader::new(broker),
     };
-    let mut result = delayed_fetch.run(Instant::now() + max_wait).await;
+    let mut result = delayed_fetch.run().await;
     // The client decides how long it waits. Its right may have been revoked meanwhile.
     if context.access().has_authorizer()
         && !Arc::ptr_eq(image.acls(), broker.metadata.image().acls())

@@ -7,23 +7,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::ids::Offset;
 use chronik_core::log::{LogOffsets, ReadBatches, ReadError};
-use chronik_core::stream::{PartitionError, ReadRequest};
+use chronik_core::stream::{Partition, PartitionError, ReadRequest};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::response_memory::{MAX_READ_BYTES, ResponseReservation};
 use chronik_protocol::share_fetch::TopicIdPartition;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::Broker;
-use crate::common::errors::{ApiError, ToErrorCode, log_storage_error};
-use crate::common::partition_reads::{ChangeNotifier, read_partition};
+use crate::common::errors::{ApiError, ReadFailure, ToErrorCode, log_storage_error};
+use crate::common::partition_reads::{ChangeNotifier, ERROR_DELAY, PartitionRead, PartitionReader};
 use crate::share_partition::{AcquireRequest, Acquisition, SharePartition, split_batches};
 
 /// What a read takes beyond the estimated size of the wanted records.
 const EXTRA_READ_BYTES: usize = 32 << 10;
-/// The delay of a response with nothing but an error that may last. Clients fetch again at once.
-const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) struct ShareFetchParams {
+    /// A response without records waits at least so long for downloads from the object store.
+    pub download_wait: Duration,
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub read_committed: bool,
@@ -94,6 +94,8 @@ pub(super) struct DelayedShareFetch<'a> {
     reservation: ResponseReservation,
     /// The bytes of the records in the response.
     bytes: usize,
+    /// The partitions whose next records are being downloaded, with the offset of these.
+    downloads: Vec<(Arc<Partition>, Offset)>,
 }
 
 impl<'a> DelayedShareFetch<'a> {
@@ -103,6 +105,7 @@ impl<'a> DelayedShareFetch<'a> {
             params,
             reservation: broker.response_memory.reservation(),
             bytes: 0,
+            downloads: Vec::new(),
         }
     }
 
@@ -112,6 +115,7 @@ impl<'a> DelayedShareFetch<'a> {
         targets: &mut [ShareFetchTarget],
         deadline: Instant,
     ) -> Option<ResponseReservation> {
+        let download_deadline = deadline.max(Instant::now() + self.params.download_wait);
         let mut is_due = targets.is_empty() || Instant::now() >= deadline;
         loop {
             // Before the attempt, so that no change is missed.
@@ -124,6 +128,7 @@ impl<'a> DelayedShareFetch<'a> {
                     .replica()
                     .when_readable(end, self.params.read_committed, waiter);
             }
+            self.downloads.clear();
             // An error shows again when records are acquired.
             if is_due || self.has_min_bytes(targets).await != Ok(false) {
                 for target in targets.iter_mut() {
@@ -133,7 +138,8 @@ impl<'a> DelayedShareFetch<'a> {
                 }
             }
             self.reservation.release_unused();
-            if is_due || self.bytes > 0 {
+            let awaits_download = !self.downloads.is_empty() && Instant::now() < download_deadline;
+            if (is_due && !awaits_download) || self.bytes > 0 {
                 return (self.bytes > 0).then_some(self.reservation);
             }
             let error = targets.iter().find_map(|it| Some(it.error.as_ref()?.code));
@@ -143,7 +149,11 @@ impl<'a> DelayedShareFetch<'a> {
                 }
                 return None;
             }
-            is_due = timeout_at(deadline, notifier.notified()).await.is_err()
+            for (partition, offset) in &self.downloads {
+                PartitionReader::new(self.broker).when_downloaded(partition, *offset, &notifier);
+            }
+            let wait_until = if is_due { download_deadline } else { deadline };
+            is_due = timeout_at(wait_until, notifier.notified()).await.is_err()
                 || Instant::now() >= deadline;
         }
     }
@@ -192,7 +202,8 @@ impl<'a> DelayedShareFetch<'a> {
             }
             missing = missing.saturating_sub(*bytes);
         }
-        Ok(missing == 0)
+        // As for Fetch, records that are there don't wait for those in the object store.
+        Ok(missing == 0 || !self.downloads.is_empty())
     }
 
     /// Acquires records of one partition, in reads of at most `MAX_READ_BYTES`.
@@ -243,7 +254,7 @@ impl<'a> DelayedShareFetch<'a> {
     }
 
     async fn read(
-        &self,
+        &mut self,
         partition: &SharePartition,
         from: i64,
         max_bytes: usize,
@@ -258,15 +269,22 @@ impl<'a> DelayedShareFetch<'a> {
             may_block: false,
             min_region_bytes: None,
         };
-        match read_partition(replica, request, &self.broker.offload.disk).await {
-            Ok(read) => {
+        let reader = PartitionReader::new(self.broker);
+        match reader.read(replica, request).await {
+            Ok(PartitionRead::Downloading(offset)) => {
+                self.downloads.push((Arc::clone(replica), offset));
+                Ok(ReadBatches::default())
+            }
+            Ok(PartitionRead::Batches(read)) => {
                 if size(&read) >= MAX_READ_BYTES / 2 {
                     tokio::task::yield_now().await;
                 }
                 Ok(read)
             }
             // The log start has just moved. The next attempt skips to it.
-            Err(PartitionError::Read(ReadError::OutOfRange { .. })) => Ok(ReadBatches::default()),
+            Err(ReadFailure::Local(PartitionError::Read(ReadError::OutOfRange { .. }))) => {
+                Ok(ReadBatches::default())
+            }
             Err(error) => {
                 log_storage_error(replica, &error);
                 Err(ApiError::without_message(error.error_code()))

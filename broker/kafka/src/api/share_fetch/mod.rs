@@ -122,6 +122,7 @@ fn params(
     let max_bytes = request.max_bytes.clamp(0, settings.fetch_max_bytes);
     let max_bytes = context.throttle.limit_fetch(max_bytes as usize);
     Ok(ShareFetchParams {
+        download_wait: Duration::from_millis(settings.remote_fetch_max_wait_ms.max(0) as u64),
         min_bytes: max_bytes.min(request.min_bytes.max(0) as usize),
         max_bytes,
         read_committed: member.options.read_committed,

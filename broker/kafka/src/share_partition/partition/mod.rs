@@ -13,6 +13,7 @@ use chronik_coordinator::share_state::{ShareCoordinator, SharePartitionKey, Stat
 #[cfg(any(test, feature = "testing"))]
 use chronik_core::planted_bugs::{PlantedBug, is_planted};
 use chronik_core::stream::{DataWaiter, Partition};
+use chronik_remote::read::RemoteReader;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -26,6 +27,7 @@ use super::{
 pub(super) struct PartitionContext {
     pub coordinator: Arc<ShareCoordinator>,
     pub clock: Arc<dyn Clock>,
+    pub remote: Option<Arc<RemoteReader>>,
     pub counters: Mutex<ShareCounters>,
 }
 

@@ -1,11 +1,9 @@
 //! The task of a share partition. It makes one call to the share coordinator at a time, so the
 //! acknowledgements of all members that arrive during a write share the next one.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::Offset;
-use chronik_base::io::blocking;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_config::OffsetReset;
 use chronik_coordinator::runtime::respond;
@@ -15,6 +13,8 @@ use chronik_protocol::ErrorCode;
 use tokio::time::sleep;
 
 use super::{PartitionState, Phase, SharePartition};
+use crate::common::errors::ReadFailure;
+use crate::common::time_search::TimeSearch;
 use crate::share_partition::ShareError;
 use crate::share_partition::in_flight::InFlightRecords;
 
@@ -213,7 +213,9 @@ impl SharePartition {
     ) -> Result<Option<Offset>, ShareError> {
         let offset = match self.reset_offset().await {
             Ok(offset) => Some(offset),
-            Err(PartitionError::NotLeader | PartitionError::OffsetNotAvailable) => return Ok(None),
+            Err(ReadFailure::Local(
+                PartitionError::NotLeader | PartitionError::OffsetNotAvailable,
+            )) => return Ok(None),
             Err(error) => {
                 self.log_failure(&error);
                 return Ok(None);
@@ -225,7 +227,7 @@ impl SharePartition {
         Ok(offset.filter(|_| is_stored))
     }
 
-    async fn reset_offset(&self) -> Result<Offset, PartitionError> {
+    async fn reset_offset(&self) -> Result<Offset, ReadFailure> {
         let offsets = self.replica.latest_offsets()?;
         let reset = self.state.lock().options.offset_reset;
         match reset {
@@ -234,10 +236,13 @@ impl SharePartition {
             OffsetReset::ByDuration(age) => {
                 let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
                 let since_ms = self.context.clock.wall_ms().saturating_sub(age_ms).max(0);
-                let log = Arc::clone(self.replica.log());
-                let found =
-                    blocking(move || log.offset_for_timestamp(since_ms, offsets.high_watermark));
-                Ok(found.await?.map_or(offsets.high_watermark, |it| it.offset))
+                let search = TimeSearch {
+                    partition: &self.replica,
+                    remote: self.context.remote.as_deref(),
+                    upto: offsets.high_watermark,
+                };
+                let found = search.offset_for_timestamp(since_ms).await?;
+                Ok(found.map_or(offsets.high_watermark, |it| it.offset))
             }
         }
     }
