@@ -26,15 +26,21 @@ pub enum OffsetSpec {
     /// The offset of the first record at or after a time, in milliseconds since the Unix epoch. If
     /// there is none, the offset after the last record.
     Timestamp(i64),
+    /// The first offset on the leader's disk. Those before it are only in the object store.
+    EarliestLocal,
+    /// The last offset of a tiered topic that is in the object store; −1 if there is none.
+    LatestTiered,
 }
 
 impl OffsetSpec {
-    /// The timestamp of ListOffsets, which has special values for the first two.
+    /// The timestamp of ListOffsets, whose negative values are special.
     fn timestamp(self) -> i64 {
         match self {
             Self::Earliest => -2,
             Self::Latest => -1,
             Self::Timestamp(ms) => ms,
+            Self::EarliestLocal => -4,
+            Self::LatestTiered => -5,
         }
     }
 }

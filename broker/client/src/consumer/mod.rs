@@ -441,8 +441,8 @@ impl Consumer {
         );
         match outcome {
             Ok(()) => {}
-            // A storage error is not retried, because the broker can't read its disk until an
-            // operator repairs it.
+            // A storage error is not retried, because the broker can't read its disk, or has given
+            // up on the object store, until an operator repairs it.
             Err(why)
                 if why.is_retriable() && data.error_code != ErrorCode::KafkaStorageError.code() =>
             {

@@ -17,6 +17,9 @@ use crate::failure::{Failure, check};
 
 /// Newer versions of Fetch have topic ids.
 const NEWEST_VERSION_WITH_NAMES: i16 = 12;
+/// How long a fetch waits for the object store. The step of a search usually ends before, and the next
+/// one asks again.
+const DOWNLOAD_WAIT_MS: i32 = 10_000;
 
 pub(crate) struct TopicSource<'a> {
     pub client: &'a Arc<NetworkClient>,
@@ -54,10 +57,22 @@ impl TopicSource<'_> {
         let range = |(index, start): (i32, i64)| Some((index, start..*ends.get(&index)?));
         Ok(starts.into_iter().filter_map(range).collect())
     }
-}
 
-impl Source for TopicSource<'_> {
-    async fn fetch(&self, partition: i32, offset: i64, max_bytes: usize) -> Result<Bytes, Failure> {
+    /// Whether an offset of a tiered topic is only in the object store.
+    async fn is_remote(&self, partition: i32, offset: i64) -> Result<bool, Failure> {
+        let starts = self
+            .offsets(&[partition], OffsetSpec::EarliestLocal)
+            .await?;
+        Ok(starts.get(&partition).is_none_or(|start| offset < *start))
+    }
+
+    async fn fetch_once(
+        &self,
+        partition: i32,
+        offset: i64,
+        max_bytes: usize,
+        wait_ms: i32,
+    ) -> Result<Bytes, Failure> {
         let name = &self.topic.name;
         let leader = self
             .topic
@@ -75,6 +90,8 @@ impl Source for TopicSource<'_> {
         });
         let request = message!(FetchRequest {
             max_bytes: max_bytes as i32,
+            max_wait_ms: wait_ms,
+            min_bytes: 1,
             session_epoch: -1,
             topics: vec![message!(FetchTopic {
                 topic: name.as_str().into(),
@@ -97,5 +114,21 @@ impl Source for TopicSource<'_> {
         };
         check(attempt, data.error_code)?;
         Ok(data.records.unwrap_or_default())
+    }
+}
+
+impl Source for TopicSource<'_> {
+    async fn fetch(&self, partition: i32, offset: i64, max_bytes: usize) -> Result<Bytes, Failure> {
+        let records = self.fetch_once(partition, offset, max_bytes, 0).await?;
+        // No batches mean that compaction has left none, unless the leader is still downloading them.
+        if !records.is_empty() || !self.is_remote(partition, offset).await? {
+            return Ok(records);
+        }
+        let records = self.fetch_once(partition, offset, max_bytes, DOWNLOAD_WAIT_MS);
+        Some(records.await?)
+            .filter(|records| !records.is_empty())
+            .ok_or_else(|| {
+                Failure::unavailable("the object store has not sent the records in time")
+            })
     }
 }

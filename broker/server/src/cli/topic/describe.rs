@@ -8,7 +8,7 @@ use chronik_base::io::printable::escape;
 use chronik_client::admin::{self, ConfigResource, LogSize};
 use chronik_client::offsets::{OffsetSpec, list_offsets_of_led, list_stable_offsets_of_led};
 use chronik_client::units::format_size;
-use chronik_client::{NetworkClient, TopicMetadata};
+use chronik_client::{ClientError, NetworkClient, TopicMetadata};
 use chronik_protocol::ErrorCode;
 use clap::Args;
 use serde::Serialize;
@@ -51,6 +51,12 @@ struct PartitionRow {
     start_offset: Option<i64>,
     end_offset: Option<i64>,
     last_stable_offset: Option<i64>,
+    /// Only of a tiered topic: the first offset on the leader's disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    local_start_offset: Option<i64>,
+    /// Only of a tiered topic: the offset after the last one in the object store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remote_end_offset: Option<i64>,
     /// The transaction that holds the last stable offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     open_transaction: Option<TransactionRow>,
@@ -103,13 +109,24 @@ pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), F
             row.size = sizes.get(&(topic.name.clone(), row.partition)).copied();
         }
     }
-    let settings = match settings::describe(&client, &ConfigResource::Topic(args.name)).await {
-        Err(why) if why.is(ErrorCode::TopicAuthorizationFailed) => {
-            exit::note(&why.to_string());
-            None
-        }
-        all => Some(all?.into_iter().filter(|it| !it.default).collect()),
+    let settings: Option<Vec<SettingRow>> =
+        match settings::describe(&client, &ConfigResource::Topic(args.name)).await {
+            Err(why) if why.is(ErrorCode::TopicAuthorizationFailed) => {
+                exit::note(&why.to_string());
+                None
+            }
+            all => Some(all?.into_iter().filter(|it| !it.default).collect()),
+        };
+    let is_tiered = |it: &SettingRow| {
+        let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
+        it.name == "remote.storage.enable" && it.value.as_deref().is_some_and(is_true)
     };
+    if settings.iter().flatten().any(is_tiered)
+        && let Err(why) = add_tiers(&client, &topic, &mut partitions).await
+    {
+        // Older versions of Apache Kafka don't know these offsets.
+        exit::note(&why.to_string());
+    }
     let description = TopicDescription {
         id: topic_id(&topic),
         internal: topic.internal,
@@ -151,11 +168,31 @@ async fn partition_rows(
             start_offset: starts.get(&key).copied(),
             end_offset,
             last_stable_offset: stable.get(&key).copied().min(end_offset),
+            local_start_offset: None,
+            remote_end_offset: None,
             open_transaction: None,
             size: None,
         }
     });
     Ok(rows.collect())
+}
+
+/// Finds out which records of a tiered topic are on the disk, and which in the object store.
+async fn add_tiers(
+    client: &Arc<NetworkClient>,
+    topic: &TopicMetadata,
+    rows: &mut [PartitionRow],
+) -> Result<(), ClientError> {
+    let key = |row: &PartitionRow| (topic.name.clone(), row.partition);
+    let all: Vec<_> = rows.iter().map(key).collect();
+    let local_starts = list_offsets_of_led(client, &all, OffsetSpec::EarliestLocal).await?;
+    let last_tiered = list_offsets_of_led(client, &all, OffsetSpec::LatestTiered).await?;
+    for (row, key) in rows.iter_mut().zip(&all) {
+        row.local_start_offset = local_starts.get(key).copied();
+        let last = last_tiered.get(key).filter(|last| **last >= 0);
+        row.remote_end_offset = last.map(|last| last.saturating_add(1));
+    }
+    Ok(())
 }
 
 /// Finds out who holds the last stable offsets. That needs more permissions and more nodes than the
@@ -194,6 +231,7 @@ fn to_text(topic: &TopicDescription, with_size: bool, is_terminal: bool) -> Stri
 fn partition_table(rows: &[PartitionRow], with_size: bool, is_terminal: bool) -> String {
     // A script may take the last column for END.
     let with_stable = is_terminal && rows.iter().any(|row| row.held_offset().is_some());
+    let with_tiers = is_terminal && rows.iter().any(|row| row.local_start_offset.is_some());
     let mut headings = vec![
         "PARTITION",
         "LEADER",
@@ -205,6 +243,9 @@ fn partition_table(rows: &[PartitionRow], with_size: bool, is_terminal: bool) ->
     ];
     headings.extend(with_size.then_some("SIZE"));
     headings.extend(with_stable.then_some("STABLE"));
+    if with_tiers {
+        headings.extend(["LOCAL-START", "REMOTE-END"]);
+    }
     let cells = rows.iter().map(|row| {
         let mut cells = vec![
             row.partition.to_string(),
@@ -218,6 +259,9 @@ fn partition_table(rows: &[PartitionRow], with_size: bool, is_terminal: bool) ->
         ];
         cells.extend(with_size.then(|| cell_or_dash(row.size.map(|it| format_size(it.bytes)))));
         cells.extend(with_stable.then(|| cell_or_dash(row.last_stable_offset)));
+        if with_tiers {
+            cells.extend([row.local_start_offset, row.remote_end_offset].map(cell_or_dash));
+        }
         cells
     });
     table(&headings, cells)
@@ -227,20 +271,44 @@ fn partition_table(rows: &[PartitionRow], with_size: bool, is_terminal: bool) ->
 mod tests {
     use super::*;
 
+    fn row() -> PartitionRow {
+        PartitionRow {
+            partition: 0,
+            leader: Some(1),
+            leader_epoch: 0,
+            replicas: vec![1],
+            isr: vec![1],
+            start_offset: Some(0),
+            end_offset: Some(3),
+            last_stable_offset: Some(3),
+            local_start_offset: None,
+            remote_end_offset: None,
+            open_transaction: None,
+            size: None,
+        }
+    }
+
+    #[test]
+    fn only_a_terminal_gets_columns_for_the_tiers() {
+        let words = |is_terminal| {
+            let row = PartitionRow {
+                local_start_offset: Some(1),
+                remote_end_offset: Some(2),
+                ..row()
+            };
+            let table = partition_table(&[row], false, is_terminal);
+            table.split_whitespace().collect::<Vec<_>>().join(" ")
+        };
+        assert!(words(true).ends_with("END LOCAL-START REMOTE-END 0 1 0 1 1 0 3 1 2"));
+        assert!(words(false).ends_with("START END 0 1 0 1 1 0 3"));
+    }
+
     #[test]
     fn only_a_terminal_gets_a_column_for_a_held_stable_offset() {
         let has_column = |last_stable_offset, is_terminal| {
             let row = PartitionRow {
-                partition: 0,
-                leader: Some(1),
-                leader_epoch: 0,
-                replicas: vec![1],
-                isr: vec![1],
-                start_offset: Some(0),
-                end_offset: Some(3),
                 last_stable_offset: Some(last_stable_offset),
-                open_transaction: None,
-                size: None,
+                ..row()
             };
             partition_table(&[row], false, is_terminal).contains("END  STABLE\n")
         };
