@@ -1,6 +1,7 @@
 //! Object storage: backups, restores and tiered topics.
 
 mod store_faults;
+mod tiered;
 
 use std::fmt::Write as _;
 use std::ops::Range;
