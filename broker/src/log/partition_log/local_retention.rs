@@ -20,7 +20,14 @@ impl Log {
         let Some(mut maintenance) = self.maintenance.try_lock() else {
             return Ok(false);
         };
-        if let Some(offset) = self.next_local_start(now_ms) {
+        let next = self.next_local_start(now_ms);
+        let base_producers = self.state.lock().take_base_producers();
+        for (base, producers) in base_producers {
+            maintenance
+                .snapshots
+                .store_at_base(&self.context, &self.folder, base, &producers)?;
+        }
+        if let Some(offset) = next {
             self.move_local_start(&mut maintenance, offset)?;
         }
         let state = self.state.lock();
@@ -93,7 +100,11 @@ impl Log {
     /// When tiering is turned off, the log consists of its local records (KIP-950). To be called after
     /// each change of the settings, and after a restart of the log.
     pub(super) fn forget_remote_records_unless_tiered(&self, state: &mut LogState) {
-        if state.has_remote_records() && !self.config.load().tiering.is_tiered {
+        if self.config.load().tiering.is_tiered {
+            return;
+        }
+        state.forget_base_producers();
+        if state.has_remote_records() {
             let start = state.local_start();
             tracing::info!(log = %self.name, log_start = %start, "the topic is no longer tiered, so the log starts at its first local record");
             state.advance_log_start(start);

@@ -339,6 +339,9 @@ impl Log {
             self.new_segment_file(state.log_end()),
             self.context.clock.wall_ms(),
         );
+        if self.config.load().tiering.is_tiered {
+            state.keep_base_producers();
+        }
         LogCounters::add(&self.context.counters.segments_rolled, 1);
     }
 

@@ -119,9 +119,7 @@ impl ProducerSnapshots {
         write_snapshot(context, folder, at, producers)?;
         // The snapshot before is removed by a later call. The checkpoint on disk still names it.
         let previous = self.latest.replace(at);
-        if !self.offsets.contains(&at) {
-            self.offsets.push(at);
-        }
+        self.insert(at);
         let segment_of = |offset: Offset| segment_bases.partition_point(|base| *base < offset);
         let offsets = std::mem::take(&mut self.offsets);
         for (index, offset) in offsets.iter().enumerate() {
@@ -138,6 +136,28 @@ impl ProducerSnapshots {
         Ok(())
     }
 
+    /// Writes the producer state at the base of a segment, which is committed. It is not synced.
+    pub(in crate::log) fn store_at_base(
+        &mut self,
+        context: &LogContext,
+        folder: &Path,
+        at: Offset,
+        producers: &ProducerStateManager,
+    ) -> Result<(), LogError> {
+        // A crash while the file is overwritten would tear it, and the checkpoint may name it.
+        if !self.offsets.contains(&at) || load_snapshot(context, folder, at)?.is_none() {
+            write_snapshot(context, folder, at, producers)?;
+        }
+        self.insert(at);
+        Ok(())
+    }
+
+    fn insert(&mut self, at: Offset) {
+        if let Err(index) = self.offsets.binary_search(&at) {
+            self.offsets.insert(index, at);
+        }
+    }
+
     /// Writes and syncs the producer state at a local start, unless it is empty. Without the batches
     /// below, only this file tells it. The caller syncs the directory.
     pub(in crate::log) fn store_at_local_start(
@@ -150,14 +170,7 @@ impl ProducerSnapshots {
         if producers.is_empty() {
             return Ok(());
         }
-        let place = self.offsets.binary_search(&at);
-        // A crash while the file is overwritten would tear it, and the checkpoint may name it.
-        if place.is_err() || load_snapshot(context, folder, at)?.is_none() {
-            write_snapshot(context, folder, at, producers)?;
-        }
-        if let Err(index) = place {
-            self.offsets.insert(index, at);
-        }
+        self.store_at_base(context, folder, at, producers)?;
         self.no_producers_until = self.no_producers_until.min(at);
         let path = files::snapshot_path(folder, at);
         let file = context.disk.open(&path, OpenMode::Write);

@@ -195,6 +195,7 @@ impl LogState {
             first.appended_ms_before,
         );
         self.log_end = new_end;
+        self.truncate_base_producers();
         // The newest epoch stays, even without records: this broker still leads in it.
         let newest = self.epochs.newest();
         self.epochs.truncate_from_end(new_end);

@@ -6,6 +6,7 @@
 //! belongs to background work, whose lock may be held for long.
 
 mod appends;
+mod base_producers;
 mod maintenance;
 mod purge;
 mod segments;
@@ -50,6 +51,8 @@ pub(crate) struct LogState {
     producers: ProducerStateManager,
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
+    /// The state at the bases of the newest segments of a tiered topic, until it is in snapshots.
+    base_producers: Vec<(Offset, ProducerStateManager)>,
     /// The bytes of all appends since the log was opened.
     appended_bytes: u64,
     guards: VerificationGuards,
@@ -104,6 +107,7 @@ impl LogState {
             epochs: recovered.epochs,
             producers: recovered.producers,
             producers_version: recovered.producers_version,
+            base_producers: Vec::new(),
             appended_bytes: 0,
             guards: VerificationGuards::default(),
             purge: recovered.purge,

@@ -131,6 +131,7 @@ impl LogState {
             .forget_ended_transactions(self.high_watermark);
         self.epochs.truncate_from_end(to);
         self.purge.truncate(to);
+        self.truncate_base_producers();
         self.segments_version += 1;
     }
 
@@ -147,6 +148,7 @@ impl LogState {
         let start = file.base();
         self.segments = vec![Segment::empty(file, now_ms)];
         self.orphans.clear();
+        self.forget_base_producers();
         self.pending.clear();
         self.producers = producers;
         self.producers_version += 1;

@@ -174,7 +174,7 @@ fn a_move_keeps_the_log_start_of_a_tiered_log_whose_segments_go_meanwhile() {
     upload_to(&log, 30);
     dirs.dirs()[0].maintain().expect("maintained");
     dirs.finish_move(copy).expect("moved");
-    dirs.remove_leftovers().expect("removed");
+    dirs.save().expect("saved");
     let has_file = disks[1].exists(&path_of(1).join("wal/topic/0/local-start"));
     assert!(has_file.expect("readable"));
     let dirs = start(&after_power_loss(&disks, 1));

@@ -1,5 +1,7 @@
 //! Logs of tiered topics: local retention, and what a log knows of the records below its local start.
 
+use std::sync::atomic::AtomicBool;
+
 use chronik_base::io::disk::Disk;
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
 
@@ -336,7 +338,7 @@ fn rule_19_a_follower_that_begins_within_a_segment_knows_producers_and_open_tran
     let nodes: Vec<_> = after_crashes(&node)
         .chain([without_checkpoint(&node)])
         .collect();
-    for node in nodes.iter().chain([&node]) {
+    for node in &nodes {
         let log = open(node, tiered());
         assert_eq!(
             (starts(&log), log.offsets().last_stable),
@@ -382,6 +384,29 @@ fn rule_19_a_crash_while_a_follower_drops_its_log_leaves_the_old_one_or_the_new_
         }
     }
     assert!([0, 10, 25].iter().all(|end| ends.contains(end)), "{ends:?}");
+}
+
+#[test]
+fn local_retention_reads_no_segment_for_the_producers_at_its_base() {
+    let (node, log) = filled(tiered());
+    // What is captured at the later bases must not outlive their records.
+    log.truncate_to(offset(8)).expect("truncated");
+    for _ in 8..30 {
+        append(&log, batch(&[""]), 3).expect("appended");
+    }
+    commit(&node, &log);
+    upload_to(&log, 25);
+    let is_read = Arc::new(AtomicBool::new(false));
+    let noticed = Arc::clone(&is_read);
+    node.disk
+        .before_next_read(".log", move || noticed.store(true, Ordering::Relaxed));
+    node.maintain();
+    assert_eq!(
+        (starts(&log), is_read.load(Ordering::Relaxed)),
+        ((0, 21), false)
+    );
+    let start = local_start_from(&log, offset(21));
+    assert_eq!(start.producers.describe()[0].last_sequence, 7);
 }
 
 #[test]

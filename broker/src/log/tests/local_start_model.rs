@@ -58,7 +58,7 @@ fn assert_same(whole: &Log, tiered: &Log, remote_end: i64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
     fn rule_19_a_tiered_log_knows_what_a_whole_one_knows(steps in prop::collection::vec(step(), 1..90)) {

@@ -275,6 +275,12 @@ fn rule_20_a_download_may_have_gaps_and_start_within_a_batch() {
     let mut expected = cluster.committed_from(3);
     expected.retain(|(offset, _)| ![6, 9].contains(offset));
     assert_eq!(cluster.heirs_records(), expected);
+    let purged_end = cluster.replica(HEIR).expect("it runs").log().purged_end();
+    assert_eq!(
+        purged_end,
+        Offset::new(10),
+        "the gaps may have been tombstones"
+    );
     let offsets = cluster.replica(HEIR).expect("it runs").offsets();
     assert_eq!(
         (offsets.log_start, offsets.log_end),
