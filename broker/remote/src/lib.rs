@@ -4,8 +4,10 @@
 //! of the modules. A node starts [`Remote`].
 
 mod backoff;
+pub mod backup;
 mod commit;
 mod context;
+pub mod deletion;
 pub mod format;
 pub mod keys;
 pub mod manifest;

@@ -9,6 +9,7 @@ use chronik_core::log::RemotePolicy;
 use chronik_core::metadata::MetadataPlane;
 use chronik_core::stream::ReplicaManager;
 
+use crate::backup::BackupOptions;
 use crate::commit::Committer;
 use crate::context::RemoteContext;
 use crate::memory::MemoryBudget;
@@ -25,6 +26,7 @@ pub struct RemoteOptions {
     pub ownership: OwnershipOptions,
     pub read: ReadOptions,
     pub upload: UploadOptions,
+    pub backup: BackupOptions,
 }
 
 impl RemoteOptions {
@@ -37,6 +39,7 @@ impl RemoteOptions {
                 ..ReadOptions::default()
             },
             upload: UploadOptions::new(config.object_bytes as usize, memory_bytes / 2),
+            backup: BackupOptions::new(&config.backup),
         }
     }
 }

@@ -1,0 +1,304 @@
+//! Takes one backup (rule 18).
+//!
+//! The groups' offsets are taken first, and then the records. A consumer commits only offsets that it has
+//! read, so they are below the high watermarks of the second step. That step waits for open transactions,
+//! because a consumer with `read_uncommitted` has read their records. Offsets that were committed in a
+//! transaction are uploaded only after its end, when all its records are below the high watermarks, too.
+//!
+//! A topic that is created after the first step has no offsets in the backup. One that is deleted may have
+//! some, even if another topic has taken its name: they carry the topic's id, and a coordinator drops them
+//! when it loads.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::io::blocking;
+use chronik_base::io::clock::Clock;
+use chronik_config::BackupConfig;
+use chronik_core::metadata::topic_names::{
+    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, has_group_offsets,
+};
+use chronik_core::metadata::{
+    BackupId, BackupRecord, Command, Image, Membership, MembershipError, ProposeError, Refused,
+};
+use tokio::time::Instant;
+
+use super::catalog;
+use super::expiry::{Retention, still_kept};
+use super::format::{Backup, BackupError, PartitionBehind};
+use super::step::{self, Leaders, Patience, Step};
+use crate::keys;
+use crate::ownership::{NotOwner, Ownership};
+use crate::store::{Store, StoreError};
+
+#[derive(Debug, Clone)]
+pub struct BackupOptions {
+    /// Whether backups have all topics and the groups' offsets. Otherwise they have the tiered topics.
+    pub is_enabled: bool,
+    pub interval: Duration,
+    pub retention: Duration,
+    /// How often objects are deleted. Of the backups that are older than this, one is kept for each
+    /// such period.
+    pub deletion_interval: Duration,
+    /// How long a backup waits for uploads.
+    pub timeout: Duration,
+    /// How long a step waits for partitions without a leader, when all others are uploaded.
+    pub offline_timeout: Duration,
+    /// How often a step asks the leaders at first.
+    pub poll_interval: Duration,
+    /// The time until a failed backup is tried again, unless the interval is shorter.
+    pub retry_delay: Duration,
+}
+
+impl BackupOptions {
+    pub fn new(config: &BackupConfig) -> Self {
+        Self {
+            is_enabled: config.is_enabled,
+            interval: config.interval,
+            retention: config.retention,
+            deletion_interval: config.deletion_interval,
+            timeout: config.interval.max(Duration::from_mins(1)),
+            offline_timeout: Duration::from_secs(20),
+            poll_interval: Duration::from_millis(200),
+            retry_delay: Duration::from_secs(30),
+        }
+    }
+}
+
+/// What backups need from their node.
+#[derive(Clone)]
+pub struct BackupContext {
+    pub store: Store,
+    pub metadata: Arc<dyn Membership>,
+    pub ownership: Arc<Ownership>,
+    pub leaders: Arc<dyn Leaders>,
+    pub clock: Arc<dyn Clock>,
+    pub options: BackupOptions,
+}
+
+/// Why no backup was taken.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum BackupFailure {
+    #[error("this node is not the controller any more")]
+    NotController,
+    #[error(transparent)]
+    NotOwner(#[from] NotOwner),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("cannot read the last backup: {0}")]
+    LastBackup(#[from] BackupError),
+    #[error(transparent)]
+    Barrier(#[from] MembershipError),
+    #[error(transparent)]
+    NotCommitted(#[from] ProposeError),
+    #[error("the metadata refused it: {0}")]
+    Refused(Refused),
+    #[error("another backup was recorded, or another timeline begun, in the meantime")]
+    Overtaken,
+    #[error("the metadata is too large for a backup")]
+    TooLarge,
+}
+
+/// A backup that is in the store, and that Raft has recorded.
+#[derive(Debug)]
+pub struct NewBackup {
+    pub backup: Backup,
+    /// The metadata at its end. Unlike the backup's own image, it has the present remote logs of the
+    /// groups' offsets.
+    pub image: Arc<Image>,
+}
+
+/// The outcome of a backup's steps.
+pub(super) struct Uploads {
+    time_ms: i64,
+    /// The metadata before the first step.
+    first_image: Arc<Image>,
+    /// An image whose groups' offsets are not ahead of the records. `None` if there is none, because
+    /// records are behind or backups are disabled.
+    group_offsets: Option<Arc<Image>>,
+    steps: Vec<Step>,
+}
+
+impl BackupContext {
+    /// Has the leaders upload everything. It may be cancelled at any time.
+    pub(super) async fn upload(&self, timeout: Duration) -> Result<Uploads, BackupFailure> {
+        let (time_ms, started) = (self.clock.wall_ms(), Instant::now());
+        let first_image = self.latest_image().await?;
+        // The offsets may take half of the time. Partitions that miss it do no harm: their older offsets
+        // aren't ahead of the records either.
+        let mut steps = Vec::new();
+        // The state of share groups comes second, because a group's records refer to it.
+        for topic in [OFFSETS_TOPIC, SHARE_STATE_TOPIC] {
+            let deadline = started + timeout / 2;
+            steps.push(self.step(&first_image, |it| it == topic, deadline).await);
+        }
+        let offsets = self.latest_image().await?;
+        let has_records = |it: &str| !has_group_offsets(it) && it != TRANSACTION_STATE_TOPIC;
+        let records = self.step(&offsets, has_records, started + timeout).await;
+        #[cfg(any(test, feature = "testing"))]
+        let offsets = self.with_planted_bug(offsets, started + timeout).await?;
+        let is_consistent = self.options.is_enabled && records.behind().next().is_none();
+        steps.push(records);
+        Ok(Uploads {
+            time_ms,
+            first_image,
+            group_offsets: is_consistent.then_some(offsets),
+            steps,
+        })
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    async fn with_planted_bug(
+        &self,
+        offsets: Arc<Image>,
+        deadline: Instant,
+    ) -> Result<Arc<Image>, BackupFailure> {
+        use chronik_core::planted_bugs::{PlantedBug, is_planted};
+        if !is_planted(PlantedBug::GroupOffsetsLast) {
+            return Ok(offsets);
+        }
+        self.step(&offsets, has_group_offsets, deadline).await;
+        self.latest_image().await
+    }
+
+    async fn step(
+        &self,
+        image: &Image,
+        includes: impl Fn(&str) -> bool,
+        deadline: Instant,
+    ) -> Step {
+        let topics = image.topics().filter(|topic| includes(&topic.name));
+        let step = Step::new(topics.flat_map(|topic| topic.indexed().map(|(id, _)| id)));
+        let patience = Patience {
+            deadline,
+            offline_timeout: self.options.offline_timeout,
+            poll_interval: self.options.poll_interval,
+        };
+        step::run(step, &*self.metadata, &*self.leaders, patience).await
+    }
+
+    /// Writes the backup and records it. `last` is the last backup of this node, which saves reading it.
+    pub(super) async fn write(
+        &self,
+        term: u64,
+        uploads: Uploads,
+        last: Option<&Backup>,
+    ) -> Result<NewBackup, BackupFailure> {
+        let timeline = self.ownership.check().await?;
+        // An empty command is the barrier. It gives each attempt an index, and so a key, of its own.
+        self.propose(term, Command::CommitRemoteLogs(Vec::new()))
+            .await?;
+        let image = self.metadata.image();
+        // A backup's index must say how new all its parts are, because deletion relies on the newest one.
+        // So it must not be of a later term, in which another controller may have deleted objects.
+        self.metadata.barrier().await?;
+        if *self.metadata.leadership().borrow() != Some(term) {
+            return Err(BackupFailure::NotController);
+        }
+        let first = &uploads.first_image;
+        let is_unchanged = image.last_backup() == first.last_backup()
+            && [first, &image].map(|it| it.writable_timeline()) == [Some(timeline); 2];
+        if !is_unchanged {
+            return Err(BackupFailure::Overtaken);
+        }
+
+        let restored_from = image.timeline_claim().and_then(|it| it.restored_from);
+        let previous_id = image.last_backup().map(|it| it.id).or(restored_from);
+        let cached = last.filter(|it| Some(it.header.id) == previous_id);
+        let read = match (cached, previous_id) {
+            (None, Some(id)) => self.read_or_earlier(id).await?,
+            _ => None,
+        };
+        let previous = cached.or(read.as_ref());
+        let (offsets, offsets_time_ms) = match (&uploads.group_offsets, previous) {
+            (Some(offsets), _) => (Some(&**offsets), Some(uploads.time_ms)),
+            // Each backup carries the last offsets that were not ahead of the records.
+            (None, Some(it)) if self.options.is_enabled => {
+                (Some(&it.image), it.header.group_offsets_time_ms)
+            }
+            (None, _) => (None, None),
+        };
+        let mut backup = Backup::new(
+            timeline,
+            image.with_group_offsets_of(offsets),
+            uploads.time_ms,
+        );
+        backup.header.group_offsets_time_ms = offsets_time_ms;
+        name_missing_records(&mut backup, &uploads.steps);
+
+        let catalog = match previous.filter(|it| it.header.id.timeline == timeline) {
+            Some(previous) => Some(previous.header.clone()),
+            None => catalog::list(&self.store).await?.1,
+        };
+        let retention = Retention {
+            total: self.options.retention,
+            spacing: self.options.deletion_interval,
+        };
+        if let Some(newest) = catalog {
+            if newest.id >= backup.header.id {
+                return Err(BackupFailure::Overtaken);
+            }
+            backup.header.kept = still_kept(&newest, timeline, uploads.time_ms, retention);
+        }
+
+        let (parts, backup) = blocking(move || (backup.encode(), backup)).await;
+        let id = backup.header.id;
+        let parts = parts.ok_or(BackupFailure::TooLarge)?;
+        self.store.put(&keys::backup(id), parts).await?;
+        let record = BackupRecord {
+            id,
+            time_ms: backup.header.time_ms,
+            partitions_behind: backup.header.partitions_behind,
+        };
+        self.propose(term, Command::RecordBackup(record)).await?;
+        Ok(NewBackup { backup, image })
+    }
+
+    /// Reads a backup. If it is lost, the one before it has the next best offsets of groups. That must be
+    /// of the same timeline, because others have other records.
+    async fn read_or_earlier(&self, mut id: BackupId) -> Result<Option<Backup>, BackupError> {
+        loop {
+            match catalog::read(&self.store, id).await {
+                Err(error) if error.is_lost() => tracing::warn!(%error, "a backup is lost"),
+                result => return result.map(Some),
+            }
+            let mut kept = catalog::kept(&self.store).await?.into_iter();
+            match kept.rfind(|it| *it < id && it.timeline == id.timeline) {
+                Some(earlier) => id = earlier,
+                None => return Ok(None),
+            }
+        }
+    }
+
+    async fn latest_image(&self) -> Result<Arc<Image>, BackupFailure> {
+        self.metadata.barrier().await?;
+        Ok(self.metadata.image())
+    }
+
+    async fn propose(&self, term: u64, command: Command) -> Result<(), BackupFailure> {
+        let refused = self.metadata.propose_in(term, command).await?.refused();
+        refused.map_or(Ok(()), |why| Err(BackupFailure::Refused(why)))
+    }
+}
+
+/// Notes the partitions that are behind and the topics that are not copied, unless they were deleted.
+fn name_missing_records(backup: &mut Backup, steps: &[Step]) {
+    let name = |topic| Some(backup.image.topic_by_id(topic)?.name.to_string());
+    let behind = steps.iter().flat_map(Step::behind);
+    let behind = behind.filter_map(|(id, reason)| {
+        Some(PartitionBehind {
+            topic: name(id.topic)?,
+            partition: id.partition,
+            reason: reason.to_owned(),
+        })
+    });
+    backup.behind = behind.collect();
+    backup
+        .behind
+        .sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    backup.header.partitions_behind = backup.behind.len() as u32;
+    let not_copied = steps.iter().flat_map(|step| &step.topics_not_copied);
+    let not_copied: BTreeSet<String> = not_copied.copied().filter_map(name).collect();
+    backup.topics_not_copied = not_copied.into_iter().collect();
+}

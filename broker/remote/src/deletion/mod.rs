@@ -1,0 +1,306 @@
+//! Deletes expired backups, and the objects that nothing needs (rule 14 in
+//! `docs/internals/object-storage.md`). Only the controller does this. `plan` decides, and this file lists,
+//! reads and deletes.
+
+mod plan;
+#[cfg(test)]
+mod properties;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_core::metadata::{ManifestLocation, MembershipError, ObjectId};
+use futures::TryStreamExt as _;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use plan::{Plan, Verdict};
+
+use crate::backup::{self, BackupError, Backups, NewBackup, while_controller};
+use crate::keys;
+use crate::manifest::{self, ObjectError};
+use crate::ownership::{NotOwner, backup_ids};
+use crate::store::{Store, StoreError};
+
+/// How many keys one request deletes.
+const KEYS_PER_REQUEST: usize = 1000;
+/// How many manifests are read at the same time.
+const MAX_MANIFESTS: usize = 8;
+/// The most objects that wait for the manifests that decide about them. Each takes 16 bytes.
+const MAX_UNDECIDED: usize = 250_000;
+
+#[derive(Debug, thiserror::Error)]
+enum DeletionError {
+    #[error(transparent)]
+    NotOwner(#[from] NotOwner),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Barrier(#[from] MembershipError),
+    #[error("cannot tell which objects a backup needs: {0}")]
+    Backup(#[from] BackupError),
+    #[error("cannot tell which objects a partition needs: {0}")]
+    Manifest(#[from] ObjectError),
+}
+
+/// Counts since the node started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeletionStats {
+    pub deleted_objects: u64,
+    pub failures: u64,
+}
+
+pub struct Deletion {
+    backups: Arc<Backups>,
+    last_error: Mutex<Option<String>>,
+    deleted_objects: AtomicU64,
+    failures: AtomicU64,
+}
+
+/// For each partition, the last manifest that was read and the number of older objects that it names.
+/// While there are no more than that, the manifest isn't read again, so idle partitions cost no request.
+type NamedCounts = BTreeMap<TopicPartition, (ObjectId, usize)>;
+
+impl Deletion {
+    pub fn new(backups: Arc<Backups>) -> Arc<Self> {
+        Arc::new(Self {
+            backups,
+            last_error: Mutex::default(),
+            deleted_objects: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
+        })
+    }
+
+    pub fn stats(&self) -> DeletionStats {
+        DeletionStats {
+            deleted_objects: self.deleted_objects.load(Ordering::Relaxed),
+            failures: self.failures.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Why the last round failed, if this node is the controller.
+    pub fn last_error(&self) -> Option<String> {
+        self.last_error.lock().clone()
+    }
+
+    /// Never returns.
+    pub async fn run(&self) {
+        loop {
+            while_controller(&*self.backups.context().metadata, |_| self.run_in_term()).await;
+            *self.last_error.lock() = None;
+        }
+    }
+
+    /// A term begins with a round, or frequent elections could put them off for ever.
+    async fn run_in_term(&self) {
+        let mut named_counts = NamedCounts::new();
+        loop {
+            self.backups.until_owner().await;
+            let before = self.stats().deleted_objects;
+            let error = self.round(&mut named_counts).await.err();
+            let objects = self.stats().deleted_objects - before;
+            if objects > 0 {
+                tracing::info!(objects, "deleted expired objects");
+            }
+            if let Some(error) = &error {
+                self.failures.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!(%error, "could not delete all expired objects");
+            }
+            *self.last_error.lock() = error.map(|error| error.to_string());
+            tokio::time::sleep(self.backups.context().options.deletion_interval).await;
+        }
+    }
+
+    async fn round(&self, named_counts: &mut NamedCounts) -> Result<(), DeletionError> {
+        let context = self.backups.context();
+        let store = &context.store;
+        let listed_topics = list_topics(store).await?;
+        let new = self.backup_after(context.metadata.barrier().await?).await;
+        let header = &new.backup.header;
+        context.ownership.check().await?;
+
+        let is_kept = |id| header.kept.binary_search_by_key(&id, |it| it.id).is_ok();
+        let earlier = backup_ids(store).await?.into_iter();
+        let earlier = earlier.filter(|id| *id < header.id);
+        let (kept, expired): (Vec<_>, Vec<_>) = earlier.partition(|id| is_kept(*id));
+        self.delete(&mut expired.into_iter().map(keys::backup).collect())
+            .await?;
+        // The manifests of the source of a restore went their own way after it.
+        if kept.iter().any(|id| id.timeline != header.id.timeline) {
+            return Ok(());
+        }
+
+        let mut plan = Plan::new(header.id.timeline, listed_topics, new.image.clone());
+        plan.keep(&new.backup.image);
+        for id in kept {
+            plan.keep(&backup::read(store, id).await?.image);
+        }
+        let mut sweep = Sweep {
+            deletion: self,
+            known_counts: std::mem::take(named_counts),
+            named_counts,
+            undecided: Vec::new(),
+            garbage: Vec::new(),
+            lost_manifest: None,
+        };
+        sweep.run(&plan).await
+    }
+
+    /// Waits for a backup whose metadata is newer than this index.
+    async fn backup_after(&self, index: u64) -> Arc<NewBackup> {
+        let mut backups = self.backups.subscribe();
+        let is_newer =
+            |it: &Option<Arc<NewBackup>>| it.as_ref().is_some_and(|it| it.image.index() > index);
+        let new = backups.wait_for(is_newer).await.ok();
+        new.and_then(|it| it.clone())
+            .expect("`self` keeps the sender alive")
+    }
+
+    /// Deletes these keys, and clears the list.
+    async fn delete(&self, keys: &mut Vec<String>) -> Result<(), DeletionError> {
+        let context = self.backups.context();
+        for keys in keys.chunks(KEYS_PER_REQUEST) {
+            // A round may take long, and another cluster may take the prefix over meanwhile.
+            context.ownership.state()?;
+            context.store.delete(keys).await?;
+            self.deleted_objects
+                .fetch_add(keys.len() as u64, Ordering::Relaxed);
+        }
+        keys.clear();
+        Ok(())
+    }
+}
+
+/// The topics that have objects. It skips the rest of a topic that fills a page.
+async fn list_topics(store: &Store) -> Result<BTreeSet<TopicId>, StoreError> {
+    let mut topics = BTreeSet::new();
+    let mut after = None;
+    loop {
+        let page = store.list_page(keys::LOGS, after.as_deref()).await?;
+        let topic_of = |key: &str| keys::parse_log_object(key).map(|(id, _)| id.topic);
+        topics.extend(page.objects.iter().filter_map(|it| topic_of(&it.key)));
+        let Some(last) = page.objects.last().filter(|_| page.has_more) else {
+            return Ok(topics);
+        };
+        after = Some(topic_of(&last.key).map_or_else(
+            || last.key.clone(),
+            |topic| {
+                let partition = PartitionIndex::new(i32::MAX);
+                keys::partition_prefix(TopicPartition { topic, partition }) + "z"
+            },
+        ));
+    }
+}
+
+/// Objects of one partition that are garbage unless a manifest names them.
+struct Undecided {
+    partition: TopicPartition,
+    manifest: ManifestLocation,
+    objects: Vec<ObjectId>,
+}
+
+/// One pass over `logs/`, in bounded memory.
+struct Sweep<'a> {
+    deletion: &'a Deletion,
+    /// Those of the last round, and of this one.
+    known_counts: NamedCounts,
+    named_counts: &'a mut NamedCounts,
+    undecided: Vec<Undecided>,
+    garbage: Vec<String>,
+    /// The first manifest that was missing or damaged. Its partition keeps its objects.
+    lost_manifest: Option<ObjectError>,
+}
+
+impl Sweep<'_> {
+    async fn run(&mut self, plan: &Plan) -> Result<(), DeletionError> {
+        let store = &self.deletion.backups.context().store;
+        let mut objects = store.list(keys::LOGS, None);
+        while let Some(object) = objects.try_next().await? {
+            // Other files are not ours to delete.
+            let Some((partition, id)) = keys::parse_log_object(&object.key) else {
+                continue;
+            };
+            match plan.verdict(partition, id) {
+                Verdict::Keep => {}
+                Verdict::Delete => self.discard(object.key).await?,
+                Verdict::DeleteUnlessNamedBy(manifest) => {
+                    self.defer(partition, manifest, id).await?;
+                }
+            }
+        }
+        self.decide().await?;
+        self.deletion.delete(&mut self.garbage).await?;
+        let lost = self.lost_manifest.take();
+        lost.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    async fn discard(&mut self, key: String) -> Result<(), DeletionError> {
+        self.garbage.push(key);
+        if self.garbage.len() >= KEYS_PER_REQUEST {
+            self.deletion.delete(&mut self.garbage).await?;
+        }
+        Ok(())
+    }
+
+    async fn defer(
+        &mut self,
+        partition: TopicPartition,
+        manifest: ManifestLocation,
+        object: ObjectId,
+    ) -> Result<(), DeletionError> {
+        let count: usize = self.undecided.iter().map(|it| it.objects.len()).sum();
+        let last = self.undecided.last_mut();
+        if let Some(last) = last.filter(|it| it.partition == partition && count < MAX_UNDECIDED) {
+            last.objects.push(object);
+            return Ok(());
+        }
+        if count >= MAX_UNDECIDED || self.undecided.len() >= MAX_MANIFESTS {
+            self.decide().await?;
+        }
+        self.undecided.push(Undecided {
+            partition,
+            manifest,
+            objects: vec![object],
+        });
+        Ok(())
+    }
+
+    /// Reads the manifests, and discards the undecided objects that they don't name.
+    async fn decide(&mut self) -> Result<(), DeletionError> {
+        let store = &self.deletion.backups.context().store;
+        let mut undecided = std::mem::take(&mut self.undecided);
+        undecided.retain(|it| {
+            let count = (it.manifest.object, it.objects.len());
+            let is_unchanged = self.known_counts.get(&it.partition) == Some(&count);
+            if is_unchanged {
+                self.named_counts.insert(it.partition, count);
+            }
+            !is_unchanged
+        });
+        let loads = undecided.iter();
+        let loads = loads.map(|it| manifest::load(store, it.partition, it.manifest));
+        let manifests = join_all(loads.collect::<Vec<_>>()).await;
+        for (it, manifest) in undecided.into_iter().zip(manifests) {
+            let named = match manifest {
+                Ok(manifest) => manifest.named(),
+                Err(error) if error.is_lost() => {
+                    self.lost_manifest.get_or_insert(error);
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            };
+            let older = named.range(..it.manifest.object).count();
+            self.named_counts
+                .insert(it.partition, (it.manifest.object, older));
+            for object in it.objects {
+                if !named.contains(&object) {
+                    self.discard(keys::log_object(it.partition, object)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

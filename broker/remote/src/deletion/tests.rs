@@ -1,0 +1,186 @@
+//! Tests of the rounds of deletion, with a simulated store.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_core::metadata::{Command, MetadataPlane as _, Timeline};
+use tokio::time::sleep;
+
+use super::*;
+use crate::backup::testing::{OPTIONS, TestController};
+use crate::backup::{Backup, BackupOptions};
+use crate::store::Operation;
+use crate::store::sim::Change;
+
+/// After this time all backups have expired, and a round has noticed it.
+const EXPIRY: Duration = Duration::from_hours(5);
+
+async fn start(options: BackupOptions) -> (TestController, Arc<Deletion>) {
+    let mut controller = TestController::start(options).await;
+    let deletion = Deletion::new(controller.backups.clone());
+    let running = deletion.clone();
+    controller.tasks.spawn(async move { running.run().await });
+    (controller, deletion)
+}
+
+/// Creates a topic with so many objects.
+fn topic(controller: &TestController, name: &str, objects: usize) -> TopicPartition {
+    let id = controller.leaders.create(name, &[1, 2]);
+    for _ in 0..objects {
+        controller.leaders.append(id, 1);
+        controller.leaders.upload(id);
+    }
+    id
+}
+
+fn log_keys(controller: &TestController) -> BTreeSet<String> {
+    controller.sim.keys(keys::LOGS).into_iter().collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_14_garbage_stays_for_the_retention_time_and_then_only_what_is_named_remains() {
+    let (controller, deletion) = start(OPTIONS).await;
+    let leaders = &controller.leaders;
+    let [deleted, trimmed, idle, empty] =
+        [("deleted", 9), ("trimmed", 3), ("idle", 9), ("empty", 0)]
+            .map(|(name, objects)| topic(&controller, name, objects));
+    let foreign = format!("{}notes.txt", keys::partition_prefix(deleted));
+    controller.sim.insert(&foreign, Bytes::new());
+    let before = controller.back_up().await;
+    leaders.apply(Command::DeleteTopic(deleted.topic));
+    leaders.set_log_start(trimmed, 2);
+    leaders.append(trimmed, 1);
+    for id in [trimmed, idle, empty] {
+        leaders.fail_upload(id);
+    }
+    leaders.fence(1);
+
+    // The backup is not the first of its hour, so it is kept for just one.
+    sleep(Duration::from_mins(59)).await;
+    let needed = controller.named_keys(&before.backup.image).await;
+    assert!(log_keys(&controller).is_superset(&needed));
+
+    sleep(EXPIRY).await;
+    let mut named = controller.named_keys(&leaders.plane.image()).await;
+    assert_eq!(named.len(), 2 + 9 + 3, "records of two topics, and pages");
+    named.insert(foreign);
+    assert_eq!(log_keys(&controller), named);
+    assert!(
+        !backup_ids(&controller.store)
+            .await
+            .expect("listed")
+            .contains(&before.backup.header.id)
+    );
+    assert_eq!(deletion.last_error(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_that_is_not_committed_yet_is_kept() {
+    let (controller, _deletion) = start(OPTIONS).await;
+    let pending = [("new", 0), ("old", 2)].map(|(name, objects)| {
+        controller
+            .leaders
+            .fail_upload(topic(&controller, name, objects))
+    });
+    sleep(EXPIRY).await;
+    assert!(log_keys(&controller).is_superset(&pending.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_manifests_of_idle_partitions_are_not_read_in_each_round() {
+    let options = BackupOptions {
+        retention: Duration::from_mins(1),
+        ..OPTIONS
+    };
+    let (controller, _deletion) = start(options).await;
+    for number in 0..100 {
+        topic(&controller, &format!("t{number}"), 2);
+    }
+    let gets = || controller.sim.requests(Operation::Get);
+    sleep(Duration::from_mins(30)).await;
+    let before = gets();
+    assert!(before > 100, "the first round reads them");
+    sleep(Duration::from_hours(1)).await;
+    assert!(gets() - before < 50, "{} requests", gets() - before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_manifest_is_reported_and_protects_only_its_partition() {
+    let (controller, deletion) = start(OPTIONS).await;
+    let damaged = topic(&controller, "damaged", 3);
+    let deleted = topic(&controller, "deleted", 3);
+    let mut objects = controller.sim.keys(&keys::partition_prefix(damaged));
+    let manifest = objects.pop().expect("it has objects");
+    controller.sim.remove(&manifest);
+    controller
+        .leaders
+        .apply(Command::DeleteTopic(deleted.topic));
+    sleep(EXPIRY).await;
+    assert_eq!(controller.sim.keys(keys::LOGS), objects);
+    let error = deletion.last_error().expect("it is reported");
+    assert!(error.contains(&manifest), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_records_are_deleted_while_a_kept_backup_is_damaged() {
+    let (controller, deletion) = start(OPTIONS).await;
+    let first = keys::backup(backup_ids(&controller.store).await.expect("listed")[0]);
+    controller.damage(&first, 30);
+    let deleted = topic(&controller, "deleted", 1);
+    controller
+        .leaders
+        .apply(Command::DeleteTopic(deleted.topic));
+    sleep(Duration::from_hours(2)).await;
+    assert_eq!(log_keys(&controller).len(), 1);
+    assert!(deletion.last_error().is_some_and(|it| it.contains(&first)));
+    sleep(EXPIRY).await;
+    assert_eq!(
+        (log_keys(&controller).len(), deletion.last_error()),
+        (0, None)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_nothing_is_deleted_after_another_cluster_has_taken_over() {
+    let (controller, _deletion) = start(OPTIONS).await;
+    let deleted = topic(&controller, "deleted", 1);
+    controller.back_up().await;
+    controller
+        .leaders
+        .apply(Command::DeleteTopic(deleted.topic));
+    let sim = &controller.sim;
+    let claim = sim.object(&keys::timeline(Timeline::FIRST));
+    sim.insert(
+        &keys::timeline(Timeline::FIRST.next()),
+        claim.expect("claimed"),
+    );
+    let before = sim.changes();
+    sleep(EXPIRY).await;
+    assert_eq!(sim.changes(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_never_counted_is_deleted() {
+    let (controller, _deletion) = start(OPTIONS).await;
+    topic(&controller, "orders", 1);
+    let late = Backup::new(
+        Timeline::FIRST,
+        (*controller.leaders.plane.image()).clone(),
+        0,
+    );
+    let key = keys::backup(late.header.id);
+    controller.back_up().await;
+    let object = late.encode().expect("it is small").concat();
+    controller.sim.insert(&key, object.into());
+    sleep(Duration::from_hours(2)).await;
+    assert!(controller.sim.changes().contains(&Change::Delete(key)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn topics_are_listed_without_all_their_objects() {
+    let controller = TestController::start(OPTIONS).await;
+    let topics = ["a", "b", "c"].map(|name| topic(&controller, name, 20).topic);
+    let before = controller.sim.requests(Operation::List);
+    assert_eq!(list_topics(&controller.store).await, Ok(topics.into()));
+    assert_eq!(controller.sim.requests(Operation::List) - before, 4);
+}
