@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &str)] = &[
     (
         "cli",
-        "server node admin client remote config datadir logging log wal security protocol record io ids",
+        "server node admin client remote config datadir logging log wal metadata security protocol record io ids",
     ),
     (
         "server",
@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "node latest_offsets kafka coordinator client remote logging stream raft log wal metadata security io ids",
+        "node latest_offsets kafka coordinator admin client remote logging stream raft log wal metadata security io ids",
     ),
     (
         "node",

@@ -283,6 +283,8 @@ fn every_metric_is_documented_and_every_documented_metric_exists() {
         .filter_map(|line| line.strip_prefix("| `"))
         // A single node has no links. The tests in cluster.rs check their metrics.
         .filter(|row| !row.starts_with("chronik_replication_"))
+        // Only a node with an object store has these. See object_storage/backups.rs.
+        .filter(|row| !row.starts_with("chronik_backup_") && !row.starts_with("chronik_remote_"))
         // Only listeners with TLS or SASL have these. See listeners.rs and sasl.rs.
         .filter(|row| !row.contains("| `listener`"))
         .filter_map(|row| {

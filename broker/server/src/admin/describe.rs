@@ -164,7 +164,8 @@ pub fn stop_grant(image: &Image) -> Option<proto::StopGrant> {
 impl AdminService {
     /// Describes the whole cluster, including its drains and its rebalance.
     pub(super) async fn cluster_description(&self) -> proto::DescribeClusterResponse {
-        let status = self.options.quorum.describe().await;
+        let (status, object_storage) =
+            futures::join!(self.options.quorum.describe(), self.object_storage());
         let image = self.image();
         // Only drains and rebalances need the sizes, for which other nodes must be asked.
         let sizes = if image.drains().next().is_some() || image.running_rebalance().is_some() {
@@ -193,7 +194,7 @@ impl AdminService {
             throttle_bytes_per_second: image.reassignment_throttle(),
             widest_topic: widest_topic(&image),
             rebalance: describe_rebalance(&image, &sizes),
-            object_storage: None,
+            object_storage,
         }
     }
 

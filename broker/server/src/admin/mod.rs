@@ -17,10 +17,12 @@
 //! - `kafka_requests` passes requests that describe topics and groups on to Kafka's APIs.
 //! - `rebalance` plans, starts and cancels rebalances, with the `load_reports` of all nodes.
 //!   `rebalance_reports` describes them.
+//! - `backups` takes backups, and has leaders upload for them. `object_storage` describes their state.
 //! - `proposals` proposes the commands, `refusal` explains errors to people.
 //! - [`nodes`], [`replica_sizes`] and [`quorum`] ask other nodes, `drain_watch` follows a drain.
 
 pub mod acls;
+mod backups;
 mod caller;
 pub mod configs;
 pub mod describe;
@@ -30,6 +32,7 @@ mod kafka_requests;
 mod load_reports;
 mod members;
 pub mod nodes;
+mod object_storage;
 pub mod partition_requests;
 pub mod progress;
 mod proposals;
@@ -47,6 +50,7 @@ mod tests;
 mod topics;
 mod users;
 
+pub use backups::{ObjectStorage, backup_call_timeout, describe_backup};
 pub use caller::{CallerAuthenticator, ClaimedIdentity};
 pub use kafka_requests::KafkaResponder;
 pub use nodes::{AdminServiceClient, GrpcNodes, OtherNodes, client};

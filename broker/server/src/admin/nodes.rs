@@ -17,8 +17,9 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use super::caller::ClaimedIdentity;
 use super::proto::admin_client::AdminClient;
 use super::proto::{
-    DescribeLoadRequest, DescribeLoadResponse, DescribeRaftRequest, DescribeReplicasRequest,
-    DescribeReplicasResponse, RaftGroup,
+    Backup, CreateBackupRequest, DescribeLoadRequest, DescribeLoadResponse, DescribeRaftRequest,
+    DescribeReplicasRequest, DescribeReplicasResponse, DescribeUploadsRequest, NodeUploads,
+    RaftGroup, UploadPartitionsRequest, UploadPartitionsResponse,
 };
 
 /// The timeout of a request to another node. It is short, because a description of the cluster must
@@ -52,6 +53,26 @@ pub trait OtherNodes: Send + Sync + 'static {
         node: NodeId,
         address: &'a str,
     ) -> ResponseFuture<'a, DescribeLoadResponse>;
+
+    /// Asks a node about its work with the object store.
+    fn uploads<'a>(&'a self, node: NodeId, address: &'a str) -> ResponseFuture<'a, NodeUploads>;
+
+    /// Asks a leader to upload partitions.
+    fn upload<'a>(
+        &'a self,
+        node: NodeId,
+        address: &'a str,
+        request: UploadPartitionsRequest,
+    ) -> ResponseFuture<'a, UploadPartitionsResponse>;
+
+    /// Asks the controller for a backup.
+    fn backup<'a>(
+        &'a self,
+        node: NodeId,
+        address: &'a str,
+        request: CreateBackupRequest,
+        timeout: Duration,
+    ) -> ResponseFuture<'a, Backup>;
 }
 
 /// Asks other nodes over gRPC, and keeps the connections open. With mutual TLS, only the intended
@@ -87,6 +108,17 @@ impl GrpcNodes {
         if clients.len() >= MAX_CLIENTS {
             clients.clear();
         }
+        let client = self.new_client(node, address, REQUEST_TIMEOUT)?;
+        clients.insert(key, client.clone());
+        Ok(client)
+    }
+
+    fn new_client(
+        &self,
+        node: NodeId,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<AdminServiceClient, Status> {
         let expected = Expected {
             cluster: self.cluster.clone(),
             node: Some(node.get()),
@@ -96,15 +128,48 @@ impl GrpcNodes {
             address,
             Some(expected),
             self.identity,
-            REQUEST_TIMEOUT,
+            timeout,
         )?;
-        let client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
-        clients.insert(key, client.clone());
-        Ok(client)
+        Ok(client.max_decoding_message_size(MAX_RESPONSE_BYTES))
     }
 }
 
 impl OtherNodes for GrpcNodes {
+    fn uploads<'a>(&'a self, node: NodeId, address: &'a str) -> ResponseFuture<'a, NodeUploads> {
+        Box::pin(async move {
+            let mut client = self.client(node, address)?;
+            Ok(client
+                .describe_uploads(DescribeUploadsRequest {})
+                .await?
+                .into_inner())
+        })
+    }
+
+    fn upload<'a>(
+        &'a self,
+        node: NodeId,
+        address: &'a str,
+        request: UploadPartitionsRequest,
+    ) -> ResponseFuture<'a, UploadPartitionsResponse> {
+        Box::pin(async move {
+            let mut client = self.client(node, address)?;
+            Ok(client.upload_partitions(request).await?.into_inner())
+        })
+    }
+
+    fn backup<'a>(
+        &'a self,
+        node: NodeId,
+        address: &'a str,
+        request: CreateBackupRequest,
+        timeout: Duration,
+    ) -> ResponseFuture<'a, Backup> {
+        Box::pin(async move {
+            let mut client = self.new_client(node, address, timeout)?;
+            Ok(client.create_backup(request).await?.into_inner())
+        })
+    }
+
     fn load<'a>(
         &'a self,
         node: NodeId,

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
+use super::backups::ObjectStorage;
 use super::caller::requester;
 use super::drain_watch::DrainWatch;
 use super::kafka_requests::KafkaResponder;
@@ -58,6 +59,8 @@ pub struct AdminOptions {
 pub struct AdminService {
     pub(super) options: Arc<AdminOptions>,
     pub(super) kafka: Arc<OnceLock<Arc<dyn KafkaResponder>>>,
+    /// Set if the node has an object store, when its work with it has started.
+    pub(super) storage: Arc<OnceLock<ObjectStorage>>,
     /// Held while a rebalance is being planned.
     pub(super) planning: Arc<Mutex<()>>,
 }
@@ -74,6 +77,7 @@ impl AdminService {
         Self {
             options: Arc::new(options),
             kafka: Arc::default(),
+            storage: Arc::default(),
             planning: Arc::default(),
         }
     }
@@ -307,6 +311,37 @@ impl Admin for AdminService {
     ) -> Answer<proto::DescribeLoadResponse> {
         let report = self.options.load.report();
         answer(load_reports::report_to(self.options.node, &report))
+    }
+
+    async fn create_backup(
+        &self,
+        request: Request<proto::CreateBackupRequest>,
+    ) -> Answer<proto::Backup> {
+        answer(
+            self.take_backup(&requester(&request), request.into_inner())
+                .await?,
+        )
+    }
+
+    async fn reset_object_storage(
+        &self,
+        request: Request<proto::ResetObjectStorageRequest>,
+    ) -> Answer<proto::ResetObjectStorageResponse> {
+        answer(self.reset_storage(&requester(&request)).await?)
+    }
+
+    async fn upload_partitions(
+        &self,
+        request: Request<proto::UploadPartitionsRequest>,
+    ) -> Answer<proto::UploadPartitionsResponse> {
+        answer(self.upload(request.get_ref())?)
+    }
+
+    async fn describe_uploads(
+        &self,
+        _request: Request<proto::DescribeUploadsRequest>,
+    ) -> Answer<proto::NodeUploads> {
+        answer(self.own_uploads())
     }
 
     async fn elect_leaders(

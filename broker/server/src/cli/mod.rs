@@ -6,6 +6,7 @@ mod acl;
 mod address_flags;
 mod admin_port;
 mod args;
+mod backup;
 mod bench;
 mod broker;
 mod certificate;
@@ -91,7 +92,9 @@ enum Command {
     Broker(broker::BrokerCommand),
     /// Show the cluster's status and administer its nodes
     Cluster(cluster::ClusterArgs),
-    /// Print the contents of segment, index and journal files
+    /// Take, list and verify the backups in an object store
+    Backup(backup::BackupArgs),
+    /// Print the contents of segment, index and journal files, and of an object store's objects
     Dump(dump::DumpArgs),
     /// Copy one node's certificate out of a shared directory, and keep the copy up to date (on
     /// Kubernetes, a container beside each node runs this)
@@ -124,10 +127,17 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     {
         args.admin_source = cluster::AdminSource::of(arguments);
     }
+    if let (Command::Backup(args), Some((_, arguments))) = (&mut cli.command, matches.subcommand())
+        && let Some((_, arguments)) = arguments.subcommand()
+        && args.uses_admin()
+    {
+        args.admin_source = cluster::AdminSource::of(arguments);
+    }
     let flags = AddressFlags {
         bootstrap: cli.global.bootstrap_flag(),
         admin: match &cli.command {
             Command::Cluster(args) => args.admin_flag(),
+            Command::Backup(args) => args.admin_flag(),
             Command::User(args) => args.access.admin_flag(),
             Command::Acl(args) => args.access.admin_flag(),
             _ => String::new(),
@@ -163,6 +173,7 @@ fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
             block_on_client(&global, Box::pin(broker::run(command, &global)))
         }
         Command::Cluster(args) => block_on(Box::pin(cluster::run(args, &global))),
+        Command::Backup(args) => block_on(Box::pin(backup::run(args, &global))),
         Command::Dump(args) => dump::run(&args, &global),
         Command::Certificate(args) => block_on(Box::pin(certificate::run(args))),
         Command::Bench(command) => block_on_client(&global, Box::pin(bench::run(command, &global))),

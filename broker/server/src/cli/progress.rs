@@ -1,4 +1,4 @@
-//! A progress line on the terminal for commands that process many records.
+//! A progress line on the terminal for commands that process many records or bytes.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -64,6 +64,14 @@ impl Drop for RecordProgress {
             bar.finish_and_clear();
         }
     }
+}
+
+/// A bar that counts up to `total` bytes. It is drawn only if standard error is a terminal.
+pub(super) fn byte_progress(total: u64) -> ProgressBar {
+    let style =
+        ProgressStyle::with_template("{wide_bar} {binary_bytes}/{binary_total_bytes}, {eta} left")
+            .expect("the template is valid, because it is a constant");
+    ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr()).with_style(style)
 }
 
 fn new_bar(total: Option<u64>, started: Instant) -> ProgressBar {

@@ -15,11 +15,12 @@
 //! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
 //! - `upgrade` raises the cluster version of a standalone node, and the format of the data directory.
 //! - `endpoints` publishes the addresses of its listeners.
-//! - `remote` starts the uploads to the object store.
+//! - `remote` starts the uploads to the object store, and `backups` the backups.
 //! - `replication` starts the links between leaders and followers.
 
 pub mod addresses;
 mod admin_port;
+mod backups;
 mod disk_watchdog;
 mod endpoints;
 mod grpc;
@@ -79,7 +80,7 @@ use tasks::{TaskGroup, TaskResult};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::AdminService;
+use crate::admin::{AdminService, ObjectStorage};
 use crate::console_backend::{BackendOptions, ConsoleService, NodeBackend};
 use crate::datadir::{DataDir, DataDirs};
 
@@ -152,6 +153,8 @@ pub struct Planes {
     pub partitions: Arc<ReplicaManager>,
     /// `None` without an object store.
     pub remote: Option<Arc<Remote>>,
+    /// The same with the backups.
+    pub object_storage: Option<ObjectStorage>,
     pub coordinators: Coordinators,
     shares: Arc<SharePartitions>,
     pub link_metrics: LinkMetrics,
@@ -353,6 +356,9 @@ impl Planes {
         grpc_server.serve_coordinators(&local_node, &coordinators);
         let (admin, quorum) =
             grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings, load);
+        let object_storage = remote
+            .clone()
+            .map(|remote| backups::start(remote, &raft, &admin, &mut remote_tasks));
         Ok(Self {
             node: local_node.node,
             epoch,
@@ -365,6 +371,7 @@ impl Planes {
             storage,
             partitions,
             remote,
+            object_storage,
             coordinators,
             shares,
             link_metrics,

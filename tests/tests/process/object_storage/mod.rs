@@ -1,5 +1,6 @@
 //! Object storage: backups, restores and tiered topics.
 
+mod backups;
 mod store_faults;
 mod tiered;
 

@@ -69,6 +69,47 @@ impl DirectCalls {
 }
 
 impl OtherNodes for DirectCalls {
+    fn uploads<'a>(&'a self, _node: NodeId, address: &'a str) -> ResponseFuture<'a, NodeUploads> {
+        Box::pin(async move {
+            Ok(self
+                .service(address)?
+                .describe_uploads(Request::new(DescribeUploadsRequest {}))
+                .await?
+                .into_inner())
+        })
+    }
+
+    fn upload<'a>(
+        &'a self,
+        _node: NodeId,
+        address: &'a str,
+        request: UploadPartitionsRequest,
+    ) -> ResponseFuture<'a, UploadPartitionsResponse> {
+        Box::pin(async move {
+            Ok(self
+                .service(address)?
+                .upload_partitions(Request::new(request))
+                .await?
+                .into_inner())
+        })
+    }
+
+    fn backup<'a>(
+        &'a self,
+        _node: NodeId,
+        address: &'a str,
+        request: CreateBackupRequest,
+        _timeout: Duration,
+    ) -> ResponseFuture<'a, Backup> {
+        Box::pin(async move {
+            Ok(self
+                .service(address)?
+                .create_backup(Request::new(request))
+                .await?
+                .into_inner())
+        })
+    }
+
     fn load<'a>(
         &'a self,
         _node: NodeId,

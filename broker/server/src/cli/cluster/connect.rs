@@ -56,16 +56,33 @@ pub(in crate::cli) struct AdminArgs {
         hide_env = true
     )]
     tls_dir: Option<PathBuf>,
+    #[arg(skip = REQUEST_TIMEOUT)]
+    request_timeout: Duration,
 }
 
 impl AdminArgs {
     pub(in crate::cli) fn new(admin: String, tls_dir: Option<PathBuf>) -> Self {
-        Self { admin, tls_dir }
+        Self {
+            admin,
+            tls_dir,
+            request_timeout: REQUEST_TIMEOUT,
+        }
+    }
+
+    /// For a request that takes longer than others.
+    pub(in crate::cli) fn with_request_timeout(self, request_timeout: Duration) -> Self {
+        Self {
+            request_timeout,
+            ..self
+        }
     }
 
     /// The same credentials for another node.
     pub(in crate::cli) fn at(&self, address: &str) -> Self {
-        Self::new(address.to_owned(), self.tls_dir.clone())
+        Self {
+            admin: address.to_owned(),
+            ..self.clone()
+        }
     }
 
     /// The `--admin` flag that a suggested command needs to reach the same cluster.
@@ -83,7 +100,7 @@ impl AdminArgs {
             .map(str::trim)
             .filter(|address| !address.is_empty())
         {
-            match connect_to(address, &credentials).await {
+            match connect_to(address, &credentials, self.request_timeout).await {
                 Ok(client) => {
                     return Ok(AdminConnection {
                         client,
@@ -177,7 +194,9 @@ impl AdminConnection {
     ) -> Result<Vec<String>, Failure> {
         let credentials = self.args.credentials().await?;
         let attempts = addresses.map(async |address| {
-            let why = connect_to(address, &credentials).await.err()?;
+            let why = connect_to(address, &credentials, REQUEST_TIMEOUT)
+                .await
+                .err()?;
             Some(format!("{address}: {}", status_text(&why)))
         });
         Ok(join_all(attempts).await.into_iter().flatten().collect())
@@ -203,13 +222,14 @@ pub(in crate::cli) async fn send_command<T>(
 async fn connect_to(
     address: &str,
     credentials: &Credentials,
+    request_timeout: Duration,
 ) -> Result<AdminServiceClient, Status> {
     let client = client(
         Arc::clone(&credentials.network),
         address,
         credentials.expected.clone(),
         credentials.claim,
-        REQUEST_TIMEOUT,
+        request_timeout,
     )?;
     let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
     tokio::time::timeout(

@@ -26,7 +26,7 @@ pub(in crate::cli) enum AdminSource {
 }
 
 impl AdminSource {
-    /// `arguments` are those of `chronik cluster`.
+    /// `arguments` are those of a command with [`AdminArgs`].
     pub(in crate::cli) fn of(arguments: &ArgMatches) -> Self {
         let has_admin = arguments.value_source("admin") != Some(ValueSource::DefaultValue);
         let bootstrap = arguments.get_one::<String>("bootstrap");
@@ -40,7 +40,7 @@ impl AdminSource {
     }
 
     /// Connects to an admin service from this source, with the credentials of `admin`.
-    pub(super) async fn connect(
+    pub(in crate::cli) async fn connect(
         self,
         admin: &AdminArgs,
         global: &GlobalArgs,

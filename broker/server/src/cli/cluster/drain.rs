@@ -84,7 +84,7 @@ impl DrainRow {
 }
 
 /// Bytes with a unit, such as `3.00 MiB`.
-pub(super) fn format_bytes(bytes: u64) -> String {
+pub(in crate::cli) fn format_bytes(bytes: u64) -> String {
     indicatif::BinaryBytes(bytes).to_string()
 }
 

@@ -5,6 +5,7 @@ mod discover;
 mod drain;
 mod elect;
 mod nodes;
+mod object_storage;
 mod reassign;
 mod rebalance;
 mod status;
@@ -15,6 +16,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Subcommand};
 pub(super) use connect::{AdminArgs, send_command};
 pub(super) use discover::AdminSource;
+pub(super) use drain::format_bytes;
 pub(super) use upgrade::upgrade_cluster;
 
 use super::Failure;
@@ -41,7 +43,7 @@ impl ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Show the nodes, the metadata's Raft group, unhealthy partitions, drains and replica moves
+    /// Show the nodes, the metadata's Raft group, unhealthy partitions, backups, drains and replica moves
     Status,
     /// List the nodes
     Nodes,

@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::connect::AdminConnection;
 use super::drain::{DrainRow, format_bytes};
 use super::nodes::{NodeRow, nodes_table};
+use super::object_storage::ObjectStorageStatus;
 use super::reassign::{MoveRow, list_moves};
 use super::rebalance::RebalanceRow;
 use super::upgrade::available_version;
@@ -49,6 +50,7 @@ struct ClusterStatus {
     stop_granted_to: Option<i32>,
     operator: Option<String>,
     throttle_bytes_per_second: Option<u64>,
+    object_storage: Option<ObjectStorageStatus>,
 }
 
 #[derive(Serialize)]
@@ -125,6 +127,7 @@ impl ClusterStatus {
             stop_granted_to: answer.stop.map(|stop| stop.node),
             operator: answer.operator.map(|lease| lease.holder),
             throttle_bytes_per_second: answer.throttle_bytes_per_second,
+            object_storage: answer.object_storage.map(ObjectStorageStatus::from),
         }
     }
 }
@@ -184,6 +187,12 @@ fn to_text(status: &ClusterStatus) -> String {
             node.node
         )
     }));
+    lines.extend(
+        status
+            .object_storage
+            .iter()
+            .flat_map(ObjectStorageStatus::lines),
+    );
     lines.extend(status.drains.iter().map(DrainRow::line));
     let rebalance = status.rebalance.as_ref().filter(|it| it.is_running());
     lines.extend(rebalance.map(RebalanceRow::line));

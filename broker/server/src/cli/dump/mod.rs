@@ -1,15 +1,21 @@
-//! `chronik dump`: prints the contents of segment, index and journal files, up to the first damage.
+//! `chronik dump`: prints the contents of segment, index and journal files, up to the first damage, and
+//! of the objects in an object store.
 
+mod backup;
 mod index;
 mod journal;
+mod object;
 mod segment;
 mod transaction_index;
 
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use chronik_remote::backup::is_backup;
+use chronik_remote::format::Footer;
 use clap::Args;
 
 use super::Failure;
@@ -17,10 +23,11 @@ use super::args::GlobalArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct DumpArgs {
-    /// Segments (*.log), their indexes (*.index, *.txnindex) or files of the commit journal (in __commit)
+    /// Segments (*.log), their indexes (*.index, *.txnindex), files of the commit journal (in __commit), or
+    /// copies of an object store's objects (in backups/ and logs/)
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Also print the records in the batches of a segment
+    /// Also print the records in the batches of a segment or an object
     #[arg(long)]
     records: bool,
 }
@@ -52,15 +59,44 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
                 file.read_to_end(&mut bytes).map_err(unreadable)?;
                 journal::dump(&bytes, global)?;
             }
-            _ => {
-                return Err(Failure::Usage(format!(
-                    "{} is not a segment, index or journal file",
-                    path.display()
-                )));
-            }
+            _ => match object_kind(&file).map_err(unreadable)? {
+                Some(ObjectKind::Backup) => {
+                    let bytes = std::fs::read(path).map_err(unreadable)?;
+                    backup::dump(path, &bytes.into(), global)?;
+                }
+                Some(ObjectKind::Log(footer)) => {
+                    let bytes = std::fs::read(path).map_err(unreadable)?;
+                    object::dump(path, &bytes, footer, args.records, global)?;
+                }
+                None => {
+                    return Err(Failure::Usage(format!(
+                        "{} is not a segment, index or journal file, nor a whole object of an object store",
+                        path.display()
+                    )));
+                }
+            },
         }
     }
     Ok(())
+}
+
+enum ObjectKind {
+    Backup,
+    Log(Footer),
+}
+
+/// Objects are recognised by their content, because a download may have any name.
+fn object_kind(file: &File) -> io::Result<Option<ObjectKind>> {
+    let Some(footer_position) = file.metadata()?.len().checked_sub(Footer::BYTES as u64) else {
+        return Ok(None);
+    };
+    let mut bytes = [0; Footer::BYTES];
+    file.read_exact_at(&mut bytes, 0)?;
+    if is_backup(&bytes) {
+        return Ok(Some(ObjectKind::Backup));
+    }
+    file.read_exact_at(&mut bytes, footer_position)?;
+    Ok(Footer::decode(&bytes).ok().map(ObjectKind::Log))
 }
 
 /// Whether the file is directly in a directory of that name, which may be the current one.

@@ -81,14 +81,9 @@ pub(super) fn dump(
 ) -> Result<(), Failure> {
     let segment = SegmentDump::new(BufReader::new(file), with_records);
     global.stdout().print(&segment, |_| &segment)?;
-    let segment = segment.reader.into_inner();
-    match segment.damage {
+    match segment.into_damage() {
         None => Ok(()),
-        Some(damage) => Err(Failure::Failed(format!(
-            "{}: after {} bytes: {damage}",
-            path.display(),
-            segment.valid_bytes
-        ))),
+        Some(damage) => Err(Failure::Failed(format!("{}: {damage}", path.display()))),
     }
 }
 
@@ -145,12 +140,19 @@ impl<R: Read> Iterator for SegmentReader<R> {
 }
 
 /// A segment that is read while it is printed, so it can be printed only once.
-struct SegmentDump<R> {
+pub(super) struct SegmentDump<R> {
     reader: RefCell<SegmentReader<R>>,
 }
 
 impl<R: Read> SegmentDump<R> {
-    fn new(file: R, with_records: bool) -> Self {
+    /// Why the printing has stopped early, if it has.
+    pub(super) fn into_damage(self) -> Option<String> {
+        let segment = self.reader.into_inner();
+        let damage = segment.damage?;
+        Some(format!("after {} bytes: {damage}", segment.valid_bytes))
+    }
+
+    pub(super) fn new(file: R, with_records: bool) -> Self {
         Self {
             reader: RefCell::new(SegmentReader {
                 file,

@@ -6,6 +6,7 @@ mod data_dirs;
 mod encode;
 mod format;
 mod groups;
+mod object_storage;
 mod pools;
 mod process;
 mod rebalance;
@@ -71,6 +72,9 @@ impl NodeMetrics {
             planes.disk_watchdogs(),
         )));
         registry.register_collector(Box::new(storage::RaftCollector::new(&planes.raft)));
+        if let Some(storage) = planes.object_storage.clone() {
+            registry.register_collector(Box::new(object_storage::ObjectStorageCollector(storage)));
+        }
         let transactions = TransactionsCollector::default();
         registry.register_collector(Box::new(transactions.clone()));
         registry.register_collector(Box::new(pools::PoolsCollector::new(broker)));
