@@ -15,6 +15,7 @@ mod memory;
 pub mod ownership;
 pub mod read;
 pub mod recovery;
+pub mod restore;
 mod retention;
 mod service;
 pub mod store;

@@ -28,6 +28,7 @@ pub use timeline_object::TimelineObject;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
+use crate::backoff::Backoff;
 use crate::keys;
 use crate::store::{Store, StoreError};
 
@@ -97,15 +98,20 @@ impl Ownership {
     pub async fn run(&self) {
         let basis = |image: &Image| (image.cluster_version(), image.timeline_claim().copied());
         let mut images = self.metadata.subscribe();
-        let mut backoff = 1;
+        let min = self.options.retry_delay;
+        let backoff = Backoff {
+            min,
+            max: min * MAX_BACKOFF,
+        };
+        let mut failures = 0_u32;
         loop {
             let checked = basis(&images.borrow_and_update());
             let mut pause = self.options.check_interval;
             if let Err(NotOwner::Unreachable(_) | NotOwner::Damaged { .. }) = self.check().await {
-                pause = pause.min(self.options.retry_delay * backoff);
-                backoff = MAX_BACKOFF.min(2 * backoff);
+                failures = failures.saturating_add(1);
+                pause = pause.min(backoff.delay(failures, &self.rng));
             } else {
-                backoff = 1;
+                failures = 0;
             }
             let changed = async {
                 if images.wait_for(|it| basis(it) != checked).await.is_err() {

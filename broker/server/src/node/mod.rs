@@ -8,7 +8,7 @@
 //! - `disk_watchdog` notices a disk that no longer answers.
 //! - `addresses` listens for other nodes.
 //! - `grpc` serves the gRPC port.
-//! - `raft_group` forms the Raft group, or joins it.
+//! - `raft_group` forms the Raft group, or joins it; `restore` lets it begin from a backup.
 //! - `storage` opens the message WAL and the logs of each data directory, and `maintenance` runs their
 //!   background work.
 //! - `rack` finds out in which rack the node is.
@@ -30,6 +30,7 @@ mod rack;
 mod raft_group;
 mod remote;
 mod replication;
+mod restore;
 mod storage;
 pub(crate) mod tasks;
 #[cfg(test)]
@@ -69,6 +70,7 @@ use chronik_kafka::throttling::Throttler;
 use chronik_kafka::{Broker, WebAuthenticator};
 use chronik_protocol::response_memory::ResponseMemory;
 use chronik_remote::Remote;
+use chronik_remote::store::Store;
 pub use disk_watchdog::DiskWatchdog;
 use endpoints::EndpointPublisher;
 use futures::TryFutureExt as _;
@@ -221,6 +223,7 @@ impl Planes {
             &mut dir,
             &settings,
             &advertised_addr,
+            store.as_ref().map(|it| &it.store),
             fatal_sender.clone(),
         )
         .await
@@ -248,6 +251,7 @@ impl Planes {
         .map_err(|error| actual_reason(error, &mut fatal_errors))?;
         if store.is_none() {
             remote::check_no_tiered_topic(&raft.image())?;
+            restore::check_not_restoring(&raft.image())?;
         }
         let logs = storage.logs.clone();
         let registration =
@@ -288,6 +292,9 @@ impl Planes {
             },
         );
 
+        restore::wait_for_topics(&raft, settings.config())
+            .await
+            .map_err(|error| actual_reason(error, &mut fatal_errors))?;
         upgrade::prepare_further_dirs(&io.disk, &logs, raft.image().cluster_version()).await?;
         let partitions =
             ReplicaManager::new(local_node.node, epoch, logs.clone(), settings.clone());
@@ -543,6 +550,7 @@ impl MetadataServices {
         dir: &mut DataDir,
         settings: &Settings,
         advertised_addr: &HostPort,
+        store: Option<&Store>,
         fatal_errors: mpsc::Sender<String>,
     ) -> Result<Self, NodeError> {
         let config = settings.config();
@@ -570,7 +578,7 @@ impl MetadataServices {
         );
         let raft = tokio::select! {
             biased;
-            raft = raft_group::join(options, dir, &config.cluster, grpc_server.peers_service()) => raft?,
+            raft = raft_group::join(options, dir, config, store, grpc_server.peers_service()) => raft?,
             reason = tasks.failure() => return Err(failed(reason)),
         };
         let controller =

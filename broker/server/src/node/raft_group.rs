@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::blocking;
-use chronik_config::ClusterConfig;
+use chronik_config::{ClusterConfig, NodeConfig};
 use chronik_core::metadata::{
     ClusterVersion, Image, Membership as _, MembershipError, MetadataPlane as _, TargetRole,
     VotingRole,
@@ -15,9 +15,10 @@ use chronik_core::raft::{
     RaftLimits, RaftNode, RaftOptions, bootstrap,
 };
 use chronik_core::wal::Durability;
+use chronik_remote::store::Store;
 use tokio::sync::mpsc;
 
-use super::{Io, METADATA_PLANE_ENDED, NodeError, failed, refused};
+use super::{Io, METADATA_PLANE_ENDED, NodeError, failed, refused, restore};
 use crate::datadir::DataDir;
 
 /// Converts an error from opening the metadata. If metadata is damaged, missing or too new, an
@@ -75,10 +76,11 @@ pub(super) fn open_data_dir(
 pub(super) async fn join(
     options: RaftOptions,
     dir: &mut DataDir,
-    cluster: &ClusterConfig,
+    config: &NodeConfig,
+    store: Option<&Store>,
     peers_service: Arc<PeersService>,
 ) -> Result<Arc<RaftNode>, NodeError> {
-    let local_node = options.local.clone();
+    let (local_node, cluster) = (options.local.clone(), &config.cluster);
     let mut bootstrap_action = None;
     if !dir.is_formed() {
         // The last start may have ended after it wrote the metadata, and before `set_formed`.
@@ -92,7 +94,12 @@ pub(super) async fn join(
                     .map_err(refused)?
             };
             match &action {
-                BootstrapAction::Form(version) => RaftNode::form(&options, *version),
+                BootstrapAction::Form(version) => {
+                    let (cluster_id, rng) = (&local_node.cluster_id, &options.rng);
+                    let image =
+                        restore::first_image(config, store, cluster_id, *version, rng).await?;
+                    RaftNode::form_from(&options, image)
+                }
                 BootstrapAction::Join(members) => RaftNode::join(&options, members.iter().cloned()),
             }
             .map_err(failed)?;
