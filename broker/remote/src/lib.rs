@@ -21,8 +21,8 @@ mod service;
 pub mod store;
 #[cfg(test)]
 mod test_leader;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
+#[cfg(test)]
+mod testing;
 pub mod upload;
 
 pub use backoff::Backoff;

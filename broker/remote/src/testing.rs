@@ -12,7 +12,7 @@ use crate::store::Store;
 use crate::upload::UploadOptions;
 
 /// Some partition.
-pub fn partition() -> TopicPartition {
+pub(crate) fn partition() -> TopicPartition {
     TopicPartition {
         topic: TopicId::from_bytes([7; 16]).expect("not zero"),
         partition: PartitionIndex::new(3),
@@ -20,7 +20,7 @@ pub fn partition() -> TopicPartition {
 }
 
 /// A batch as a log stores it.
-pub fn stored(batch: Bytes, offset: Offset, epoch: LeaderEpoch) -> Bytes {
+pub(crate) fn stored(batch: Bytes, offset: Offset, epoch: LeaderEpoch) -> Bytes {
     let mut batch = BytesMut::from(batch);
     set_offset_and_epoch(&mut batch, offset, epoch);
     batch.freeze()
@@ -28,7 +28,7 @@ pub fn stored(batch: Bytes, offset: Offset, epoch: LeaderEpoch) -> Bytes {
 
 /// Divides stored batches into objects. `aborted` has the producer and the first offset of each aborted
 /// transaction.
-pub fn objects(
+pub(crate) fn objects(
     partition: TopicPartition,
     batches: &[Bytes],
     aborted: &[(ProducerId, Offset)],
@@ -65,7 +65,7 @@ pub fn objects(
 
 /// Writes a remote log with these stored batches, as one upload in the first timeline would. There is
 /// at least one. Returns its record for the metadata.
-pub async fn put_log(
+pub(crate) async fn put_log(
     store: &Store,
     partition: TopicPartition,
     batches: &[Bytes],

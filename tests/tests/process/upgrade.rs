@@ -8,7 +8,10 @@ use chronik_tests::clients::{
     client_config, create_consumer, create_producer, create_topic, receive_records,
 };
 use chronik_tests::cluster::CLUSTER_ID;
-use chronik_tests::command::{ANY_PORTS, earlier_binary, released_binary, remove_test_variables};
+use chronik_tests::command::{
+    ANY_PORTS, earlier_binary, released_binary, remove_test_variables, run_chronik,
+};
+use chronik_tests::object_store::TestStore;
 use chronik_tests::raw_connection::{RawConnection, api_key};
 use chronik_tests::write_load::{ACKS_BETWEEN_FAULTS, TOPIC, WriteLoad};
 use chronik_tests::{Cluster, Node, NodeBuilder, WAIT_TIMEOUT, wait_until};
@@ -204,6 +207,62 @@ async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
     }
     load.stop_and_verify(&cluster).await;
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_0_2_upgrades_under_load_turns_the_store_on_and_its_records_get_backed_up() {
+    let Some(released) = released_binary("CHRONIK_0_2_BIN") else {
+        return;
+    };
+    let store = TestStore::directory();
+    let mut cluster = start_cluster(&released, &[0, 1, 2]);
+    let load = WriteLoad::start(&cluster).await;
+    // Only release 0.2 writes to this topic and this group.
+    create_topic(&cluster, ORDERS, 1, 3, &[]).await;
+    let producer = create_producer(&cluster, &[]);
+    for order in ["first", "second"] {
+        send_order(&producer, order).await;
+    }
+    assert_next_order(create_consumer(&cluster, GROUP), "first").await;
+    for id in 0..3 {
+        load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+        for (name, value) in store.settings() {
+            cluster[id].change_setting(name, value);
+        }
+        block_in_place(|| replace(&mut cluster, id, None));
+    }
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+    block_in_place(|| {
+        assert_eq!(store.keys(""), [""; 0], "a rollback is still possible");
+        cluster.administer(&["upgrade"]).expect_success();
+        wait_until("the first backup", || !store.keys("backups/").is_empty());
+    });
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+    load.stop_and_verify(&cluster).await;
+
+    let restored = block_in_place(|| {
+        let now = ["backup", "now", "--admin", &cluster.admin_addresses()];
+        run_chronik(&now).expect_success();
+        let restore = [
+            ("chronik.restore.backup", "latest"),
+            ("chronik.restore.read.only", "true"),
+        ];
+        let restored = Node::start_with(&store.settings_with(&restore));
+        for topic in [TOPIC, ORDERS] {
+            let records = |node: &Node| {
+                let mut lines: Vec<_> =
+                    node.consume_all(topic).lines().map(str::to_owned).collect();
+                lines.sort_unstable();
+                lines
+            };
+            assert!(
+                records(&restored) == records(&cluster[0]),
+                "{topic} differs"
+            );
+        }
+        restored
+    });
+    assert_next_order(create_consumer(&restored, GROUP), "second").await;
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod backups;
 mod restore;
 mod store_faults;
 mod tiered;
+mod uploads;
 
 use std::fmt::Write as _;
 use std::ops::Range;
