@@ -7,7 +7,7 @@ use std::time::Instant;
 use chronik_base::testing::short_or_long;
 use chronik_tests::object_store::TestStore;
 use chronik_tests::secured::as_operator;
-use chronik_tests::{Cluster, Node, NodeBuilder, wait_until};
+use chronik_tests::{Cluster, Node, NodeBuilder, env_number, wait_until};
 use serde_json::Value;
 
 use super::{QUICK, create_tiered_topic, lines, local_bytes};
@@ -41,8 +41,9 @@ fn definitions(node: &Node) -> Vec<Value> {
         "topic config orders",
         "topic config prices",
         "group config billing",
+        "quota list",
     ];
-    let access = ["acl list", "user list", "quota list"];
+    let access = ["acl list", "user list"];
     let access = access.map(|it| as_operator(node, &format!("{it} --output json"), "").json());
     settings
         .map(|it| json(node, it))
@@ -93,10 +94,10 @@ fn define_everything(node: &Node) {
         node,
         "group config billing --set consumer.session.timeout.ms=50000",
     );
+    run(node, "quota set -u alice producer_byte_rate=1048576");
     for command in [
         "user create alice",
         "acl add --principal User:alice --producer --topic orders",
-        "quota set -u alice producer_byte_rate=1048576",
     ] {
         as_operator(node, command, "secret").expect_success();
     }
@@ -119,13 +120,16 @@ fn back_up_under_load(node: &Node) {
     });
 }
 
+/// Only the long variant uses S3, whose server needs 20 s to start.
 #[test]
-fn a_cluster_that_has_lost_all_its_disks_is_restored_from_s3() {
-    let Some(store) = TestStore::s3() else { return };
+fn a_cluster_that_has_lost_all_its_disks_is_restored() {
+    let open_store: fn() -> _ = short_or_long(|| Some(TestStore::directory()), TestStore::s3);
+    let Some(store) = open_store() else { return };
     let settings = store.settings_with(&[FEW_OFFSET_PARTITIONS]);
     let source = Cluster::start(3, &settings);
     define_everything(&source[0]);
     let (count, bytes_each) = short_or_long((2000, 100), (500_000, 1000));
+    let count = env_number("CHRONIK_RESTORE_RECORDS", count) as usize;
     produce_with_keys(&source[0], "orders", &lines(0..count, bytes_each));
     produce_with_keys(&source[0], "prices", &lines(0..100, 100));
     run(&source[0], "group reset billing -t orders --to-latest");
@@ -183,7 +187,7 @@ fn a_cluster_that_has_lost_all_its_disks_is_restored_from_s3() {
 #[test]
 fn a_restore_onto_one_node_stops_the_source_and_later_nodes_get_the_missing_replicas() {
     let store = TestStore::directory();
-    let source = Cluster::start(2, &store.settings_with(QUICK));
+    let source = Cluster::start(3, &store.settings_with(QUICK));
     source[0].create_topic("plain", 2, 2);
     create_tiered_topic(&source[0], "tiered", 1, 2, &[]);
     let (plain, tiered) = (lines(0..100, 100), lines(0..300, 10_000));
