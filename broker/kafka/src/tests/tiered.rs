@@ -46,6 +46,18 @@ pub(super) fn enable_tiering(test: &TestBroker) {
     });
 }
 
+/// It waits for the WAL, which only the test flushes.
+fn apply_local_retention(test: &TestBroker) {
+    std::thread::scope(|scope| {
+        let logs = &test.node.logs;
+        let maintenance = scope.spawn(|| logs.maintain().expect("the disk works"));
+        while !maintenance.is_finished() {
+            test.node.flush();
+            std::thread::yield_now();
+        }
+    });
+}
+
 /// Uploads all records of a partition, and removes them from the disk. Returns the objects' keys.
 pub(super) fn move_to_store(
     test: &TestBroker,
@@ -58,8 +70,7 @@ pub(super) fn move_to_store(
         manifest_entries: 512,
     };
     let keys = upload_log(&test.node, store, partition, layout);
-    test.node.logs.maintain().expect("the disk works");
-    test.node.flush();
+    apply_local_retention(test);
     let offsets = partition.offsets();
     assert_eq!(offsets.local_start, offsets.high_watermark);
     keys
@@ -370,8 +381,7 @@ async fn the_end_of_an_epoch_is_known_after_its_records_have_left_the_disk() {
     let end = Offset::new(8);
     let uploaded = bounds.map(|it| chronik_core::log::RemoteBounds { end, ..it });
     tiered.partition.log().set_remote_bounds(uploaded);
-    test.node.logs.maintain().expect("the disk works");
-    test.node.flush();
+    apply_local_retention(test);
     assert_eq!(tiered.partition.offsets().local_start, end);
     let request = message!(OffsetForLeaderEpochRequest {
         topics: vec![message!(OffsetForLeaderTopic {

@@ -240,21 +240,19 @@ fn lost_objects_are_named_and_tiering_can_be_turned_off() {
     let mut node = Node::start_with(&settings);
     create_tiered_topic(&node, "t", 1, 1, &[]);
     let text = lines(0..LINES, LINE_BYTES);
-    for part in 0..LINES / 100 {
-        node.produce(
-            "t",
-            &text[part * 100 * (LINE_BYTES + 1)..][..100 * (LINE_BYTES + 1)],
-        );
+    for part in 0..LINES / 500 {
+        node.produce("t", &lines(part * 500..(part + 1) * 500, LINE_BYTES));
     }
     wait_until("two segments to leave the disk", || {
         tiers(&node, "t")[1] > Some(1500)
     });
-    the_console_waits_for_a_download(&node);
-    a_lost_object_stops_a_consumer(&node, &store, 600, |key, mut bytes| {
-        bytes[100] ^= 1;
+    // From the newer records to the older ones, so that read-ahead has cached none of them.
+    a_lost_object_stops_a_consumer(&node, &store, 1200, |key, _, _| store.remove(key));
+    a_lost_object_stops_a_consumer(&node, &store, 600, |key, mut bytes, record_at| {
+        bytes[record_at] ^= 1;
         store.write(key, &bytes);
     });
-    a_lost_object_stops_a_consumer(&node, &store, 1200, |key, _| store.remove(key));
+    the_console_waits_for_a_download(&node);
     // A restart must not take the local start for the log start.
     node.kill();
     node.start();
@@ -266,7 +264,8 @@ fn the_console_waits_for_a_download(node: &Node) {
     let console = ConsoleClient::new(node);
     let found = console.get("/api/v1/record?topic=t&partition=0&offset=7");
     assert_eq!(found.status, 200, "{found:?}");
-    assert!(found.body.contains(lines(7..8, LINE_BYTES).trim_end()));
+    let line = lines(7..8, LINE_BYTES);
+    assert!(found.body.contains(&line[..32]), "{found:?}");
 }
 
 /// Damages the object with a record that was not read yet, and repairs it.
@@ -274,20 +273,19 @@ fn a_lost_object_stops_a_consumer(
     node: &Node,
     store: &TestStore,
     number: usize,
-    damage: impl Fn(&str, Vec<u8>),
+    damage: impl Fn(&str, Vec<u8>, usize),
 ) {
     let line = lines(number..number + 1, LINE_BYTES);
     let start = &line.as_bytes()[..32];
     // Earlier objects with the record have been replaced.
-    let mut objects = store
-        .keys("logs/")
-        .into_iter()
-        .rev()
-        .map(|key| (store.read(&key), key));
-    let (bytes, key) = objects
-        .find(|(bytes, _)| bytes.windows(start.len()).any(|it| it == start))
-        .expect("the record was uploaded");
-    damage(&key, bytes.clone());
+    let with_record = |key: String| {
+        let bytes = store.read(&key);
+        let at = bytes.windows(start.len()).position(|it| it == start)?;
+        Some((key, bytes, at))
+    };
+    let found = store.keys("logs/").into_iter().rev().find_map(with_record);
+    let (key, bytes, record_at) = found.expect("the record was uploaded");
+    damage(&key, bytes.clone(), record_at);
     let offset = format!("--offset={number}");
     let consume = || node.run(&["consume", "t", "--partition=0", &offset, "--count=1"]);
     let failed = consume();

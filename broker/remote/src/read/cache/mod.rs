@@ -133,7 +133,7 @@ impl BlockCache {
                 Ok(Some(CacheHit {
                     slot: id,
                     chunk: Arc::clone(&ready.chunk),
-                    end: slot.offsets.end,
+                    end: slot.offsets.end.min(demand.local_start),
                     loan,
                 }))
             }

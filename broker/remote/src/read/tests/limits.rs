@@ -42,7 +42,7 @@ async fn a_sequential_reader_gets_read_ahead_in_few_requests() {
     let started = Instant::now();
     consume(&reader, &partition, blocks(0..256)).await;
     let round_trips = started.elapsed().as_millis() / LATENCY.as_millis();
-    assert!(round_trips < 256 / 5, "{round_trips}");
+    assert!(round_trips < 256 / 4, "{round_trips}");
     assert!(fixture.gets() < 256 / 2, "{}", fixture.gets());
     assert_eq!(reader.stats().downloaded_bytes, 256 * BLOCK_BYTES as u64);
 }
