@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 
 use crate::backend::{About, Backend, Caller, QueryError};
 use crate::facts::{
-    Answer, Client, Cluster, Event, Forbidden, Gathered, GroupLag, History, MissingNode,
+    Answer, Backups, Client, Cluster, Event, Forbidden, Gathered, GroupLag, History, MissingNode,
     NodeStatus, PartitionSelection, PartitionStatus, Position, Query, Refusal, Span, Subject,
     TopicStatus, merge_events, merge_refusals,
 };
@@ -86,6 +86,17 @@ impl Viewer {
         match answer.await {
             Ok(Answer::Cluster(cluster)) => Ok(cluster),
             // This node has its metadata, so only the permission can be missing.
+            _ => Err(Forbidden(AclOperation::Describe)),
+        }
+    }
+
+    /// The state of the cluster's backups. `None` without an object store.
+    pub async fn backups(&self) -> Result<Option<Backups>, Forbidden> {
+        let answer = self
+            .backend
+            .ask(self.about.node, &self.caller, &Query::Backups);
+        match answer.await {
+            Ok(Answer::Backups(backups)) => Ok(backups),
             _ => Err(Forbidden(AclOperation::Describe)),
         }
     }

@@ -48,6 +48,7 @@ pub enum EventKind {
     Settings,
     Access,
     Upgrade,
+    Backup,
     /// A kind that only a later release knows.
     #[serde(other)]
     Other,

@@ -4,6 +4,7 @@
 //! one needs a default. Times are milliseconds since the Unix epoch. Rates are per second, over the
 //! last 10 s.
 
+mod backups;
 mod clients;
 mod cluster;
 mod events;
@@ -14,6 +15,7 @@ mod topics;
 use chronik_base::security::acl::AclOperation;
 use serde::{Deserialize, Serialize};
 
+pub use self::backups::{BackupState, Backups};
 pub use self::clients::{Client, ClientTopic, Refusal, RefusalKind};
 pub use self::cluster::{
     Cluster, Disk, DiskState, Drain, Node, NodeStatus, PartitionCounts, RaftRole, Reassignment,
@@ -46,6 +48,8 @@ pub enum Query {
     /// All clients, or those of one topic.
     Clients(Option<String>),
     Refusals,
+    /// Of the whole cluster, so one node is asked.
+    Backups,
 }
 
 impl Query {
@@ -54,7 +58,7 @@ impl Query {
     /// the cluster can grant itself every right.
     pub fn cluster_operation(&self) -> Option<AclOperation> {
         match self {
-            Self::Cluster | Self::Node | Self::Partitions(_) | Self::Events(_) => {
+            Self::Cluster | Self::Node | Self::Partitions(_) | Self::Events(_) | Self::Backups => {
                 Some(AclOperation::Describe)
             }
             Self::History(subjects, _) if subjects.contains(&Subject::Nodes) => {
@@ -80,6 +84,8 @@ pub enum Answer {
     Events(Vec<Event>),
     Clients(Vec<Client>),
     Refusals(Vec<Refusal>),
+    /// `None` without an object store.
+    Backups(Option<Backups>),
 }
 
 /// The caller lacks an operation on the cluster.

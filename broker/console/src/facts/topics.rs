@@ -33,6 +33,9 @@ pub struct TopicStatus {
     pub size_bytes: Option<u64>,
     /// The size of all replicas. `None` without DESCRIBE on the cluster.
     pub disk_bytes: Option<u64>,
+    /// The size of the uploaded records. `None` unless it is tiered, and without DESCRIBE on the cluster.
+    #[serde(default)]
+    pub remote_bytes: Option<u64>,
 }
 
 impl AddAssign for TopicStatus {
@@ -43,6 +46,7 @@ impl AddAssign for TopicStatus {
         self.records = self.records.saturating_add(other.records);
         self.size_bytes = sum(self.size_bytes, other.size_bytes);
         self.disk_bytes = sum(self.disk_bytes, other.disk_bytes);
+        self.remote_bytes = sum(self.remote_bytes, other.remote_bytes);
     }
 }
 

@@ -2,6 +2,7 @@
 //! JSON ([`crate::view`]). `site::ROUTES` has their paths.
 
 pub(crate) mod acls;
+mod backups;
 pub(crate) mod clients;
 pub(crate) mod error;
 pub(crate) mod events;

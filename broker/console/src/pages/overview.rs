@@ -1,4 +1,4 @@
-//! The first page: health, traffic, nodes, the slowest groups and the latest events.
+//! The first page: health, traffic, nodes, backups, the slowest groups and the latest events.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use futures::join;
 use maud::{Markup, html};
 use serde::Serialize;
 
+use super::backups;
 use super::events::Timeline;
 use super::groups::{self, GroupRow};
 use super::health::Health;
@@ -17,7 +18,7 @@ use crate::components::{
     tile,
 };
 use crate::facts::{
-    Cluster, Disk, DiskState, History, Node, NodeStatus, RaftRole, Subject, Traffic,
+    Backups, Cluster, Disk, DiskState, History, Node, NodeStatus, RaftRole, Subject, Traffic,
 };
 use crate::failure::{Failure, Part};
 use crate::format::{self, Unit, count};
@@ -41,6 +42,8 @@ struct ClusterState {
     health: Health,
     metadata: Cluster,
     statuses: BTreeMap<i32, NodeStatus>,
+    /// `None` without an object store.
+    backups: Option<Backups>,
     history: History,
     timeline: Timeline,
 }
@@ -82,8 +85,9 @@ impl View for Overview {
 impl ClusterState {
     async fn load(cx: &Context<'_>) -> Result<Self, Failure> {
         let metadata = cx.viewer.cluster().await?;
-        let (statuses, history, timeline) = join!(
+        let (statuses, backups, history, timeline) = join!(
             cx.viewer.nodes(),
+            cx.viewer.backups(),
             chart::load(cx, Subject::Nodes),
             Timeline::load(cx, LOADED_EVENTS, LISTED_REFUSALS)
         );
@@ -92,6 +96,7 @@ impl ClusterState {
             health: Health::new(&metadata, &statuses),
             metadata,
             statuses,
+            backups: backups?,
             history: history?,
             timeline: timeline?,
         })
@@ -114,6 +119,7 @@ impl ClusterState {
             span { (format::size(size)) " on disk" }
             span { (count(connections, "connection")) }
             span.mono title="The address for Kafka clients" { (cx.viewer.about.bootstrap) }
+            (backups::summary(cx, self.backups.as_ref()))
         };
         let traffic = [
             Line::new("Produced", &history.points, |it| it.bytes_in),
@@ -137,6 +143,7 @@ impl ClusterState {
                 (chart::chart("Produce latency, p99", Unit::Milliseconds, history, &latency, &marks))
             }
             (panel("Nodes", html! { a href="/replication" { "Replication" } }, self.nodes(cx)))
+            (backups::section(cx, self.backups.as_ref()))
             div.columns {
                 (groups)
                 (panel(

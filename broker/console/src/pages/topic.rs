@@ -116,7 +116,11 @@ impl View for Topic {
             Line::new("Consumed", &self.history.points, |it| it.bytes_out),
         ];
         let sizes = html! {
-            @if topic.size_bytes.is_some() {
+            @if topic.remote_bytes.is_some() {
+                span title={ "The topic is tiered. All replicas have " (format::size(topic.disk_bytes)) " on disk." } {
+                    (format::size(topic.size_bytes)) " local, " (format::size(topic.remote_bytes)) " remote"
+                }
+            } @else if topic.size_bytes.is_some() {
                 (format::size(topic.size_bytes)) ", " (format::size(topic.disk_bytes)) " with all replicas"
             } @else {
                 "Between the start and end offsets"

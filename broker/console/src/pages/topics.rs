@@ -28,6 +28,8 @@ pub(super) struct TopicRow {
     pub records: Option<u64>,
     pub size_bytes: Option<u64>,
     pub disk_bytes: Option<u64>,
+    /// `None` unless the topic is tiered. The other sizes are those on the disks.
+    pub remote_bytes: Option<u64>,
     pub traffic: Option<Traffic>,
 }
 
@@ -52,6 +54,7 @@ impl TopicRow {
             records: whole.map(|it| it.records),
             size_bytes: whole.and_then(|it| it.size_bytes),
             disk_bytes: whole.and_then(|it| it.disk_bytes),
+            remote_bytes: whole.and_then(|it| it.remote_bytes),
             traffic: status.map(|it| it.traffic),
         }
     }

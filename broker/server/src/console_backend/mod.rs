@@ -50,6 +50,7 @@ pub(crate) use self::service::ConsoleService;
 use self::sessions::Sessions;
 use self::timeline::Timeline;
 use self::traffic::TrafficSampler;
+use crate::admin::AdminService;
 
 /// The `client.id` of the console's requests, for quotas and the audit log.
 const CLIENT_ID: &str = "chronik-console";
@@ -59,6 +60,7 @@ pub(crate) struct BackendOptions {
     /// Must have diagnostics.
     pub(crate) broker: Arc<Broker>,
     pub(crate) raft: Arc<RaftNode>,
+    pub(crate) admin: AdminService,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) listener: ListenerId,
     /// `None` if the listener has no SASL.
@@ -72,6 +74,7 @@ pub(crate) struct NodeBackend {
     this: Weak<Self>,
     broker: Arc<Broker>,
     raft: Arc<RaftNode>,
+    admin: AdminService,
     diagnostics: Arc<Diagnostics>,
     listener: ListenerId,
     authenticator: Option<WebAuthenticator>,
@@ -94,6 +97,7 @@ impl NodeBackend {
         let BackendOptions {
             broker,
             raft,
+            admin,
             network,
             listener,
             authenticator,
@@ -124,6 +128,7 @@ impl NodeBackend {
             timeline,
             broker,
             raft,
+            admin,
             diagnostics,
             listener,
             authenticator,

@@ -447,6 +447,7 @@ impl Planes {
         let backend = NodeBackend::new(BackendOptions {
             broker: broker.clone(),
             raft: self.raft.clone(),
+            admin: self.admin.clone(),
             network: self.network.clone(),
             listener,
             authenticator,

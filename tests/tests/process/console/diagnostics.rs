@@ -31,6 +31,8 @@ fn each_node_shows_traffic_lag_clients_and_the_cause_of_a_failover() {
     cluster[0].produce("orders", "a\nb\nc\n");
     KafkaPort::open(&cluster[0], None).commit("billing", "orders", 1);
 
+    let overview = console.get("/").body;
+    assert!(overview.contains("no object store, so it takes no backups"));
     wait_for_number(&console, "/topic?topic=orders", "/topic/traffic/bytes_in");
     wait_until("the group", || {
         console.get("/api/v1/groups").body.contains("billing")

@@ -1,6 +1,7 @@
 //! Object storage: backups, restores and tiered topics.
 
 mod backups;
+mod console;
 mod restore;
 mod store_faults;
 mod tiered;

@@ -1,5 +1,6 @@
 //! Answers the console's queries about this node. `Query::cluster_operation` says what each needs.
 
+mod backups;
 mod clients;
 mod cluster;
 mod partitions;
@@ -42,6 +43,7 @@ impl NodeBackend {
             }
             Query::Clients(topic) => Answer::Clients(self.clients(topic.as_deref())),
             Query::Refusals => Answer::Refusals(self.refusals()),
+            Query::Backups => Answer::Backups(self.backups().await),
         })
     }
 

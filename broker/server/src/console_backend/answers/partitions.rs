@@ -46,6 +46,10 @@ impl NodeBackend {
                 status.partitions = 1;
                 status.records = distance(offsets.log_start, offsets.high_watermark);
                 status.size_bytes = size;
+                if sees_sizes && rights.image.is_tiered(replica.topic()) {
+                    let remote = rights.image.remote_log(&replica.id());
+                    status.remote_bytes = Some(remote.map_or(0, |it| it.bytes));
+                }
             }
             *topics.entry(Arc::clone(replica.topic())).or_default() += status;
         }

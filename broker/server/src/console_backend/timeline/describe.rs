@@ -45,6 +45,7 @@ pub(super) fn describe(entry: &AppliedEntry<'_>) -> Option<Event> {
     let mut event = of_node(command, entry.before, entry.after)
         .or_else(|| of_partitions(command, &changes))
         .or_else(|| of_topic(command, entry.before))
+        .or_else(|| of_backups(entry.before, entry.after))
         .or_else(|| of_cluster(command))?;
     event.partitions = changes.count;
     if changes.offline > 0 {
@@ -144,6 +145,21 @@ fn of_node(command: &Command, before: &Image, after: &Image) -> Option<Event> {
         Some(node),
         format!("Node {node} {what}"),
     ))
+}
+
+/// Only changes are events: a complete backup every few minutes would push all else out.
+fn of_backups(before: &Image, after: &Image) -> Option<Event> {
+    let behind = after.last_backup()?.partitions_behind;
+    let (severity, summary) = match (before.last_backup().map(|it| it.partitions_behind), behind) {
+        (None, 0) => (Severity::Info, "The first backup was taken".to_owned()),
+        (Some(1..), 0) => (Severity::Info, "Backups are complete again".to_owned()),
+        (None | Some(0), 1..) => {
+            let summary = format!("A backup lacks recent records of {}", partitions(behind));
+            (Severity::Warning, summary)
+        }
+        (Some(_), _) => return None,
+    };
+    Some(new_event(EventKind::Backup, severity, None, summary))
 }
 
 fn of_partitions(command: &Command, changes: &PartitionChanges) -> Option<Event> {

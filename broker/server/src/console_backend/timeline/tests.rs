@@ -1,7 +1,7 @@
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::SystemClock;
-use chronik_core::metadata::Command;
 use chronik_core::metadata::testing::Cluster;
+use chronik_core::metadata::{BackupId, BackupRecord, Command};
 
 use super::*;
 
@@ -108,4 +108,25 @@ fn only_the_last_events_are_kept() {
         observed.apply(Command::SetThrottle(None));
     }
     assert_eq!(observed.summaries().len(), MAX_EVENTS);
+}
+
+#[test]
+fn backups_are_events_only_when_they_begin_fall_behind_or_catch_up() {
+    let mut observed = ObservedCluster::new();
+    let timeline = observed.cluster.own_store();
+    for (index, partitions_behind) in (1..).zip([0, 0, 2, 1, 0, 0]) {
+        observed.apply(Command::RecordBackup(BackupRecord {
+            id: BackupId { timeline, index },
+            time_ms: 0,
+            partitions_behind,
+        }));
+    }
+    assert_eq!(
+        observed.summaries(),
+        [
+            "The first backup was taken",
+            "A backup lacks recent records of 2 partitions",
+            "Backups are complete again",
+        ]
+    );
 }
