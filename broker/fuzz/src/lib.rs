@@ -7,6 +7,7 @@
 //! Random bytes rarely have a valid checksum. So most targets take a first byte that chooses
 //! whether the rest is used unchanged, or gets valid lengths and checksums.
 
+pub mod backup;
 pub mod certificate;
 pub mod log_object;
 pub mod sasl;

@@ -19,6 +19,7 @@ pub fn seeds() -> Vec<Seed> {
         .chain(batches())
         .chain(files())
         .chain(link_frames())
+        .chain(super::backup::seeds())
         .chain(super::certificate::seeds())
         .chain(super::log_object::seeds())
         .chain(super::sasl::seeds())

@@ -12,10 +12,11 @@ use chronik_base::io::clock::Clock;
 use chronik_base::io::rng::Rng;
 use chronik_base::record::batch::set_offset_and_epoch;
 use chronik_base::record::{BatchBuilder, Compression};
+use chronik_config::{BackupChoice, RestoreConfig};
 use chronik_core::metadata::testing::{InMemoryMetadata, TestMember, node};
 use chronik_core::metadata::{
     Command, Image, MetadataPlane as _, NewTopic, ObjectId, Outcome, RemoteChange, RemoteCommit,
-    RemoteLog, Timeline,
+    RemoteLog, State, Timeline,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -29,6 +30,7 @@ use crate::format::{ObjectBuilder, TransactionTracker};
 use crate::keys;
 use crate::manifest::{self, Manifest};
 use crate::ownership::{Ownership, OwnershipOptions};
+use crate::restore::{RestoreRequest, first_image};
 use crate::store::sim::SimStore;
 use crate::store::{Store, StoreOptions};
 
@@ -252,7 +254,26 @@ pub(crate) struct TestController {
 impl TestController {
     /// Returns when the first backup is taken. A listing has pages of three keys.
     pub(crate) async fn start(options: BackupOptions) -> Self {
-        let (sim, plane) = (SimStore::new(1), InMemoryMetadata::new());
+        Self::start_on(SimStore::new(1), InMemoryMetadata::new(), options).await
+    }
+
+    /// Stops this cluster, and starts one from its last backup. Its partitions get no leaders.
+    pub(crate) async fn restore(self) -> Self {
+        drop(self.tasks);
+        let request = RestoreRequest {
+            config: RestoreConfig {
+                backup: BackupChoice::Latest,
+                is_read_only: false,
+            },
+            cluster_id: "restored".to_owned(),
+            initial_voters: vec![NodeId::FIRST],
+        };
+        let image = first_image(&self.store, &request, &Rng::seeded(2)).await;
+        let plane = InMemoryMetadata::with_state(State::new(image.expect("it is whole")));
+        Self::start_on(self.sim, plane, self.backups.context().options.clone()).await
+    }
+
+    async fn start_on(sim: SimStore, plane: Arc<InMemoryMetadata>, options: BackupOptions) -> Self {
         let store = sim.store_with(StoreOptions {
             page_size: 3,
             ..StoreOptions::default()

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_core::metadata::topic_names::OFFSETS_TOPIC;
 use chronik_core::metadata::{Command, MetadataPlane as _, Timeline};
 use tokio::time::sleep;
 
@@ -157,6 +158,31 @@ async fn rule_21_nothing_is_deleted_after_another_cluster_has_taken_over() {
     let before = sim.changes();
     sleep(EXPIRY).await;
     assert_eq!(sim.changes(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_cluster_keeps_the_offsets_and_for_a_while_all_objects_of_its_source() {
+    let source = TestController::start(OPTIONS).await;
+    let offsets = topic(&source, OFFSETS_TOPIC, 2);
+    let orders = topic(&source, "orders", 2);
+    let taken = source.back_up().await;
+    let orphan = source.leaders.fail_upload(orders);
+    let mut controller = source.restore().await;
+    let deletion = Deletion::new(controller.backups.clone());
+    controller.tasks.spawn(async move { deletion.run().await });
+
+    sleep(OPTIONS.retention / 2).await;
+    let kept = backup::kept(&controller.store).await.expect("listed");
+    assert!(kept.contains(&taken.backup.header.id));
+    assert!(log_keys(&controller).contains(&orphan));
+
+    sleep(EXPIRY).await;
+    let last = controller.back_up().await;
+    assert_ne!(last.backup.behind, []);
+    let remote_log = |it: &NewBackup| it.backup.image.remote_log(&offsets).copied();
+    assert_eq!(remote_log(&last), remote_log(&taken));
+    let named = controller.named_keys(&taken.backup.image).await;
+    assert_eq!(log_keys(&controller), named);
 }
 
 #[tokio::test(start_paused = true)]

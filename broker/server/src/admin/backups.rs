@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::{NodeId, Offset, TopicId, TopicPartition};
-use chronik_core::metadata::MetadataPlane;
 use chronik_core::metadata::audit::Requester;
+use chronik_core::metadata::{ClusterVersion, MetadataPlane};
 use chronik_remote::Remote;
 use chronik_remote::backup::{
     Backup, BackupFailure, Backups, Leaders, MAX_UPLOAD_REQUESTS, UploadAnswer, UploadRequest,
     UploadState,
 };
 use chronik_remote::deletion::Deletion;
+use chronik_remote::ownership::NotOwner;
 use tonic::{Code, Status};
 
 use super::nodes::OtherNodes;
@@ -107,6 +108,11 @@ impl AdminService {
             return take().await;
         }
         audit(requester, "requested a backup");
+        // The controller may run a release that does not know the call.
+        if self.image().cluster_version() < ClusterVersion::OPERATIONS {
+            let why = NotOwner::ClusterVersionTooOld;
+            return Err(Status::failed_precondition(format!("{ATTEMPT}: {why}")));
+        }
         let timeout = timeout.unwrap_or(backups.context().options.timeout);
         for _ in 0..MAX_CONTROLLERS {
             self.catch_up(ATTEMPT).await?;

@@ -1,10 +1,11 @@
 //! `chronik backup`, the state of backups, and the deletion of expired objects.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use chronik_base::testing::short_or_long;
 use chronik_tests::object_store::TestStore;
-use chronik_tests::write_load::{ACKS_PER_PARTITION, Victim, WriteLoad};
+use chronik_tests::write_load::{ACKS_PER_PARTITION, Victim, WriteLoad, WriteLoadOptions};
 use chronik_tests::{
     Cluster, CommandOutput, NO_REBALANCE_DELAY, Node, SeededRng, env_number, run_chronik, wait_for,
     wait_until,
@@ -249,11 +250,20 @@ fn named_keys(store: &TestStore) -> Option<BTreeSet<String>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_unreferenced_object_remains_after_leader_kills_and_a_topic_deletion() {
     let store = TestStore::directory();
-    let settings = [QUICK, &[("chronik.backup.retention.ms", "1500")]].concat();
+    let more = [
+        ("chronik.backup.retention.ms", "1500"),
+        ("offsets.topic.num.partitions", "1"),
+    ];
+    let settings = [QUICK, &more].concat();
     let mut cluster = Cluster::start(3, &store.settings_with(&settings));
     cluster[0].create_topic("doomed", 1, 1);
     cluster[0].produce("doomed", "a\n");
-    let load = WriteLoad::start(&cluster).await;
+    let doomed = wait_for("the first upload", || store.keys("logs/").pop());
+    let options = WriteLoadOptions {
+        pause: Duration::from_millis(2),
+        ..WriteLoadOptions::default()
+    };
+    let load = WriteLoad::start_with(&cluster, options).await;
     let kills = env_number("CHRONIK_KILL_ROUNDS", short_or_long(2, 20));
     let mut rng = SeededRng::new(kills);
     for round in 0..kills {
@@ -280,8 +290,7 @@ async fn no_unreferenced_object_remains_after_leader_kills_and_a_topic_deletion(
         let named = wait_for("the deletion of all unreferenced objects", || {
             named_keys(&store).filter(|named| named.iter().eq(&store.keys("logs/")))
         });
-        let topics = BTreeSet::from_iter(named.iter().map(|key| key.split('/').nth(1)));
-        assert_eq!(topics.len(), 1, "only the load has objects: {named:?}");
+        assert!(!named.contains(&doomed), "{doomed} is in {named:?}");
         // The backups of the idle cluster write no records.
         back_up(&cluster[0]);
         assert!(named.iter().eq(&store.keys("logs/")));

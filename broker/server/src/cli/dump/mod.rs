@@ -6,6 +6,7 @@ mod index;
 mod journal;
 mod object;
 mod segment;
+mod timeline;
 mod transaction_index;
 
 use std::ffi::OsStr;
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use chronik_remote::backup::is_backup;
 use chronik_remote::format::Footer;
+use chronik_remote::ownership::TimelineObject;
 use clap::Args;
 
 use super::Failure;
@@ -24,7 +26,7 @@ use super::args::GlobalArgs;
 #[derive(Debug, Args)]
 pub(super) struct DumpArgs {
     /// Segments (*.log), their indexes (*.index, *.txnindex), files of the commit journal (in __commit), or
-    /// copies of an object store's objects (in backups/ and logs/)
+    /// copies of an object store's objects
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Also print the records in the batches of a segment or an object
@@ -68,6 +70,10 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
                     let bytes = std::fs::read(path).map_err(unreadable)?;
                     object::dump(path, &bytes, footer, args.records, global)?;
                 }
+                Some(ObjectKind::Timeline) => {
+                    let bytes = std::fs::read(path).map_err(unreadable)?;
+                    timeline::dump(path, &bytes, global)?;
+                }
                 None => {
                     return Err(Failure::Usage(format!(
                         "{} is not a segment, index or journal file, nor a whole object of an object store",
@@ -83,6 +89,7 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
 enum ObjectKind {
     Backup,
     Log(Footer),
+    Timeline,
 }
 
 /// Objects are recognised by their content, because a download may have any name.
@@ -94,6 +101,9 @@ fn object_kind(file: &File) -> io::Result<Option<ObjectKind>> {
     file.read_exact_at(&mut bytes, 0)?;
     if is_backup(&bytes) {
         return Ok(Some(ObjectKind::Backup));
+    }
+    if TimelineObject::is_one(&bytes) {
+        return Ok(Some(ObjectKind::Timeline));
     }
     file.read_exact_at(&mut bytes, footer_position)?;
     Ok(Footer::decode(&bytes).ok().map(ObjectKind::Log))

@@ -142,12 +142,12 @@ impl ObjectStorageCollector {
             ),
             (
                 "chronik_remote_read_failures",
-                "Reads of tiered records that failed",
+                "Downloads for consumers that failed",
                 reads.failed_reads,
             ),
             (
                 "chronik_remote_damaged_downloads",
-                "Downloads for consumers with a wrong checksum",
+                "Downloads for consumers whose object is missing or damaged",
                 reads.damaged_downloads,
             ),
         ];
