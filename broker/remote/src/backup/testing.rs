@@ -13,10 +13,10 @@ use chronik_base::io::rng::Rng;
 use chronik_base::record::batch::set_offset_and_epoch;
 use chronik_base::record::{BatchBuilder, Compression};
 use chronik_config::{BackupChoice, RestoreConfig};
-use chronik_core::metadata::testing::{InMemoryMetadata, TestMember, node};
+use chronik_core::metadata::testing::{InMemoryMetadata, TestMember, ids, node};
 use chronik_core::metadata::{
     Command, Image, MetadataPlane as _, NewTopic, ObjectId, Outcome, RemoteChange, RemoteCommit,
-    RemoteLog, State, Timeline,
+    RemoteLog, State, Timeline, TopicPlacement,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -117,7 +117,7 @@ impl TestLeaders {
         self.apply(Command::CreateTopic(NewTopic {
             name: name.to_owned(),
             id: topic,
-            assignment: vec![replicas.iter().copied().map(NodeId::new).collect()],
+            assignment: vec![ids(replicas)],
             configs: Vec::new(),
         }));
         TopicPartition {
@@ -254,10 +254,11 @@ pub(crate) struct TestController {
 impl TestController {
     /// Returns when the first backup is taken. A listing has pages of three keys.
     pub(crate) async fn start(options: BackupOptions) -> Self {
-        Self::start_on(SimStore::new(1), InMemoryMetadata::new(), options).await
+        let (sim, plane) = (SimStore::new(1), InMemoryMetadata::new());
+        Self::start_on(sim, plane, BTreeMap::new(), options).await
     }
 
-    /// Stops this cluster, and starts one from its last backup. Its partitions get no leaders.
+    /// Stops this cluster, and starts one from its last backup. Its leaders have the same logs.
     pub(crate) async fn restore(self) -> Self {
         drop(self.tasks);
         let request = RestoreRequest {
@@ -270,18 +271,35 @@ impl TestController {
         };
         let image = first_image(&self.store, &request, &Rng::seeded(2)).await;
         let plane = InMemoryMetadata::with_state(State::new(image.expect("it is whole")));
-        Self::start_on(self.sim, plane, self.backups.context().options.clone()).await
+        let logs = std::mem::take(&mut *self.leaders.logs.lock());
+        Self::start_on(
+            self.sim,
+            plane,
+            logs,
+            self.backups.context().options.clone(),
+        )
+        .await
     }
 
-    async fn start_on(sim: SimStore, plane: Arc<InMemoryMetadata>, options: BackupOptions) -> Self {
+    async fn start_on(
+        sim: SimStore,
+        plane: Arc<InMemoryMetadata>,
+        logs: BTreeMap<TopicPartition, TestLog>,
+        options: BackupOptions,
+    ) -> Self {
         let store = sim.store_with(StoreOptions {
             page_size: 3,
             ..StoreOptions::default()
         });
+        let restored = logs.keys().map(|id| TopicPlacement {
+            topic: id.topic,
+            assignment: vec![ids(&[1, 2])],
+        });
+        let placement = Command::PlaceRestoredTopics(restored.collect());
         let leaders = Arc::new(TestLeaders {
             plane: plane.clone(),
             sim: sim.clone(),
-            logs: Mutex::default(),
+            logs: Mutex::new(logs),
             after_answer: Mutex::default(),
         });
         for id in [1, 2] {
@@ -290,6 +308,7 @@ impl TestController {
                 acked_may_be_lost: false,
             });
         }
+        leaders.apply(placement);
         let metadata = TestMember::for_nodes(&plane, [NodeId::FIRST].into_iter()).remove(0);
         let checks = OwnershipOptions::new(options.interval);
         let ownership = Ownership::new(store.clone(), plane, Rng::seeded(1), checks);

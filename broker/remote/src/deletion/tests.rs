@@ -167,6 +167,9 @@ async fn a_restored_cluster_keeps_the_offsets_and_for_a_while_all_objects_of_its
     let orders = topic(&source, "orders", 2);
     let taken = source.back_up().await;
     let orphan = source.leaders.fail_upload(orders);
+    // So no backup of the restored cluster is complete.
+    source.leaders.append(orders, 1);
+    source.leaders.set_last_stable(orders, Some(2));
     let mut controller = source.restore().await;
     let deletion = Deletion::new(controller.backups.clone());
     controller.tasks.spawn(async move { deletion.run().await });
