@@ -46,6 +46,21 @@ remove_work() {
   if ((EUID != 0)) && [[ -d $work/root ]]; then buildah unshare rm -rf "$work"; else rm -rf "$work"; fi
 }
 
+# image_of_directory ROOT ENTRY_POINT NAME ARCHIVE: writes the archive of an image that has only the files in ROOT.
+image_of_directory() {
+  local container
+  rm -f "$4"
+  if command -v buildah >/dev/null; then
+    container=$(in_storage from scratch)
+    in_storage copy --quiet "$container" "$1" /
+    in_storage config --entrypoint "$2" "$container"
+    in_storage commit --quiet "$container" "docker-archive:$4:$3" >/dev/null
+  else
+    tar -C "$1" -c . | docker import --change "ENTRYPOINT $2" - "$3" >/dev/null
+    docker save --output "$4" "$3"
+  fi
+}
+
 is_dynamic() { [[ $(LC_ALL=C readelf --program-headers "$1") = *INTERP* ]]; }
 
 # copy_binary ARCHITECTURE FROM TO: copies it without debugging information. The symbols stay, for backtraces.

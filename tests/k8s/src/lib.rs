@@ -15,6 +15,7 @@ pub mod operator;
 pub mod operator_killer;
 pub mod pod_watch;
 pub mod port_probe;
+pub mod store_pod;
 pub mod tool;
 
 pub use client_pod::ClientPod;

@@ -1,11 +1,14 @@
 //! Every query of the alert rules and of the dashboard finds series in the metrics of running
-//! brokers. [`operator`] has the tests of the operator's alerts.
+//! brokers. [`operator`] has the tests of the operator's alerts, and [`backups`] those of the
+//! thresholds for the object store.
 
+mod backups;
 mod operator;
 mod promql;
 
 use chronik_k8s_tests::tool::repository;
 use chronik_tests::exposition::{ExpositionFormat, parse_metrics};
+use chronik_tests::object_store::TestStore;
 use chronik_tests::raw_connection::exceed_connection_limit;
 use chronik_tests::secured::SecurityFiles;
 use chronik_tests::{Cluster, Node, NodeBuilder, wait_until};
@@ -127,7 +130,8 @@ fn every_query_finds_series_in_the_metrics_of_running_brokers() {
         ("offsets.topic.num.partitions", "3"),
         ("max.connections.per.ip", &MAX_CONNECTIONS.to_string()),
     ];
-    let cluster = Cluster::start(3, &settings);
+    let store = TestStore::directory();
+    let cluster = Cluster::start(3, &store.settings_with(&settings));
     use_cluster(&cluster, "first");
     for node in cluster.nodes() {
         exceed_connection_limit(node, MAX_CONNECTIONS);
