@@ -70,6 +70,22 @@ fn the_console_shows_backups_and_remote_sizes_to_those_who_may_describe_the_clus
     node.produce("plain", "b\n");
     let failing = wait_for_state(&console, "failing");
     let page = console.get("/").body;
+    // Every reason of a node has this word, as that of a failed upload has its topic.
+    node.create_topic("node", 1, 1);
+    let deny = [
+        "acl",
+        "add",
+        "--principal=User:*",
+        "--topic=node",
+        "--operation=describe",
+        "--deny",
+    ];
+    node.run(&deny).expect_success();
+    let hidden = wait_for_state(&console, "failing")["reason"].to_string();
+    assert!(
+        hidden.contains("a topic that you may not describe"),
+        "{hidden}"
+    );
     std::fs::rename(&away, store.path()).expect("the directory is ours");
     assert!(
         failing["reason"].as_str().is_some_and(|it| !it.is_empty()),

@@ -4,10 +4,11 @@ use chronik_console::facts::{BackupState, Backups};
 
 use crate::admin::proto::BackupHealth;
 use crate::console_backend::NodeBackend;
+use crate::console_backend::rights::Rights;
 
 impl NodeBackend {
     /// `None` without an object store.
-    pub(super) async fn backups(&self) -> Option<Backups> {
+    pub(super) async fn backups(&self, rights: &Rights<'_>) -> Option<Backups> {
         // The connections to other nodes outlast this call, and the admin service uses them, too.
         let admin = self.admin.clone();
         let described = self
@@ -18,6 +19,13 @@ impl NodeBackend {
             Err(why) if why.is_panic() => std::panic::resume_unwind(why.into_panic()),
             // The node is stopping.
             Err(_) => return None,
+        };
+        let mut names = rights.image.topics().map(|topic| &*topic.name);
+        let is_hidden = |name| storage.message.contains(name) && !rights.sees_topic(name);
+        let reason = if names.any(is_hidden) {
+            "the reason has the name of a topic that you may not describe".to_owned()
+        } else {
+            storage.message.clone()
         };
         Some(Backups {
             state: match storage.health() {
@@ -30,7 +38,7 @@ impl NodeBackend {
                 }
             },
             url: storage.url,
-            reason: storage.message,
+            reason,
             has_all_topics: storage.backup_enabled,
             interval_ms: storage.backup_interval_ms,
             last_complete_ms: storage.last_complete_backup.map(|it| it.time_ms),

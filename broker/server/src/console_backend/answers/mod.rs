@@ -43,7 +43,7 @@ impl NodeBackend {
             }
             Query::Clients(topic) => Answer::Clients(self.clients(topic.as_deref())),
             Query::Refusals => Answer::Refusals(self.refusals()),
-            Query::Backups => Answer::Backups(self.backups().await),
+            Query::Backups => Answer::Backups(self.backups(rights).await),
         })
     }
 
