@@ -5,7 +5,7 @@ First one consumer takes turns with a plain download of the same objects, one GE
 the bytes. Then ten times as many consumers as the cache has room for read different parts of the partition.
 
 Needs a release build (CHRONIK_BIN), `weed`, and twice MEBIBYTES of disk. Variables: MEBIBYTES (768), the size of the
-partition; ROUNDS (7); PORT (19092) is the first of 100 ports.
+partition; ROUNDS (7); PORT (19092) is the first of 110 ports.
 """
 
 import contextlib
@@ -29,7 +29,7 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", HERE / "../../target"))
 BINARY = os.environ.get("CHRONIK_BIN", str(TARGET / "release/chronik"))
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "chronik"
 PORT = int(os.environ.get("PORT", "19092"))
-HTTP_PORT, S3_PORT = PORT + 50, PORT + 90
+HTTP_PORT, S3_PORT = PORT + 50, PORT + 100
 ROUNDS = int(os.environ.get("ROUNDS", "7"))
 MIB = 1 << 20
 # Each batch has one record, and 16 of them fit into a MiB.

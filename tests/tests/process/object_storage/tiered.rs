@@ -262,10 +262,9 @@ fn lost_objects_are_named_and_tiering_can_be_turned_off() {
 
 fn the_console_waits_for_a_download(node: &Node) {
     let console = ConsoleClient::new(node);
-    let found = console.get("/api/v1/record?topic=t&partition=0&offset=7");
+    let found = console.get("/record/download?topic=t&partition=0&offset=7");
     assert_eq!(found.status, 200, "{found:?}");
-    let line = lines(7..8, LINE_BYTES);
-    assert!(found.body.contains(&line[..32]), "{found:?}");
+    assert_eq!(found.body, lines(7..8, LINE_BYTES).trim_end());
 }
 
 /// Damages the object with a record that was not read yet, and repairs it.
