@@ -190,6 +190,11 @@ impl SimStore {
         self.state().changes.clone()
     }
 
+    /// Likewise, without the first `count`.
+    pub fn changes_after(&self, count: usize) -> Vec<Change> {
+        self.state().changes[count..].to_vec()
+    }
+
     /// An independent store with the same objects, and without faults.
     #[must_use]
     pub fn snapshot(&self) -> Self {

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::checker::{Checker, RecordValue, read_records};
 use super::machine::{Machine, ServingNode, SimEnvironment};
+use super::object_storage::StorePlan;
 use super::scenario::{CleanupPolicy, TopicPlan};
 use super::trace::note;
 
@@ -149,7 +150,7 @@ impl Cluster {
                 name: plan.name.clone(),
                 id,
                 assignment,
-                configs: configs(plan),
+                configs: configs(plan, self.env.scenario.store.as_ref()),
             };
             // Even without a response, the topic may have been created. So look into the image.
             let outcome = self.propose(Command::CreateTopic(topic)).await;
@@ -172,7 +173,10 @@ impl Cluster {
     /// Makes a topic known to the clients, the nemesis and the checker.
     pub(super) fn add_topic(&self, id: TopicId, plan: &TopicPlan) {
         note!(self.env.trace, "topic {} exists with id {id:?}", plan.name);
-        for partition in partitions_of(id, plan) {
+        // The checker's rules don't hold for a topic that may lose committed records.
+        let store = self.env.scenario.store.as_ref();
+        let is_checked = !store.is_some_and(|store| store.has_unclean_elections(&plan.name));
+        for partition in partitions_of(id, plan).filter(|_| is_checked) {
             self.checker
                 .add_partition(partition, &plan.name, plan.cleanup);
         }
@@ -251,7 +255,9 @@ impl Cluster {
             return;
         };
         for (partition, _) in self.partitions() {
-            let Some(registration) = image.partition(&partition) else {
+            // A leader that recovers is in the ISR while it gets its records from the store.
+            let registration = image.partition(&partition);
+            let Some(registration) = registration.filter(|it| it.recovery.is_none()) else {
                 continue;
             };
             let replicas: Vec<_> = self
@@ -407,6 +413,7 @@ impl Cluster {
                 continue;
             }
             if registration.leader.is_none()
+                || registration.recovery.is_some()
                 || registration.reassignment.is_some()
                 || isr != replicas
             {
@@ -459,7 +466,7 @@ fn read_all(
     Ok(records)
 }
 
-fn configs(plan: &TopicPlan) -> Vec<(String, String)> {
+fn configs(plan: &TopicPlan, store: Option<&StorePlan>) -> Vec<(String, String)> {
     let mut configs = Vec::new();
     if let Some(ms) = plan.segment_ms {
         configs.push(("segment.ms", ms.to_string()));
@@ -468,6 +475,10 @@ fn configs(plan: &TopicPlan) -> Vec<(String, String)> {
         CleanupPolicy::Never => configs.push(("retention.ms", "-1".to_owned())),
         CleanupPolicy::Retention => configs.push(("retention.bytes", "5000".to_owned())),
         CleanupPolicy::Compaction => configs.push(("cleanup.policy", "compact".to_owned())),
+    }
+    for (name, value) in store.iter().flat_map(|store| store.topic_configs(plan)) {
+        configs.retain(|(other, _)| *other != name);
+        configs.push((name, value));
     }
     configs
         .into_iter()

@@ -370,7 +370,7 @@ impl Nemesis {
     }
 
     /// Kills a node for so long that the controller fences it.
-    fn kill_until_fenced(&self, node: NodeId) {
+    pub(super) fn kill_until_fenced(&self, node: NodeId) {
         let machine = &self.cluster.machines[node.get() as usize];
         machine.kill(self.cluster.chance(50));
         machine.restart_in(1_000 + self.cluster.rng.below(4_000));

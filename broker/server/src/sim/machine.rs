@@ -24,13 +24,16 @@ use super::clock::SimClock;
 use super::coordinators::plan::CoordinatorPlan;
 use super::data_dirs::{FurtherDisks, further_path};
 use super::network::{ProcessId, SimNetwork};
+use super::object_storage::BucketAccess;
 use super::scenario::Scenario;
 use super::trace::{Trace, note};
+use crate::admin::ObjectStorage;
 use crate::datadir::{DataDirs, DataDirsOptions};
 use crate::node::{Io, NodeError, Planes, PlanesOptions, failed};
 
 /// Maximum duration of an orderly stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
+pub(super) const CLUSTER_ID: &str = "simulated-cluster-0001";
 const DATA_DIR: &str = "/data";
 /// Free bytes below which appends are rejected.
 const RESERVE_BYTES: u64 = 8 << 10;
@@ -58,6 +61,7 @@ pub(super) struct ServingNode {
     pub(super) broker: Arc<Broker>,
     /// Cancelled when the node stops to handle them.
     pub(super) listener_closed: CancellationToken,
+    pub(super) object_storage: Option<ObjectStorage>,
     ended: CancellationToken,
 }
 
@@ -86,6 +90,8 @@ struct MachineState {
     starts: u64,
     running: Option<RunningProcess>,
     restart_at: Option<Instant>,
+    /// Whether the node never starts again.
+    is_destroyed: bool,
     rng: SmallRng,
 }
 
@@ -95,6 +101,7 @@ pub(super) struct SimEnvironment {
     pub(super) seed: u64,
     pub(super) scenario: Arc<Scenario>,
     pub(super) net: SimNetwork,
+    pub(super) store: Option<BucketAccess>,
     pub(super) trace: Trace,
     /// Nodes that have failed, or refused to start, for a reason that no fault explains.
     pub(super) unexpected_exits: Arc<Mutex<Vec<String>>>,
@@ -123,6 +130,7 @@ impl Machine {
             starts: 0,
             running: None,
             restart_at: None,
+            is_destroyed: false,
             rng,
         };
         Arc::new(Self {
@@ -227,7 +235,7 @@ impl Machine {
     /// Starts the node, unless it is running.
     pub(super) fn start(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        if state.running.is_some() {
+        if state.running.is_some() || state.is_destroyed {
             return;
         }
         state.starts += 1;
@@ -323,6 +331,12 @@ impl Machine {
         note!(self.env.trace, "node {} gets an empty disk", self.id);
     }
 
+    /// Kills the node for good, and with it all its disks.
+    pub(super) fn destroy(&self) {
+        self.kill(true);
+        self.state.lock().is_destroyed = true;
+    }
+
     fn on_serving(&self, node: Arc<ServingNode>) {
         let mut state = self.state.lock();
         let running = state
@@ -399,9 +413,11 @@ impl Machine {
         let dedupe_bytes = if id == 1 { 700 } else { 65_536 };
         let dirs = (0..scenario.further_dirs).map(further_path);
         let dirs: Vec<_> = std::iter::once(DATA_DIR.to_owned()).chain(dirs).collect();
+        let store = self.env.store.as_ref();
+        let cluster_id = store.map_or(CLUSTER_ID, |store| store.cluster_id);
         let settings = [
             ("node_id", id.to_string()),
-            ("cluster_id", "simulated-cluster-0001".to_owned()),
+            ("cluster_id", cluster_id.to_owned()),
             ("log.dirs", dirs.join(",")),
             ("kafka_addr", format!("node{id}:9092")),
             ("grpc_addr", format!("node{id}:9391")),
@@ -423,6 +439,7 @@ impl Machine {
         let settings =
             (settings.into_iter()).chain(coordinators.flat_map(CoordinatorPlan::settings));
         let settings = settings.chain(scenario.expiry_settings());
+        let settings = settings.chain(store.into_iter().flat_map(BucketAccess::settings));
         load(
             None,
             [],
@@ -498,7 +515,7 @@ impl NodeProcess {
             Duration::from_micros(flush_rng.lock().random_range(0..=max_us))
         };
         let mut planes = Planes::start(PlanesOptions {
-            remote: None,
+            remote: (machine.env.store.as_ref()).map(|store| store.open(machine.id, &config)),
             io: Io {
                 disk,
                 clock: machine.clock.clone(),
@@ -546,6 +563,7 @@ impl NodeProcess {
             partitions: planes.partitions.clone(),
             broker: planes.broker(),
             listener_closed: listener_closed.clone(),
+            object_storage: planes.object_storage.clone(),
             ended,
         }));
         tokio::select! {

@@ -21,6 +21,8 @@
 //! - `disk_faults`: disks that are slow or hang, and what the cluster must do then
 //! - `data_dirs`: nodes with several data directories, which fail and exchange replicas
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
+//! - `object_storage`: runs with tiered topics, backups and a restore, likewise
+//! - `requests`: Kafka's requests, which the clients of those two send
 //! - `panics`: a panic in any task fails the run
 //! - `trace`: the events of a run, for the report of a failed seed
 
@@ -37,8 +39,10 @@ mod fault_sequences;
 mod machine;
 mod nemesis;
 mod network;
+mod object_storage;
 mod panics;
 mod producers;
+mod requests;
 mod scenario;
 mod tests;
 mod trace;
@@ -58,6 +62,7 @@ use consumers::{consume, read_to_end};
 use machine::SimEnvironment;
 use nemesis::Nemesis;
 use network::SimNetwork;
+use object_storage::BucketAccess;
 use parking_lot::Mutex;
 use producers::Producer;
 use scenario::Scenario;
@@ -148,6 +153,7 @@ async fn simulate(seed: u64, scenario: Scenario) -> RunResult {
     let net = SimNetwork::new(seed ^ 0x0e77, scenario.latency, trace.clone());
     let env = SimEnvironment {
         seed,
+        store: (scenario.store.as_ref()).map(|plan| BucketAccess::first(seed, plan, &trace)),
         scenario: Arc::new(scenario),
         net,
         trace: trace.clone(),
@@ -215,6 +221,9 @@ async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
     disk_faults::run_trial(cluster).await?;
     if let Some(plan) = scenario.coordinators {
         return coordinators::run(cluster, plan).await;
+    }
+    if scenario.store.is_some() {
+        return object_storage::run(cluster).await;
     }
     if scenario.has_key_writers {
         return absences::run(cluster).await;

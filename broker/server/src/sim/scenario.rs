@@ -13,6 +13,7 @@ use super::coordinators::plan::CoordinatorPlan;
 use super::disk_faults::DiskFaultPlan;
 use super::fault_sequences::FaultSequence;
 use super::network::Latency;
+use super::object_storage::StorePlan;
 
 /// A fault, or an operation of an administrator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,6 +141,8 @@ pub(super) struct Scenario {
     pub(super) coordinators: Option<CoordinatorPlan>,
     /// Whether the writers of `absences` are the load instead.
     pub(super) has_key_writers: bool,
+    /// If set, the nodes have object storage, and the load is that of `object_storage`.
+    pub(super) store: Option<StorePlan>,
     /// `delete.retention.ms` of all topics. With the default, a run purges nothing.
     pub(super) delete_retention_ms: Option<u64>,
 }
@@ -222,6 +225,7 @@ impl Scenario {
             further_dirs: 0,
             coordinators: None,
             has_key_writers: false,
+            store: None,
             delete_retention_ms: None,
         }
     }

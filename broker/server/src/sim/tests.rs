@@ -111,6 +111,7 @@ fn report(seed: u64, scenario: ScenarioVersion, violation: &str, last_notes: &st
     let load = match scenario.coordinators {
         Some(_) => " COORDINATORS=1",
         None if scenario.has_key_writers => " ABSENCES=1",
+        None if scenario.store.is_some() => " STORE=1",
         None => "",
     };
     format!(
@@ -168,6 +169,7 @@ fn a_seed_repeats_its_whole_run() {
         assert_eq!(first_difference(seed, Scenario::from_seed), None);
         assert_eq!(first_difference(seed, Scenario::with_coordinators), None);
         assert_eq!(first_difference(seed, Scenario::with_absences), None);
+        assert_eq!(first_difference(seed, Scenario::with_store), None);
     }
 }
 
@@ -265,6 +267,7 @@ fn plants_by_hand() {
     let bugs: &[PlantedBug] = match scenario(first).coordinators {
         Some(_) => &of_coordinators,
         None if scenario(first).has_key_writers => &[PlantedBug::StaleReplicaResumes],
+        None if scenario(first).store.is_some() => &PlantedBug::OF_OBJECT_STORAGE,
         None => &PlantedBug::OF_REPLICATION,
     };
     for &bug in bugs
@@ -278,12 +281,15 @@ fn plants_by_hand() {
     }
 }
 
-/// The runs by hand have coordinators if `COORDINATORS` is 1, and long absences if `ABSENCES` is 1.
+/// The runs by hand have coordinators if `COORDINATORS` is 1, long absences if `ABSENCES` is 1, and
+/// object storage if `STORE` is 1.
 fn selected_scenario() -> ScenarioVersion {
     if number("COORDINATORS") == Some(1) {
         Scenario::with_coordinators
     } else if number("ABSENCES") == Some(1) {
         Scenario::with_absences
+    } else if number("STORE") == Some(1) {
+        Scenario::with_store
     } else {
         Scenario::from_seed
     }

@@ -93,7 +93,8 @@ impl Cluster {
     }
 }
 
-fn view_of(replica: &Partition) -> Result<View, String> {
+/// Fails while a transaction is open.
+pub(super) fn view_of(replica: &Partition) -> Result<View, String> {
     let offsets = replica.offsets();
     if offsets.last_stable < offsets.high_watermark {
         return Err(format!("a transaction never ends: {offsets:?}"));

@@ -6,14 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use chronik_base::ids::TopicPartition;
 use chronik_coordinator::internal_topic::partition_for;
 use chronik_core::metadata::MetadataPlane as _;
-use chronik_kafka::request_handler::{
-    ApiRequest, ApiRequestHandler as _, ApiResponse, StartedRequest,
-};
-use chronik_kafka::session::Session;
 use chronik_kafka::testing::{decoded, encoded};
 use chronik_protocol::message;
 use chronik_protocol::{ErrorCode, ResponseBody};
@@ -26,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Workload;
 use super::plan::SESSION_TIMEOUT_MS;
 use crate::sim::machine::ServingNode;
+use crate::sim::requests::{RETRIABLE_ERRORS, handle};
 use crate::sim::trace::note;
 
 /// Long enough for a JoinGroup that waits for a member that has crashed.
@@ -35,25 +31,8 @@ const MAX_LATE_MS: u64 = 600;
 /// Maximum pause before a request is sent again.
 const MAX_BACKOFF_MS: u64 = 150;
 
-/// After these errors a client looks for the node again, and retries its request.
-const RETRIABLE_ERRORS: [ErrorCode; 14] = [
-    ErrorCode::ConcurrentTransactions,
-    ErrorCode::CoordinatorLoadInProgress,
-    ErrorCode::CoordinatorNotAvailable,
-    ErrorCode::KafkaStorageError,
-    ErrorCode::LeaderNotAvailable,
-    ErrorCode::NotCoordinator,
-    ErrorCode::NotEnoughReplicas,
-    ErrorCode::NotEnoughReplicasAfterAppend,
-    ErrorCode::NotLeaderOrFollower,
-    ErrorCode::OffsetNotAvailable,
-    ErrorCode::RequestTimedOut,
-    ErrorCode::UnknownTopicId,
-    ErrorCode::UnknownTopicOrPartition,
-    ErrorCode::UnstableOffsetCommit,
-];
-
-/// The other codes that faults can cause for a correct client. Any further one is a violation.
+/// The codes that faults can cause for a correct client, beside the retriable ones. Any further one
+/// is a violation.
 const FINAL_CODES: [ErrorCode; 16] = [
     ErrorCode::None,
     ErrorCode::FencedInstanceId,
@@ -309,33 +288,5 @@ impl Client {
         }
         tracing::debug!(client = self.name, request, node, ?error, "response");
         is_final.then_some(error)
-    }
-}
-
-/// Passes a request to its handler, as a connection does.
-async fn handle(
-    node: &ServingNode,
-    client: SocketAddr,
-    key: i16,
-    version: i16,
-    body: Bytes,
-) -> Option<ResponseBody> {
-    let started = node.broker.start(ApiRequest {
-        api: node.broker.api(key)?,
-        version,
-        client_id: "client".into(),
-        session: Session::anonymous(client),
-        body,
-    });
-    let response = match started.expect("the clients send valid requests") {
-        StartedRequest::Pipelined(response) => response.await,
-        StartedRequest::Deferred(request) => request.await.await,
-        StartedRequest::Serial(response) | StartedRequest::Cancellable(response) => response.await,
-    };
-    match response {
-        ApiResponse::Send(body) => Some(body),
-        ApiResponse::NoOp | ApiResponse::CloseConnection | ApiResponse::AuthenticationFailed(_) => {
-            None
-        }
     }
 }

@@ -44,7 +44,7 @@ impl Record {
     }
 
     /// Reads a record of `__consumer_offsets`. `None` if it does not commit an offset.
-    pub(super) fn offset_commit(&self) -> Option<(OffsetKey, WriteId)> {
+    pub(in crate::sim) fn offset_commit(&self) -> Option<(OffsetKey, WriteId)> {
         let (mut key, mut value) = (&self.key[..], self.value.get(2..)?);
         if key.get_i16() > 1 {
             return None;
