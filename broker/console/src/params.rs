@@ -100,7 +100,7 @@ impl Params {
     }
 
     /// Refuses all other parameters. This is for actions in which a misspelt parameter would select
-    /// everything.
+    /// everything, or make something that can't be changed afterwards.
     pub(crate) fn allow_only(&self, names: &[&str]) -> Result<(), Failure> {
         match self.iter().find(|(name, _)| !names.contains(name)) {
             Some((name, _)) => Err(Failure::invalid(

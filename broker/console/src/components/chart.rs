@@ -27,13 +27,16 @@ const SPANS: [(&str, &str, Span); 4] = [
 /// One of the values of a point.
 pub(crate) type Measure = fn(&Point) -> Option<f64>;
 
+/// The span that the parameter `span` names.
+pub(crate) fn span(cx: &Context<'_>) -> Result<Span, Failure> {
+    cx.params()
+        .choice("span", &SPANS.map(|(name, _, span)| (name, span)))
+}
+
 /// Loads the history of a subject for the parameter `span`. By default that is the last hour, or as
 /// much of it as there is.
 pub(crate) async fn load(cx: &Context<'_>, subject: Subject) -> Result<History, Failure> {
-    let span = cx
-        .params()
-        .choice("span", &SPANS.map(|(name, _, span)| (name, span)))?;
-    let histories = cx.accept(cx.viewer.history(&[subject], span).await?);
+    let histories = cx.accept(cx.viewer.history(&[subject], span(cx)?).await?);
     let mut history = histories.into_iter().next().unwrap_or_default();
     if cx.params().get("span").is_none_or(|it| it == "auto") {
         trim(&mut history);
@@ -262,7 +265,7 @@ fn shape(values: &[Option<f64>], top: f64) -> Markup {
         })
     };
     let points: Vec<_> = values.iter().enumerate().map(point).collect();
-    let (mut strokes, mut areas) = (Vec::new(), Vec::new());
+    let (mut strokes, mut areas, mut dots) = (Vec::new(), Vec::new(), Vec::new());
     for run in points.split(Option::is_none) {
         let (Some(Some((left, y))), Some(Some((right, _)))) = (run.first(), run.last()) else {
             continue;
@@ -273,10 +276,19 @@ fn shape(values: &[Option<f64>], top: f64) -> Markup {
             .map(|(x, y)| format!("L{x} {y}"))
             .collect();
         let line = line.concat();
-        strokes.push(format!("M{left} {y}{line}"));
+        let paths = if run.len() == 1 {
+            &mut dots
+        } else {
+            &mut strokes
+        };
+        paths.push(format!("M{left} {y}{line}"));
         areas.push(format!("M{left} {SIZE}{line}L{right} {SIZE}Z"));
     }
-    html! { path.area d=(areas.concat()) {} path.stroke d=(strokes.concat()) {} }
+    html! {
+        path.area d=(areas.concat()) {}
+        path.stroke d=(strokes.concat()) {}
+        @if !dots.is_empty() { path.stroke.lone d=(dots.concat()) {} }
+    }
 }
 
 #[cfg(test)]
@@ -289,7 +301,8 @@ mod tests {
     fn a_gap_interrupts_the_line() {
         let shape = shape(&[Some(0.0), Some(2.0), None, None, Some(1.0)], 2.0).into_string();
         assert!(
-            shape.contains(r#"d="M0 1000L0 1000L250 0M1000 500L1000 500""#),
+            shape.contains(r#"class="stroke" d="M0 1000L0 1000L250 0""#)
+                && shape.contains(r#"class="stroke lone" d="M1000 500L1000 500""#),
             "{shape}"
         );
     }

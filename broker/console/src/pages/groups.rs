@@ -239,6 +239,15 @@ pub(super) fn short_table(cx: &Context<'_>, rows: &[GroupRow]) -> Markup {
     table(cx, "Groups", &columns, rows)
 }
 
+/// The values of the parameter `type`, with their labels.
+const TYPES: [(&str, &str); 5] = [
+    ("", "All types"),
+    ("classic", "Classic"),
+    ("consumer", "Consumer"),
+    ("share", "Share"),
+    ("streams", "Streams"),
+];
+
 #[derive(Serialize)]
 pub(crate) struct Groups {
     groups: Listing<GroupRow>,
@@ -249,6 +258,9 @@ pub(crate) struct Groups {
 
 impl View for Groups {
     async fn load(cx: &Context<'_>) -> Result<Self, Failure> {
+        if cx.params().get("type").is_some() {
+            cx.params().choice("type", &TYPES[1..])?;
+        }
         let (listed, lags) = join!(list_groups(cx), cx.viewer.group_lags(None));
         let (lags, words, wanted_type) = (
             cx.accept(lags),
@@ -324,13 +336,6 @@ impl View for Groups {
                 }
             }
         };
-        let types = [
-            ("", "All types"),
-            ("classic", "Classic"),
-            ("consumer", "Consumer"),
-            ("share", "Share"),
-            ("streams", "Streams"),
-        ];
         let explanation = "Consumers in a group share the partitions of their topics, and the group \
                            remembers how far they have read.";
         let if_empty = empty(
@@ -342,7 +347,7 @@ impl View for Groups {
         let body = html! {
             (head("Groups", html! { (count(self.groups.total, "group")) }, html! {}))
             section.panel {
-                (table::filter(cx, "Filter by group or topic", form::select(cx, "type", "Type", &types)))
+                (table::filter(cx, "Filter by group or topic", form::select(cx, "type", "Type", &TYPES)))
                 (table::list(cx, "group", &self.groups, &columns, row, if_empty))
             }
         };

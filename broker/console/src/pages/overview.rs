@@ -50,6 +50,8 @@ struct ClusterState {
 
 impl View for Overview {
     async fn load(cx: &Context<'_>) -> Result<Self, Failure> {
+        // A wrong parameter fails the request, and not just a part of the page.
+        chart::span(cx)?;
         let (cluster, groups) = join!(
             ClusterState::load(cx),
             groups::slowest(cx, None, LISTED_GROUPS)

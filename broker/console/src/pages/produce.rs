@@ -57,6 +57,15 @@ impl View for Produce {
 
 fn record(cx: &Context<'_>) -> Result<ProducerRecord, Failure> {
     let params = cx.params();
+    params.allow_only(&[
+        "topic",
+        "partition",
+        "key",
+        "value",
+        "tombstone",
+        "headers",
+        "encoding",
+    ])?;
     let is_base64 = params.choice("encoding", &[("text", false), ("base64", true)])?;
     let bytes = |name| {
         if !is_base64 {

@@ -58,6 +58,7 @@ impl Action for Create {
 
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
         let params = cx.params();
+        params.allow_only(&["topic", "partitions", "replication_factor", "settings"])?;
         let mut spec = TopicSpec {
             name: params.name("topic")?.trim().to_owned(),
             partitions: params.number("partitions")?,

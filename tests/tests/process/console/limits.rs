@@ -58,6 +58,29 @@ fn lists_need_no_more_requests_for_more_topics_and_groups() {
     assert_eq!(grow(1..env_number("CHRONIK_CONSOLE_TOPICS", 120)), few);
 }
 
+#[test]
+fn a_misspelt_parameter_or_value_is_refused() {
+    let node = Node::start_with(&SETTINGS);
+    node.produce("t", "a\n");
+    let console = ConsoleClient::new(&node);
+    for (response, field) in [
+        (
+            console.post("/api/v1/topic/create", "topic=u&partition=6"),
+            "partition",
+        ),
+        (
+            console.post("/api/v1/record/produce", "topic=t&vaule=b"),
+            "vaule",
+        ),
+        (console.get("/api/v1/?span=2h"), "span"),
+        (console.get("/api/v1/groups?type=shared"), "type"),
+    ] {
+        assert_eq!(response.status, 400, "{response:?}");
+        assert_eq!(response.json()["field"], field);
+    }
+    assert_eq!(node.consume_all("t"), "a\n");
+}
+
 const NAMES: &str = "topic group id user name value key headers partition partitions replication_factor offset offsets \
     at from to before q page sort span cursor confirm settings principal resource_type operation host pattern node \
     password producer_byte_rate client-id ip start_offset part match field existing encoding done";

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use chronik_base::ids::NodeId;
 use chronik_console::facts::{Event, EventKind, LeaderChange, Severity};
 use chronik_core::metadata::{
-    Command, ConfigResource, ElectionKind, Image, PartitionRegistration, TopicChange,
+    Command, ConfigResource, ElectionKind, Image, PartitionRegistration, TopicChange, topic_names,
 };
 use chronik_core::raft::AppliedEntry;
 
@@ -272,10 +272,15 @@ struct PartitionChanges {
 impl PartitionChanges {
     fn between(before: &Image, after: &Image) -> Self {
         let mut changes = Self::default();
+        let mut topics = Vec::new();
         for change in after.changed_topics(before) {
-            let TopicChange::Changed { before, after } = change else {
-                continue;
-            };
+            if let TopicChange::Changed { before, after } = change {
+                topics.push((before, after));
+            }
+        }
+        // The many partitions of an internal topic would be the only examples.
+        topics.sort_by_key(|(_, after)| topic_names::is_internal(&after.name));
+        for (before, after) in topics {
             for (id, new) in after.changed_since(before) {
                 let index = id.partition.get();
                 if let Some(old) = before.partitions.get(index as usize) {

@@ -93,6 +93,21 @@ fn events_name_only_topics_that_the_caller_may_see() {
 }
 
 #[test]
+fn the_examples_of_a_failover_begin_with_the_users_topics() {
+    let mut observed = ObservedCluster::new();
+    let replicas: [&[i32]; 10] = [&[2, 0, 1]; 10];
+    let cluster = &mut observed.cluster;
+    cluster.create("__consumer_offsets", 4, &replicas, 1);
+    cluster.create("z", 5, &replicas[..1], 1);
+    let (node, epoch) = (NodeId::new(2), cluster.epoch(2));
+    observed.apply(Command::FenceNode { node, epoch });
+    let events = observed.timeline.newest(1, |_| true);
+    let mut first: Vec<_> = events[0].examples[..4].iter().map(|it| &it.topic).collect();
+    first.sort();
+    assert_eq!(first, ["a", "b", "lone", "z"]);
+}
+
+#[test]
 fn raft_does_not_wait_while_acls_are_checked() {
     let mut observed = ObservedCluster::new();
     observed.apply(Command::DeleteTopic(Cluster::topic_id(3)));
