@@ -20,6 +20,10 @@ impl Log {
         let Some(mut maintenance) = self.maintenance.try_lock() else {
             return Ok(false);
         };
+        // The directory of a deleted log is gone, or belongs to a new topic of the same name.
+        if self.state.lock().is_closed() {
+            return Ok(false);
+        }
         let next = self.next_local_start(now_ms);
         let base_producers = self.state.lock().take_base_producers();
         for (base, producers) in base_producers {

@@ -228,6 +228,16 @@ fn a_restart_keeps_the_log_start_even_if_the_checkpoint_or_the_file_is_lost() {
 }
 
 #[test]
+fn local_retention_writes_nothing_for_a_log_that_was_deleted_meanwhile() {
+    let (node, log) = filled(tiered());
+    upload_to(&log, 25);
+    node.manager.delete(&log.id()).expect("deleted");
+    let has_old_segments = log.apply_local_retention(START_MS);
+    assert!(!has_old_segments.expect("there is nothing to do"));
+    assert!(!node.disk.exists(folder()).expect("readable"));
+}
+
+#[test]
 fn a_crash_at_any_point_of_local_retention_keeps_the_log_start_epochs_and_producers() {
     let mut seen = std::collections::BTreeSet::new();
     for point in 1.. {
