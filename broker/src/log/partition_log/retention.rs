@@ -113,7 +113,10 @@ impl Log {
             // The snapshot at the local start stays.
             Offset::new(base.get() - 1)
         } else {
-            self.remove_local_start_file(&mut maintenance)?;
+            // The local start may have moved since the checkpoint.
+            if !self.state.lock().has_remote_records() {
+                self.remove_local_start_file(&mut maintenance)?;
+            }
             base
         };
         maintenance

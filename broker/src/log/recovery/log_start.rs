@@ -6,6 +6,7 @@ use super::folder::FolderContent;
 use super::{CheckpointStatus, Recovery};
 use crate::log::error::LogError;
 use crate::log::files;
+use crate::log::leader_epochs::LeaderEpochCache;
 use crate::log::local_start_file::LocalStartFile;
 use crate::log::producer_state::load_snapshot;
 
@@ -26,7 +27,15 @@ impl Recovery<'_> {
             files::sync_folder(disk, self.folder)?;
             return Ok(None);
         }
-        let file = LocalStartFile::load(disk, self.folder)?;
+        let mut file = LocalStartFile::load(disk, self.folder)?;
+        if file.is_none() && self.checkpoint.is_none() {
+            // The metadata raises a log start that is too low. One that is too high deletes records.
+            file = content.segments.first().map(|first| LocalStartFile {
+                log_start: Offset::FIRST,
+                local_start: *first,
+                epochs: LeaderEpochCache::default(),
+            });
+        }
         if let (None, Some(file), Some(first)) = (self.checkpoint, &file, content.segments.first())
             && *first <= file.local_start
         {

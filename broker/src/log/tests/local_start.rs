@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
-use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::{Disk, OpenMode};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
 
 use super::transactions::files_with_suffix;
@@ -235,6 +235,37 @@ fn local_retention_writes_nothing_for_a_log_that_was_deleted_meanwhile() {
     let has_old_segments = log.apply_local_retention(START_MS);
     assert!(!has_old_segments.expect("there is nothing to do"));
     assert!(!node.disk.exists(folder()).expect("readable"));
+}
+
+#[test]
+fn a_damaged_file_without_a_checkpoint_leaves_the_log_start_to_the_metadata() {
+    let (node, log) = offloaded();
+    drop(log);
+    let node = node.restart();
+    let path = folder().join(LOCAL_START_FILE);
+    let file = node.disk.open(&path, OpenMode::Write).expect("it exists");
+    file.set_len(3).expect("truncated");
+    let node = without_checkpoint(&node);
+    let log = open(&node, tiered());
+    assert_eq!(starts(&log), (0, 21));
+    log.set_remote_bounds(Some(RemoteBounds {
+        log_start: offset(5),
+        end: offset(25),
+    }));
+    assert_eq!(starts(&log), (5, 21));
+}
+
+#[test]
+fn a_removal_by_an_older_checkpoint_keeps_the_file_of_a_newer_local_start() {
+    let (node, log) = filled(tiered());
+    log.delete_records(offset(15)).expect("deleted");
+    node.manager.checkpoint(true).expect("checkpointed");
+    upload_to(&log, 25);
+    assert!(log.apply_local_retention(START_MS).expect("applied"));
+    log.remove_old_segments().expect("removed");
+    node.maintain();
+    let node = without_checkpoint(&node);
+    assert_eq!(starts(&open(&node, tiered())), (15, 21));
 }
 
 #[test]
