@@ -184,6 +184,7 @@ impl Recovery {
                 attempt.log.finish(&open.unwrap_or_default()).await?;
             }
             Err(RecoveryError::Object(error)) if self.may_skip(&attempt, &error) => {
+                attempt.log.keep_local_log().await?;
                 let partition = attempt.log.partition();
                 let (topic, partition) = (partition.topic(), partition.index());
                 tracing::warn!(%topic, %partition, %error, "the object store is not this cluster's, so the leader keeps its log");

@@ -153,6 +153,19 @@ impl LogRecovery {
         self.change_log(finish).await
     }
 
+    /// Prepares the log for leading without the remote log, instead of all other steps. One that ends
+    /// below the log start in the metadata begins again there. Otherwise new records would get offsets
+    /// that are deleted as soon as they are committed.
+    pub async fn keep_local_log(&self) -> Result<(), PartitionError> {
+        let log_start = self.remote.log_start;
+        if self.partition.offsets().flushed_end >= log_start {
+            return Ok(());
+        }
+        let start = LocalStart::at(log_start);
+        self.change_log(|log| Ok(log.truncate_fully_and_start_at(start)?))
+            .await
+    }
+
     /// Changes the log on a thread that may block. The replica keeps its role meanwhile.
     async fn change_log<T: Send + 'static>(
         &self,

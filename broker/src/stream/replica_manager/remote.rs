@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::sync::watch;
 
 use super::ReplicaManager;
@@ -17,6 +18,8 @@ use crate::stream::{LogRecovery, Partition};
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// A reply may be lost with its connection.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+static FAILURES: RateLimitedLog = RateLimitedLog::new("leaders that cannot skip their recovery");
 
 impl ReplicaManager {
     /// Tells the logs what they may expect of the object store from now on.
@@ -55,22 +58,30 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
     let mut changes = manager.recovery_changes();
     loop {
         changes.mark_unchanged();
-        let recoveries = manager.recoveries();
-        let commits: Vec<RemoteCommit> = recoveries
-            .iter()
-            .filter(|it| !it.partition().log().config().tiering.is_tiered)
-            .take(MAX_REMOTE_COMMITS / 2)
-            .flat_map(skipping_commits)
-            .collect();
-        drop(recoveries);
-        if commits.is_empty() {
+        let mut recoveries = manager.recoveries();
+        recoveries.retain(|it| !it.partition().log().config().tiering.is_tiered);
+        recoveries.truncate(MAX_REMOTE_COMMITS / 2);
+        if recoveries.is_empty() {
             changes.changed().await.expect("the manager has the sender");
             continue;
         }
-        let reply = propose_each(&*metadata, Command::CommitRemoteLogs(commits));
-        // The next image shows the outcome.
-        let reply = tokio::time::timeout(REPLY_TIMEOUT, reply).await;
-        tracing::debug!(?reply, "proposed to lead without a recovery");
+        let mut commits = Vec::new();
+        for recovery in recoveries {
+            if let Err(error) = recovery.keep_local_log().await {
+                if let Some(line) = FAILURES.line() {
+                    let partition = recovery.partition();
+                    tracing::warn!(topic = %partition.topic(), partition = %partition.index(), %error, left_out = line.left_out(), "cannot move the log to its log start, so the replica does not lead yet");
+                }
+                continue;
+            }
+            commits.extend(skipping_commits(&recovery));
+        }
+        if !commits.is_empty() {
+            let reply = propose_each(&*metadata, Command::CommitRemoteLogs(commits));
+            // The next image shows the outcome.
+            let reply = tokio::time::timeout(REPLY_TIMEOUT, reply).await;
+            tracing::debug!(?reply, "proposed to lead without a recovery");
+        }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }

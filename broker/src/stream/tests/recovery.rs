@@ -360,27 +360,57 @@ fn rule_20_a_recovery_that_is_interrupted_by_a_crash_is_repeated() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn rule_20_a_node_without_a_store_leads_with_what_it_has_and_gives_the_remote_log_up() {
+/// Runs `skip_recoveries` until the heir leads. Returns the image in which it does.
+fn lead_without_store(cluster: &Cluster) -> Arc<Image> {
+    let heir = &cluster.members[HEIR];
+    let partitions = Arc::clone(heir.partitions().expect("it runs"));
+    let (state, id) = (cluster.state.clone(), cluster.partition);
+    let image = heir.blocking(move |_| {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build();
+        runtime.expect("it has only a timer").block_on(async move {
+            let plane = InMemoryMetadata::with_state(state);
+            let mut images = plane.subscribe();
+            let is_recovered = |image: &Arc<Image>| {
+                let registration = image.partition(&id);
+                registration.is_some_and(|it| it.recovery.is_none())
+            };
+            tokio::select! {
+                () = skip_recoveries(partitions, plane.clone()) => unreachable!("it never ends"),
+                image = images.wait_for(is_recovered) => drop(image.expect("the plane exists")),
+            }
+            plane.image()
+        })
+    });
+    let image = image.expect("it runs");
+    assert!(heir.apply(&image));
+    image
+}
+
+#[test]
+fn rule_20_a_node_without_a_store_leads_with_what_it_has_and_gives_the_remote_log_up() {
     let (cluster, _) = with_short_heir(false);
-    let partitions = Arc::clone(cluster.members[HEIR].partitions().expect("it runs"));
-    let plane = InMemoryMetadata::with_state(cluster.state.clone());
-    let mut images = plane.subscribe();
-    let is_recovered = |image: &Arc<Image>| {
-        let registration = image.partition(&cluster.partition);
-        registration.is_some_and(|it| it.recovery.is_none())
-    };
-    tokio::select! {
-        () = skip_recoveries(partitions, plane.clone()) => unreachable!("it never ends"),
-        image = images.wait_for(is_recovered) => drop(image.expect("the plane exists")),
-    }
-    assert!(cluster.members[HEIR].apply(&plane.image()));
+    let image = lead_without_store(&cluster);
     let replica = cluster.replica(HEIR).expect("it runs");
     let receipt = append(&replica, batch(1), Acks::Leader).expect("it leads");
     assert_eq!(receipt.appended.base_offset, Offset::new(2));
-    let remote = plane.image().remote_log(&cluster.partition).copied();
+    let remote = image.remote_log(&cluster.partition).copied();
     assert_eq!(
         remote.map(|it| (it.end, it.manifest)),
         Some((Offset::FIRST, None))
     );
+}
+
+#[test]
+fn rule_20_a_node_without_a_store_appends_nothing_below_the_committed_log_start() {
+    let mut cluster = without_heir(false);
+    cluster.commit_records(8);
+    cluster.upload(0);
+    cluster.commit_remote(0, RemoteChange::LogStart(Offset::new(5)));
+    cluster.elect_heir();
+    lead_without_store(&cluster);
+    let replica = cluster.replica(HEIR).expect("it runs");
+    let receipt = append(&replica, batch(1), Acks::Leader).expect("it leads");
+    assert_eq!(receipt.appended.base_offset, Offset::new(5));
 }
