@@ -12,7 +12,7 @@ use super::error::LogError;
 /// Holds the id of the topic that the directory belongs to.
 pub(crate) const METADATA_FILE: &str = "partition.json";
 /// Holds what a log knows of its records below the local start.
-pub(crate) const LOCAL_START_FILE: &str = "local-start";
+pub const LOCAL_START_FILE: &str = "local-start";
 /// Suffix of files and directories that will be deleted after a delay.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 /// Suffix of a compacted segment that is still being written.

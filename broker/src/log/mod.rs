@@ -57,6 +57,7 @@ pub use dirs::{
     Assignments, CopyStep, DiskSpace, FutureReplica, LogCopy, LogDir, LogDirs, MoveError,
 };
 pub use error::{AppendError, LogError, ReadError};
+pub use files::LOCAL_START_FILE;
 pub use leader_epochs::{EpochEntry, LeaderEpochCache};
 pub use manager::LogManager;
 pub use partition_log::{LocalStart, Log, LogPin, find_record, trim_empty_batch};

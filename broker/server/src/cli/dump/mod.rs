@@ -4,6 +4,7 @@
 mod backup;
 mod index;
 mod journal;
+mod local_start;
 mod object;
 mod segment;
 mod timeline;
@@ -15,6 +16,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use chronik_core::log::LOCAL_START_FILE;
 use chronik_remote::backup::is_backup;
 use chronik_remote::format::Footer;
 use chronik_remote::ownership::TimelineObject;
@@ -25,8 +27,8 @@ use super::args::GlobalArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct DumpArgs {
-    /// Segments (*.log), their indexes (*.index, *.txnindex), files of the commit journal (in __commit), or
-    /// copies of an object store's objects
+    /// Segments (*.log), their indexes (*.index, *.txnindex), a partition's local-start, files of the commit
+    /// journal (in __commit), or copies of an object store's objects
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Also print the records in the batches of a segment or an object
@@ -55,6 +57,10 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
             Some("txnindex") => {
                 let bytes = std::fs::read(path).map_err(unreadable)?;
                 transaction_index::dump(path, &bytes, global)?;
+            }
+            _ if path.ends_with(LOCAL_START_FILE) => {
+                let bytes = std::fs::read(path).map_err(unreadable)?;
+                local_start::dump(path, &bytes, global)?;
             }
             _ if is_in(path, crate::node::JOURNAL_DIR) => {
                 let mut bytes = Vec::new();
