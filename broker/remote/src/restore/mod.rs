@@ -244,6 +244,18 @@ fn log(backup: &Backup, claim: &TimelineClaim) {
             first.reason
         );
     }
+    if header.group_offsets_time_ms.is_none() {
+        tracing::warn!(
+            "the backup has no offsets of groups: no backup had been complete yet, or it was taken with chronik.backup.enable=false and has only the records of tiered topics"
+        );
+    }
+    if let Some(first) = backup.topics_not_copied.first() {
+        tracing::warn!(
+            topics = backup.topics_not_copied.len(),
+            first,
+            "the backup lacks the newer records of topics with remote.log.copy.disable"
+        );
+    }
     for resource in backup.image.config_resources() {
         if let ConfigResource::Broker(node) = resource {
             let settings = backup.image.configs(resource);

@@ -235,6 +235,16 @@ fn a_restore_onto_one_node_stops_the_source_and_later_nodes_get_the_missing_repl
 }
 
 #[test]
+fn a_restore_says_that_a_backup_has_only_the_tiered_topics() {
+    let store = TestStore::directory();
+    let source = builder(&store, &[("chronik.backup.enable", "false")]).start();
+    back_up(&source);
+    drop(source);
+    let restored = builder(&store, &[LATEST, ("cluster_id", "restored")]).start();
+    wait_for_log_line(&restored, "the backup has no offsets of groups");
+}
+
+#[test]
 fn neither_a_second_cluster_nor_a_read_only_or_failed_restore_changes_a_used_prefix() {
     let store = TestStore::directory();
     let same_id = ("cluster_id", "source");
@@ -276,6 +286,10 @@ fn neither_a_second_cluster_nor_a_read_only_or_failed_restore_changes_a_used_pre
     run(&read_only, "topic delete t");
     drop((second, read_only));
     assert_eq!(store.objects(""), objects);
+    println!(
+        "a second cluster and a read-only restore have left all {} objects as they were",
+        objects.len()
+    );
 
     source.start();
     wait_for_log_line(&source, "owns the object store");
