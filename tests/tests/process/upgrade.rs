@@ -255,10 +255,9 @@ async fn a_cluster_of_0_2_upgrades_under_load_turns_the_store_on_and_its_records
                 lines.sort_unstable();
                 lines
             };
-            assert!(
-                records(&restored) == records(&cluster[0]),
-                "{topic} differs"
-            );
+            let found = records(&restored);
+            assert!(found == records(&cluster[0]), "{topic} differs");
+            println!("the backup has all {} records of {topic}", found.len());
         }
         restored
     });
