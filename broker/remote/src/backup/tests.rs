@@ -330,6 +330,20 @@ async fn a_late_put_does_not_count_and_a_damaged_newest_backup_is_not_hidden() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_21_backups_stop_when_the_last_is_deleted_and_resume_when_an_empty_object_has_its_key()
+{
+    let (controller, ..) = with_topics(&[1]).await;
+    let key = keys::backup(controller.back_up().await.backup.header.id);
+    controller.sim.remove(&key);
+    let failure = controller.backups.now(None).await.expect_err("it is gone");
+    assert!(failure.to_string().contains(&key), "{failure}");
+    controller.sim.insert(&key, Bytes::new());
+    let new = controller.back_up().await;
+    let read_back = read(&controller.store, new.backup.header.id).await;
+    assert_eq!(read_back.expect("it is whole").header, new.backup.header);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_controller_keeps_the_schedule_the_backups_and_the_offsets_even_if_the_last_is_lost()
 {
     let (mut controller, offsets, _) = with_topics(&[1]).await;

@@ -67,26 +67,22 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
                 file.read_to_end(&mut bytes).map_err(unreadable)?;
                 journal::dump(&bytes, global)?;
             }
-            _ => match object_kind(&file).map_err(unreadable)? {
-                Some(ObjectKind::Backup) => {
-                    let bytes = std::fs::read(path).map_err(unreadable)?;
-                    backup::dump(path, &bytes.into(), global)?;
-                }
-                Some(ObjectKind::Log(footer)) => {
-                    let bytes = std::fs::read(path).map_err(unreadable)?;
-                    object::dump(path, &bytes, footer, args.records, global)?;
-                }
-                Some(ObjectKind::Timeline) => {
-                    let bytes = std::fs::read(path).map_err(unreadable)?;
-                    timeline::dump(path, &bytes, global)?;
-                }
-                None => {
+            _ => {
+                let Some(kind) = object_kind(&file).map_err(unreadable)? else {
                     return Err(Failure::Usage(format!(
                         "{} is not a segment, index or journal file, nor a whole object of an object store",
                         path.display()
                     )));
+                };
+                let bytes = std::fs::read(path).map_err(unreadable)?;
+                match kind {
+                    ObjectKind::Backup => backup::dump(path, &bytes.into(), global)?,
+                    ObjectKind::Log(footer) => {
+                        object::dump(path, &bytes, footer, args.records, global)?;
+                    }
+                    ObjectKind::Timeline => timeline::dump(path, &bytes, global)?,
                 }
-            },
+            }
         }
     }
     Ok(())
