@@ -191,6 +191,15 @@ async fn fetch_from(
     max_wait_ms: i32,
     offsets: &[(i32, i64)],
 ) -> Vec<PartitionData> {
+    fetch_at_least(test, 1, max_wait_ms, offsets).await
+}
+
+async fn fetch_at_least(
+    test: &TestBroker,
+    min_bytes: i32,
+    max_wait_ms: i32,
+    offsets: &[(i32, i64)],
+) -> Vec<PartitionData> {
     let partition = |&(index, fetch_offset): &(i32, i64)| FetchPartition {
         topic: TopicRef::Name("t".into()),
         index,
@@ -202,7 +211,7 @@ async fn fetch_from(
     let request = FetchRequest {
         replica_id: -1,
         max_wait_ms,
-        min_bytes: 1,
+        min_bytes,
         max_bytes: 1 << 20,
         read_committed: true,
         session_id: 0,
@@ -262,6 +271,16 @@ async fn a_local_partition_never_waits_for_a_remote_one() {
     // The download goes on without a fetch.
     sleep(3 * LATENCY).await;
     assert_eq!(fetch(2).now_or_never(), Some([true, false]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn min_bytes_makes_no_local_record_wait_for_the_store_in_either_order() {
+    let tiered = Tiered::start().await;
+    for both in [[(0, 0), (1, 0)], [(1, 0), (0, 0)]] {
+        let data = fetch_at_least(&tiered.test, 1 << 20, 60_000, &both).now_or_never();
+        let data = data.expect("it does not wait");
+        assert!(data.iter().any(|it| it.index == 1 && it.size() > 0));
+    }
 }
 
 #[tokio::test(start_paused = true)]

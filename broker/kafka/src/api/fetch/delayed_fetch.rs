@@ -178,10 +178,9 @@ impl DelayedFetch<'_> {
                 Err(error) => Err(*error),
             };
             let (data, next_offset) = read.unwrap_or_else(|error| {
-                (
-                    PartitionData::without_records(fetch.index, error),
-                    Offset::FIRST,
-                )
+                // The response may wait after a failed download, and new records don't change that.
+                let never = Offset::new(i64::MAX);
+                (PartitionData::without_records(fetch.index, error), never)
             });
             result.has_remote_error |= is_remote_error;
             result.respond_now |= (data.error != ErrorCode::None && !is_remote_error)
@@ -190,6 +189,8 @@ impl DelayedFetch<'_> {
             result.next_offsets.push(next_offset);
             result.partitions.push((fetch.topic.clone(), data));
         }
+        // Records that are there don't wait for those in the object store.
+        result.respond_now |= result.bytes > 0 && !result.downloads.is_empty();
         result.reservation.release_unused();
         result
     }
