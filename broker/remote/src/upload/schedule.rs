@@ -209,9 +209,12 @@ impl Schedule {
     /// Whether there will be no demand until the high watermark or the settings change, or a backup
     /// asks.
     pub(super) fn is_idle(&self, facts: &LogFacts, record: &RemoteLog) -> bool {
-        let is_uploaded =
-            facts.mode != UploadMode::On || facts.offsets.high_watermark <= record.next_offset();
-        is_uploaded
+        let is_done = match facts.mode {
+            UploadMode::On => facts.offsets.high_watermark <= record.next_offset(),
+            UploadMode::CopyDisabled => true,
+            UploadMode::Off => record.manifest.is_none(),
+        };
+        is_done
             && self.goal.is_none()
             && self.failures.is_none()
             && !self.is_reassigning

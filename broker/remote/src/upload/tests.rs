@@ -346,6 +346,26 @@ async fn rule_16_uploads_stop_when_copying_is_disabled_and_the_remote_log_goes_w
     assert_eq!(leader.uploaded(&partition).await, local(&partition).0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn rule_16_the_remote_log_of_an_idle_partition_goes_when_the_ownership_is_back() {
+    let (leader, partition) = start(LeaderSetup {
+        settings: vec![("chronik.backup.enable", "false")],
+        ..LeaderSetup::tiered()
+    });
+    append(&partition, records(1000), 5).await;
+    assert_backs_up(&leader, &partition).await;
+    pass(MINUTE).await;
+    let ownership = &leader.ownership;
+    ownership.send_replace(Err(NotOwner::Unchecked)).unwrap();
+    configure(&leader, &partition, |it| it.tiering.is_tiered = false);
+    pass(MINUTE).await;
+    assert!(leader.record(&partition).manifest.is_some());
+
+    ownership.send_replace(Ok(Timeline::FIRST)).unwrap_err();
+    pass(MINUTE).await;
+    assert_eq!(leader.record(&partition), RemoteLog::EMPTY);
+}
+
 fn compacted(rewrite_interval: Duration) -> LeaderSetup {
     let mut setup = LeaderSetup::default();
     setup.options.rewrite_interval = rewrite_interval;
