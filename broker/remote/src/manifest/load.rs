@@ -59,11 +59,6 @@ impl FullManifest {
         let objects = self.objects.iter().map(|object| object.id);
         pages.chain(objects).chain([self.id]).collect()
     }
-
-    /// About the memory that this value takes.
-    pub fn memory_bytes(&self) -> usize {
-        self.manifest.memory_bytes() + size_of_val(&*self.objects)
-    }
 }
 
 /// Downloads a manifest with all its pages.

@@ -20,8 +20,16 @@ const LOAD_FACTOR: usize = 3;
 /// The memory of an entry besides its part, bytes.
 const ENTRY_BYTES: usize = 256;
 
-/// A part of an object: partition, object and position.
-type PartKey = (TopicPartition, ObjectId, u64);
+/// A part of an object: partition, object, position and kind. A wrong manifest may name one position
+/// as two kinds.
+type PartKey = (TopicPartition, ObjectId, u64, PartKind);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum PartKind {
+    Manifest,
+    Page,
+    Index,
+}
 
 struct Part {
     decoded: Box<dyn Any + Send + Sync>,
@@ -73,7 +81,7 @@ impl IndexCache {
             let manifest = manifest::load_first_level(&self.store, partition, at).await?;
             Ok((manifest.memory_bytes(), manifest))
         };
-        let key = (partition, at.object, at.position);
+        let key = (partition, at.object, at.position, PartKind::Manifest);
         self.with_part(key, at.len, load, look).await
     }
 
@@ -87,7 +95,7 @@ impl IndexCache {
             let objects = manifest::load_page(&self.store, partition, page).await?;
             Ok((vec_bytes(&objects), objects))
         };
-        let key = (partition, page.id, page.extent.position);
+        let key = (partition, page.id, page.extent.position, PartKind::Page);
         let look = |objects: &Vec<ObjectEntry>| look(objects);
         self.with_part(key, page.extent.len, load, look).await
     }
@@ -103,7 +111,7 @@ impl IndexCache {
             index.open = Vec::new();
             Ok((vec_bytes(&index.blocks) + vec_bytes(&index.aborted), index))
         };
-        let key = (partition, object.id, object.index.position);
+        let key = (partition, object.id, object.index.position, PartKind::Index);
         self.with_part(key, object.index.len, load, look).await
     }
 
@@ -128,7 +136,7 @@ impl IndexCache {
         });
         let part = loading.await.as_ref().map_err(Clone::clone)?;
         let decoded = part.decoded.downcast_ref();
-        Ok(look(decoded.expect("a key names one part of an object")))
+        Ok(look(decoded.expect("a key has the kind of its part")))
     }
 
     /// Waits for memory. A part that is larger than all of it is loaded when nothing else is there.

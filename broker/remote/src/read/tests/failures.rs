@@ -4,6 +4,7 @@ use chronik_core::metadata::RemoteChange;
 use tokio::time::sleep;
 
 use super::*;
+use crate::manifest::Manifest;
 use crate::read::testing::commit;
 
 async fn error_at(reader: &RemoteReader, partition: &Partition, offset: i64) -> RemoteReadError {
@@ -57,6 +58,23 @@ async fn a_missing_object_is_named_to_reads_and_searches() {
         assert!(error.to_string().contains(&keys[1]), "{error}");
     }
     consume(&reader, &partition, 128..192).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_that_names_itself_as_an_index_is_an_error() {
+    let fixture = Fixture::new();
+    let (partition, _) = fixture.uniform_log("t", 4);
+    let image = fixture.node.plane.image();
+    let at = image.remote_log(&partition.id()).unwrap().manifest.unwrap();
+    let key = crate::keys::log_object(partition.id(), at.object);
+    let object = fixture.store.object(&key).unwrap();
+    let mut manifest = Manifest::decode(&object[..at.len as usize]).unwrap();
+    manifest.objects[0].id = at.object;
+    manifest.objects[0].index.position = at.position;
+    fixture.store.insert(&key, manifest.encode().into());
+    let reader = fixture.reader(room_for(100));
+    let error = error_at(&reader, &partition, 0).await.to_string();
+    assert!(error.contains(&key), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
