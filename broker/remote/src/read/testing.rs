@@ -29,8 +29,9 @@ pub struct Layout {
     pub manifest_entries: usize,
 }
 
-/// Writes a partition's whole log up to its last stable offset into new objects, and commits them.
-/// Returns the keys of those with batches, in the order of their offsets.
+/// Writes a partition's log up to its last stable offset into new objects, and commits them: the whole
+/// log if it is local, or else what follows the remote end. Returns the keys of those with batches, in
+/// the order of their offsets.
 pub fn upload_log(
     node: &TestNode,
     store: &SimStore,
@@ -61,7 +62,15 @@ pub fn upload_log(
         store.insert(&key, parts.concat().into());
         key
     };
-    let mut manifest = Manifest::empty(id, offsets.log_start, 0);
+    let mut manifest = match previous.filter(|_| offsets.local_start > offsets.log_start) {
+        Some(at) => {
+            let object = store.object(&keys::log_object(id, at.object));
+            let object = object.expect("the manifest exists");
+            let bytes = &object[at.position as usize..][..at.len as usize];
+            Manifest::decode(bytes).expect("the manifest is whole")
+        }
+        None => Manifest::empty(id, offsets.log_start, 0),
+    };
     let (mut transactions, mut keys) = (TransactionTracker::new([]), Vec::new());
     while manifest.end < offsets.last_stable {
         if let Some(objects) = manifest.next_page(layout.manifest_entries) {

@@ -286,7 +286,7 @@ fn a_lost_object_stops_a_consumer(
     let (key, bytes, record_at) = found.expect("the record was uploaded");
     damage(&key, bytes.clone(), record_at);
     let offset = format!("--offset={number}");
-    let consume = || node.run(&["consume", "t", "--partition=0", &offset, "--count=1"]);
+    let consume = || node.run(&["consume", "t", "--partition=0", &offset, "--max-messages=1"]);
     let failed = consume();
     assert!(failed.code != 0 && failed.stdout.is_empty(), "{failed:?}");
     assert!(failed.stderr.contains("object store"), "{failed:?}");
