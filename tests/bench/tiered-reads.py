@@ -34,10 +34,13 @@ ROUNDS = int(os.environ.get("ROUNDS", "7"))
 MIB = 1 << 20
 # Each batch has one record, and 16 of them fit into a MiB.
 VALUE_BYTES = (64 << 10) - 100
+BATCH_BYTES = VALUE_BYTES + 72
 RECORDS = int(os.environ.get("MEBIBYTES", "768")) * 16
 # Half of it is for reads, so less than 16 blocks fit.
 SMALL_MEMORY, MANY_READERS = 32 * MIB, 160
 PRODUCE, FETCH = 0, 1
+# In seconds. Only something that hangs takes so long.
+PATIENCE = 300
 IDENTITIES = """{"identities": [
   {"name": "bench", "credentials": [{"accessKey": "bench", "secretKey": "bench"}],
    "actions": ["Read", "Write", "List"]},
@@ -45,16 +48,16 @@ IDENTITIES = """{"identities": [
 
 
 def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + PATIENCE
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.1)
 
 
-def http_request(port: int, method: str, path: str) -> str:
+def http_request(port: int, method: str, path: str, body: bytes = b"") -> str:
     """The body of the response. Raises OSError unless it is a success."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
-        connection.request(method, path)
+        connection.request(method, path, body or None)
         response = connection.getresponse()
         if response.status // 100 != 2:
             raise OSError(f"{method} {path}: {response.status}")
@@ -77,22 +80,29 @@ def seaweedfs(folder: Path) -> Iterator[None]:
     flags = "-ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -dir=. -volume.max=100 -volume.preStopSeconds=0"
     flags += " -master.volumeSizeLimitMB=1024 -s3 -s3.config=s3.json -s3.port.iceberg=0"
     flags += " -filer.localSocket=filer.sock -s3.localSocket=s3.sock"
-    for index, part in enumerate(["s3", "master", "volume", "filer"]):
-        flags += f" -{part}.port={S3_PORT + 2 * index} -{part}.port.grpc={S3_PORT + 2 * index + 1}"
+    ports = {part: S3_PORT + 2 * index for index, part in enumerate(["s3", "master", "volume", "filer"])}
+    for part, port in ports.items():
+        flags += f" -{part}.port={port} -{part}.port.grpc={port + 1}"
 
-    def has_bucket() -> bool:
+    def accepts(path: str, body: bytes) -> bool:
+        assert weed.poll() is None, "SeaweedFS has ended"
         with contextlib.suppress(OSError):
-            http_request(S3_PORT, "PUT", "/bench")
+            http_request(S3_PORT, "PUT", path, body)
             return True
         return False
 
     quiet = subprocess.DEVNULL
     with subprocess.Popen([program, "server", *flags.split()], cwd=folder, env={}, stdout=quiet, stderr=quiet) as weed:
         try:
-            wait_until("SeaweedFS", has_bucket)
+            wait_until("SeaweedFS", lambda: accepts("/bench", b""))
+            # After the first object, version 4.18 holds puts back until it has run for 15 s.
+            for _ in range(2):
+                wait_until("SeaweedFS to accept objects", lambda: accepts("/bench/probe", b"probe"))
             yield
         finally:
             weed.kill()
+            for part, port in ports.items():
+                Path(f"/tmp/seaweedfs-{part}-grpc-{port + 1}.sock").unlink(missing_ok=True)
 
 
 @contextlib.contextmanager
@@ -145,6 +155,7 @@ class KafkaClient:
 
     def __init__(self) -> None:
         self.socket = socket.create_connection(("127.0.0.1", PORT), timeout=60)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.buffer = memoryview(bytearray(2 * MIB))
 
     def receive(self, size: int) -> memoryview:
@@ -166,10 +177,13 @@ class KafkaClient:
 
     def consume(self, start: int, end: int) -> int:
         """Reads the offsets with the default limits of Kafka's consumer. Returns the bytes of the batches."""
-        total = 0
+        total, deadline = 0, time.monotonic() + PATIENCE
         while start < end:
+            assert time.monotonic() < deadline, f"a consumer has only got to offset {start}"
             limits = struct.pack(">iiiib", -1, 500, 1, 50 * MIB, 0)
-            response = self.call(FETCH, 4, limits, struct.pack(">qi", start, MIB))
+            # With room for more, the node would download the next block, and hold it for this consumer.
+            max_bytes = min(MIB, (end - start) * BATCH_BYTES)
+            response = self.call(FETCH, 4, limits, struct.pack(">qi", start, max_bytes))
             # The error code comes after the ids, and the records after the offsets and the aborted transactions.
             assert response[23:25] == b"\0\0", f"error {int.from_bytes(response[23:25], 'big')} at offset {start}"
             position = 49
@@ -180,19 +194,25 @@ class KafkaClient:
         return total
 
 
+def topic_command(*arguments: str) -> str:
+    return subprocess.check_output([BINARY, "topic", *arguments, "--bootstrap", f"127.0.0.1:{PORT}"], text=True)
+
+
+def is_remote() -> bool:
+    """Whether the partition has a leader, and all records have left its disk."""
+    description = topic_command("describe", "t", "--output=json")
+    return re.search(rf'"local_start_offset": *{RECORDS}\b', description) is not None
+
+
 def fill_topic() -> None:
-    command = [BINARY, "--bootstrap", f"127.0.0.1:{PORT}", "topic"]
-    settings = ["remote.storage.enable=true", "local.retention.ms=1000", f"segment.bytes={32 * MIB}"]
-    create = [*command, "create", "t", "--partitions=1", *(f"--config={setting}" for setting in settings)]
-    subprocess.run(create, check=True, stdout=subprocess.DEVNULL)
+    settings = ["remote.storage.enable=true", f"segment.bytes={32 * MIB}"]
+    topic_command("create", "t", "--partitions=1", *(f"--config={setting}" for setting in settings))
     client, records = KafkaClient(), batch()
+    assert len(records) == BATCH_BYTES
     for _ in range(RECORDS):
         client.produce(records)
-
-    def is_remote() -> bool:
-        description = subprocess.check_output([*command, "describe", "t", "--output=json"], text=True)
-        return re.search(rf'"local_start_offset": *{RECORDS}\b', description) is not None
-
+    # Only now, because local retention would cause uploads of objects that are not full.
+    topic_command("config", "t", "--set=local.retention.ms=1000")
     wait_until("the records to leave the disk", is_remote)
 
 
@@ -243,6 +263,7 @@ def resident_mebibytes(pid: int, field: str) -> int:
 def measure_many_readers(pid: int) -> None:
     # Whole blocks, so that each is needed once.
     each = RECORDS // MANY_READERS // 16 * 16
+    wait_until("a leader", is_remote)
     clients = [KafkaClient() for _ in range(MANY_READERS)]
     idle, start, cached = resident_mebibytes(pid, "VmRSS"), time.perf_counter(), 0.0
 
@@ -253,7 +274,6 @@ def measure_many_readers(pid: int) -> None:
         readers = [pool.submit(read, index) for index in range(MANY_READERS)]
         while not all(reader.done() for reader in readers):
             cached = max(cached, metric("chronik_remote_cache_bytes"))
-            assert time.perf_counter() - start < 60, "the readers make no progress"
             time.sleep(0.02)
     sizes, seconds = zip(*(reader.result() for reader in readers), strict=True)
     downloaded = metric('chronik_remote_transferred_bytes_total{operation="get"}')
@@ -267,6 +287,7 @@ def measure_many_readers(pid: int) -> None:
 
 
 def main() -> None:
+    assert RECORDS >= 16 * MANY_READERS, f"MEBIBYTES must be at least {MANY_READERS}"
     with tempfile.TemporaryDirectory() as name, seaweedfs(folder := Path(name)):
         with node(folder):
             fill_topic()
