@@ -92,6 +92,11 @@ fn log_object() {
 }
 
 #[test]
+fn backup() {
+    run_target("backup", targets::backup::backup);
+}
+
+#[test]
 fn journal() {
     run_target("journal", targets::journal);
 }
