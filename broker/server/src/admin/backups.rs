@@ -104,10 +104,11 @@ impl AdminService {
             });
             Ok(describe_backup(&new?.backup))
         };
+        // Also if it is forwarded, because any caller can say so.
+        audit(requester, "requested a backup");
         if request.forwarded {
             return take().await;
         }
-        audit(requester, "requested a backup");
         // The controller may run a release that does not know the call.
         if self.image().cluster_version() < ClusterVersion::OPERATIONS {
             let why = NotOwner::ClusterVersionTooOld;
