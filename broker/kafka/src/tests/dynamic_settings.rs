@@ -10,14 +10,22 @@ use crate::network::limits::ConnectionLimits;
 fn applied(layers: &ConfigLayers) -> String {
     let broker = layers.broker_config();
     let pools = PoolSizes::new(Resources::default(), &PoolSettings::new(layers, None));
+    let topic = layers.topic_config(|_| None);
     format!(
-        "{pools:?} {:?} {:?} {:?} {:?} {}",
-        layers.topic_config(|_| None),
+        "{pools:?} {topic:?} {:?} {:?} {:?} {:?} {} {:?}",
+        topic.log_config(&broker, 0),
         layers.group_config(|_| None),
         broker.log_manager_options(&pools),
         ConnectionLimits::from_settings(&broker),
         // Read for each batch that begins a transaction. `transactions.rs` tests its effect.
         broker.transaction_partition_verification_enable,
+        // Read from the newest metadata for each request, download or upload.
+        (
+            broker.remote_fetch_max_wait_ms,
+            broker.remote_list_offsets_request_timeout_ms,
+            broker.remote_log_manager_copy_max_bytes_per_second,
+            broker.remote_log_manager_fetch_max_bytes_per_second,
+        ),
     )
 }
 

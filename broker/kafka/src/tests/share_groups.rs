@@ -278,9 +278,10 @@ async fn a_group_finds_its_start_and_its_records_in_the_object_store() {
     store.remove(keys.last().expect("each large batch is an object"));
     assert_eq!(queue.fetch("a").await, [(6, 25, 1)]);
 
-    // A fetch that does not want to wait does so for its download.
-    let mut request = queue.request("b");
-    request.max_wait_ms = 0;
+    // A fetch that does not want to wait does so for its download. It is in the same session,
+    // because a new one first reads the share partition's state again.
+    let mut request = queue.request("a");
+    (request.share_session_epoch, request.max_wait_ms) = (1, 0);
     assert_eq!(acquired(&queue.send(request).await), [(26, 45, 1)]);
 
     let failed = queue.send(queue.request("c")).await;
