@@ -2,7 +2,7 @@
 //!
 //! A test starts a [`Node`] or a [`Cluster`], runs commands against it, and checks their output:
 //!
-//! ```no_run
+//! ```text
 //! let mut node = chronik_tests::Node::start_default();
 //! node.produce("t", "a\nb\n");
 //! node.kill();

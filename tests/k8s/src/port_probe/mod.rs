@@ -11,19 +11,18 @@ use bytes::{Bytes, BytesMut};
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::grpc;
 use chronik_base::io::net::{Expected, Network as _};
-use chronik_broker::admin::ClaimedIdentity;
-use chronik_broker::admin::proto::DescribeClusterRequest;
-use chronik_broker::admin::proto::admin_client::AdminClient;
 use chronik_core::raft::peers::proto;
 use chronik_core::raft::peers::proto::peers_client::PeersClient;
 use chronik_core::stream::links::codec::{self, MAX_HANDSHAKE_FRAME_BYTES};
 use chronik_core::stream::links::frame::{BrokerIdentity, Frame, Hello, Lane};
+use chronik_operator::admin::proto::DescribeClusterRequest;
+use chronik_operator::admin::proto::admin_client::AdminClient;
 use clap::Args;
 use connection::ProbeNetwork;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -238,20 +237,23 @@ async fn probe_admin(
     args: &ProbeArgs,
     network: &ProbeNetwork,
 ) -> Result<(Access, Vec<RegisteredNode>), String> {
-    let claim = if args.operator {
-        ClaimedIdentity::OPERATOR
-    } else {
-        ClaimedIdentity::node(node_id(args.node)?, Some(args.directory))
-    };
+    let mut request = Request::new(DescribeClusterRequest { latest: true });
+    // An operator claims no identity.
+    if !args.operator {
+        for (key, value) in [
+            ("chronik-node", args.node.to_string()),
+            ("chronik-directory", args.directory.to_string()),
+        ] {
+            let value = value.parse().expect("digits, letters and dashes are ASCII");
+            request.metadata_mut().insert(key, value);
+        }
+    }
     let connection = match dial_grpc(args, network).await {
         Ok(connection) => connection,
         Err(why) => return Ok((Access::refused(why), Vec::new())),
     };
-    let mut client = AdminClient::with_interceptor(connection.channel, claim);
-    match client
-        .describe_cluster(DescribeClusterRequest { latest: true })
-        .await
-    {
+    let mut client = AdminClient::new(connection.channel);
+    match client.describe_cluster(request).await {
         Ok(response) => {
             let nodes = response.into_inner().nodes.into_iter();
             let nodes = nodes.map(|node| RegisteredNode {
