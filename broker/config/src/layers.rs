@@ -52,7 +52,7 @@ pub struct ConfigSynonym {
 }
 
 /// The settings of one broker in all layers.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigLayers {
     dynamic_per_broker: BTreeMap<String, String>,
     dynamic_default: BTreeMap<String, String>,

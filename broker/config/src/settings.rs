@@ -25,6 +25,7 @@ struct CachedSettings {
     image_revision: u64,
     layers: Arc<ConfigLayers>,
     broker: Arc<BrokerConfig>,
+    pool_sizes: PoolSizes,
     /// The settings of groups that set none themselves.
     default_group: GroupConfig,
     topics: HashMap<Arc<str>, CachedTopicSettings>,
@@ -72,7 +73,7 @@ impl Settings {
 
     /// Returns the effective sizes of the pools of threads and memory.
     pub fn pool_sizes(&self, image: &Image) -> PoolSizes {
-        self.config.pool_sizes_with(&self.layers(image))
+        self.with_cache(image, |cache| cache.pool_sizes.clone())
     }
 
     /// Returns the effective settings that all logs of the node share.
@@ -105,10 +106,17 @@ impl Settings {
             return read(current);
         }
         let layers = Arc::new(self.static_layers.with_image(image, self.config.node_id));
+        // Few commands change a broker's settings, and parsing all of them takes long.
+        if let Some(current) = cache.as_mut().filter(|cache| cache.layers == layers) {
+            current.image_revision = image.revision();
+            current.topics.clear();
+            return read(current);
+        }
         let broker = Arc::new(layers.broker_config());
         read(cache.insert(CachedSettings {
             image_revision: image.revision(),
             default_group: layers.group_config(|_| None),
+            pool_sizes: self.config.pool_sizes_with(&layers),
             layers,
             broker,
             topics: HashMap::new(),
