@@ -145,9 +145,15 @@ impl GroupCoordinatorShard {
                     group.on_loaded(cx);
                 }
             });
-            let keys = self.groups[id]
-                .offsets
-                .keys_with(|value| value.topic_id.is_some_and(|topic| !topic_exists(topic)));
+            let offsets = &mut self.get_or_create(id, now).offsets;
+            let keys =
+                offsets.keys_with(|value| value.topic_id.is_some_and(|topic| !topic_exists(topic)));
+            // A new topic may have the name, so no client may get them before the tombstones are
+            // written. That fails while the ISR is too small, as after a restore. The next load
+            // then tries again.
+            for key in &keys {
+                offsets.remove(key);
+            }
             delete_offsets(&mut self.writes, id, keys);
         }
         self.schedule_expiration(now);

@@ -230,6 +230,20 @@ fn a_load_deletes_the_offsets_of_topics_that_do_not_exist_any_more() {
 }
 
 #[test]
+fn the_offsets_of_a_deleted_topic_are_gone_after_a_load_even_if_no_tombstone_can_be_written() {
+    let mut h = Harness::new();
+    h.commit("g", -1, "", 1).expect("committed");
+    h.shard = shard(&h.options, &h.settings, 9);
+    for record in &h.log {
+        h.shard.load_record(record.clone(), h.now);
+    }
+    h.shard.finish_load(h.now, |_| false);
+    h.queue.extend(h.shard.take_writes());
+    h.fail(WriteError::Unavailable);
+    assert_eq!(h.committed("g", "t"), None);
+}
+
+#[test]
 fn offsets_of_a_simple_consumer_expire_after_their_commit() {
     let mut h = Harness::new();
     h.commit("g", -1, "", 1).expect("committed");
