@@ -117,6 +117,8 @@ pub(super) struct Uploads {
     /// An image whose groups' offsets are not ahead of the records. `None` if there is none, because
     /// records are behind or backups are disabled.
     group_offsets: Option<Arc<Image>>,
+    /// Whether the first step has uploaded all offsets that were committed before it.
+    has_all_offsets: bool,
     steps: Vec<Step>,
 }
 
@@ -133,6 +135,7 @@ impl BackupContext {
             let deadline = started + timeout / 2;
             steps.push(self.step(&first_image, |it| it == topic, deadline).await);
         }
+        let has_all_offsets = steps.iter().all(|step| step.behind().next().is_none());
         let offsets = self.latest_image().await?;
         let has_records = |it: &str| !has_group_offsets(it) && it != TRANSACTION_STATE_TOPIC;
         let records = self.step(&offsets, has_records, started + timeout).await;
@@ -144,6 +147,7 @@ impl BackupContext {
             time_ms,
             first_image,
             group_offsets: is_consistent.then_some(offsets),
+            has_all_offsets,
             steps,
         })
     }
@@ -212,7 +216,14 @@ impl BackupContext {
         };
         let previous = cached.or(read.as_ref());
         let (offsets, offsets_time_ms) = match (&uploads.group_offsets, previous) {
-            (Some(offsets), _) => (Some(&**offsets), Some(uploads.time_ms)),
+            (Some(offsets), _) if uploads.has_all_offsets => {
+                (Some(&**offsets), Some(uploads.time_ms))
+            }
+            // Those of the partitions that are behind may be as old as in the backup before.
+            (Some(offsets), _) => (
+                Some(&**offsets),
+                previous.and_then(|it| it.header.group_offsets_time_ms),
+            ),
             // Each backup carries the last offsets that were not ahead of the records.
             (None, Some(it)) if self.options.is_enabled => {
                 (Some(&it.image), it.header.group_offsets_time_ms)

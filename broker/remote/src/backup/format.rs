@@ -63,7 +63,8 @@ pub struct BackupHeader {
     /// When the backup began. It has all records that were committed by then, except in the partitions
     /// that are behind.
     pub time_ms: i64,
-    /// When the backup began from which the groups' offsets are. `None` if it has none.
+    /// It has all offsets that groups had committed by then. `None` if there is no such time: it has no
+    /// offsets, or some partitions of them have been behind in all backups.
     pub group_offsets_time_ms: Option<i64>,
     pub topics: u32,
     pub partitions: u32,

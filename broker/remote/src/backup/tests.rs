@@ -224,6 +224,19 @@ async fn offsets_that_are_behind_do_not_hold_back_the_records() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn offsets_that_are_behind_keep_the_time_of_the_backup_before() {
+    let (controller, offsets, _) = with_topics(&[1]).await;
+    let complete = controller.back_up().await.backup.header.time_ms;
+    controller.leaders.append(offsets, 1);
+    controller.leaders.set_last_stable(offsets, Some(1));
+    // The second one begins after the first has waited for the offsets.
+    controller.back_up().await;
+    let new = controller.back_up().await;
+    assert!(new.backup.header.time_ms > complete);
+    assert_eq!(new.backup.header.group_offsets_time_ms, Some(complete));
+}
+
+#[tokio::test(start_paused = true)]
 async fn topics_that_come_and_go_during_a_backup_are_not_behind() {
     let controller = TestController::start(OPTIONS).await;
     let orders = controller.leaders.create("orders", &[1]);

@@ -246,7 +246,7 @@ fn log(backup: &Backup, claim: &TimelineClaim) {
     }
     if header.group_offsets_time_ms.is_none() {
         tracing::warn!(
-            "the backup has no offsets of groups: no backup had been complete yet, or it was taken with chronik.backup.enable=false and has only the records of tiered topics"
+            "the backup has no offsets of groups, or only some: no backup had been complete yet, or it was taken with chronik.backup.enable=false and has only the records of tiered topics"
         );
     }
     if let Some(first) = backup.topics_not_copied.first() {

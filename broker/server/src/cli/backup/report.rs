@@ -51,6 +51,9 @@ impl BackupReport {
         let time = format_time(self.time_ms);
         let mut lines = vec![format!("backup {} of {time}: {state}\n", self.name)];
         match self.group_offsets_time_ms {
+            None if self.partitions_behind > 0 => {
+                lines.push("it has no offsets of groups, or only some\n".to_owned());
+            }
             None => lines.push("it has no offsets of groups\n".to_owned()),
             Some(ms) if ms == self.time_ms => {}
             Some(ms) => lines.push(format!("the groups' offsets are of {}\n", format_time(ms))),
