@@ -146,10 +146,7 @@ impl Remote {
     /// Tells the logs whether they may remove segments (rule 21), and whether their compaction has to
     /// wait for uploads (rule 15). It doesn't wait for uploads that need an administrator first.
     fn set_policy(&self, ownership: &OwnershipState) {
-        let expects_uploads = matches!(
-            ownership,
-            Ok(_) | Err(NotOwner::Unchecked | NotOwner::Unreachable(_))
-        );
+        let expects_uploads = ownership.as_ref().err().is_none_or(NotOwner::is_undecided);
         let mut policy = RemotePolicy {
             may_remove: ownership.is_ok(),
             ..RemotePolicy::default()

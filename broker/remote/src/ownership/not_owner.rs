@@ -67,6 +67,15 @@ impl NotOwner {
         )
     }
 
+    /// Whether the check has had no result, so that the prefix may well be the cluster's. An object may
+    /// have been damaged on the way.
+    pub(crate) fn is_undecided(&self) -> bool {
+        matches!(
+            self,
+            Self::Unchecked | Self::Unreachable(_) | Self::Damaged { .. }
+        )
+    }
+
     /// A name for the kind of reason.
     pub fn label(&self) -> &'static str {
         match self {

@@ -28,7 +28,6 @@ use crate::commit::Committer;
 use crate::context::RemoteContext;
 use crate::manifest::{self, Manifest, ObjectError};
 use crate::memory::MemoryBudget;
-use crate::ownership::NotOwner;
 use crate::upload::UploadOptions;
 
 static FAILED_RECOVERIES: RateLimitedLog = RateLimitedLog::new("failed recoveries");
@@ -208,7 +207,9 @@ impl Recovery {
         let recovery = image.partition(&partition.id()).and_then(|it| it.recovery);
         let ownership = self.context.ownership.borrow();
         error.is_lost()
-            && ownership.as_ref().is_err_and(NotOwner::is_stopped)
+            && ownership
+                .as_ref()
+                .is_err_and(|it| it.is_stopped() && !it.is_undecided())
             && attempt.next.is_none()
             && recovery == Some(LeaderRecovery::Unclean)
             && !partition.log().config().tiering.is_tiered

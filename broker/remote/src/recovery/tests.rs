@@ -6,6 +6,7 @@ use chronik_base::record::{EndTransactionMarker, TransactionResult};
 use chronik_core::metadata::MetadataPlane as _;
 
 use super::*;
+use crate::ownership::NotOwner;
 use crate::store::sim::Faults;
 use crate::test_leader::{
     LeaderSetup, TestLeader, append, append_in_transaction, end_transaction, local, pass, records,
@@ -163,10 +164,19 @@ async fn rule_8_a_leader_does_not_wait_for_a_bucket_that_is_no_longer_its_own() 
     let leader = leader.lose_logs();
     pass(MINUTE).await;
     assert_eq!(orders(&leader).led_epoch(), None);
+    // Whatever damages the downloads of the timeline may damage those of the manifest, too.
+    let damaged = NotOwner::Damaged {
+        store: "store".to_owned(),
+        key: "timelines/000001".to_owned(),
+        reason: "wrong checksum".to_owned(),
+    };
+    leader.ownership.send_replace(Err(damaged)).unwrap();
+    pass(MINUTE).await;
+    assert_eq!(orders(&leader).led_epoch(), None);
     leader
         .ownership
         .send_replace(Err(NotOwner::Diverged))
-        .unwrap();
+        .unwrap_err();
     pass(MINUTE).await;
     assert!(orders(&leader).led_epoch().is_some());
 }
