@@ -76,7 +76,8 @@ fn a_misspelt_parameter_or_value_is_refused() {
         (console.get("/api/v1/groups?type=shared"), "type"),
     ] {
         assert_eq!(response.status, 400, "{response:?}");
-        assert_eq!(response.json()["field"], field);
+        let named = format!(r#""field":"{field}""#);
+        assert!(response.body.contains(&named), "{response:?}");
     }
     assert_eq!(node.consume_all("t"), "a\n");
 }
