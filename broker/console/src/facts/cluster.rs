@@ -25,6 +25,8 @@ pub struct PartitionCounts {
     pub total: u32,
     /// Without a leader.
     pub offline: u32,
+    /// With a leader that serves nobody until it has loaded its log from the object store.
+    pub recovering: u32,
     /// With a leader, but too few in-sync replicas for acks=all.
     pub under_min_isr: u32,
     /// With a leader, and a replica that is not in sync. Those that a reassignment adds don't count.

@@ -85,6 +85,11 @@ fn effect(cluster: &Cluster) -> Option<(Level, String)> {
     let effects = [
         (partitions.offline, Level::Bad, "offline"),
         (
+            partitions.recovering,
+            Level::Bad,
+            "loading from the object store",
+        ),
+        (
             partitions.under_min_isr,
             Level::Bad,
             "below min.insync.replicas",
@@ -130,6 +135,9 @@ mod tests {
         };
         let expected = "Node 2 is down; 41 partitions are under-replicated";
         assert_eq!(health(&cluster), (Level::Warning, expected.to_owned()));
+        cluster.partitions.recovering = 2;
+        let expected = "Node 2 is down; 2 partitions are loading from the object store";
+        assert_eq!(health(&cluster), (Level::Bad, expected.to_owned()));
         cluster.partitions.offline = 1;
         assert_eq!(
             health(&cluster),

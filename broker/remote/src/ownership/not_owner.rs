@@ -24,7 +24,7 @@ pub enum NotOwner {
     #[error("this cluster is a read-only restore, which changes nothing in the store")]
     ReadOnly,
     #[error(
-        "{store} is in use by another cluster{}; give this one a prefix of its own in chronik.remote.url",
+        "{store} is in use by another cluster{}; give this one a prefix of its own in chronik.remote.url, or, to replace that cluster, start with empty data directories and chronik.restore.backup=latest",
         cluster_id.as_ref().map(|id| format!(", whose id is {}", escape(id))).unwrap_or_default()
     )]
     PrefixInUse {

@@ -269,13 +269,19 @@ impl Recovery {
             return;
         }
         let (topic, partition) = (partition.topic(), partition.index());
+        let remedy = match error {
+            RecoveryError::Object(error) if error.is_lost() => {
+                "; put the object back, or delete the topic"
+            }
+            _ => "",
+        };
         self.failures.fetch_add(1, Ordering::Relaxed);
         if let Some(last) = self.errors.lock().get_mut(&leadership) {
-            *last = Some(format!("{topic}-{partition}: {error}"));
+            *last = Some(format!("cannot load {topic}-{partition}: {error}{remedy}"));
         }
         if let Some(line) = FAILED_RECOVERIES.line() {
             let left_out = line.left_out();
-            tracing::error!(%topic, %partition, %error, left_out, "the partition has no leader until its log is recovered from the object store; retrying");
+            tracing::error!(%topic, %partition, %error, left_out, "the partition has no leader until its log is recovered from the object store; retrying{remedy}");
         }
     }
 }

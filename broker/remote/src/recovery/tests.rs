@@ -126,9 +126,10 @@ async fn rule_8_a_missing_object_is_named_and_keeps_only_its_own_partition_waiti
     assert_eq!(orders(&leader).led_epoch(), None);
     let error = leader.recovery.last_error().unwrap();
     assert!(
-        error.starts_with("orders-0: ") && error.contains(&key),
+        error.starts_with("cannot load orders-0: ") && error.contains(&key),
         "{error}"
     );
+    assert!(error.ends_with("or delete the topic"), "{error}");
     let recovered = leader.node.partitions.get(&other.id()).unwrap();
     assert!(recovered.led_epoch().is_some());
     assert_eq!(local(&recovered), local(&other));

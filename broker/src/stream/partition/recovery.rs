@@ -105,10 +105,14 @@ impl LogRecovery {
             LocalStart::at(remote.log_start)
         };
         let (partition, offset) = (&self.partition, start.offset);
-        tracing::warn!(
-            topic = %partition.topic(), partition = %partition.index(), log_end = %partition.offsets().log_end,
-            remote_end = %remote.end, "the leader's log does not continue the one in the object store, and is replaced with it"
-        );
+        let offsets = partition.offsets();
+        // An empty log, as after a restore, loses nothing.
+        if offsets.log_end > offsets.log_start {
+            tracing::warn!(
+                topic = %partition.topic(), partition = %partition.index(), log_end = %offsets.log_end,
+                remote_end = %remote.end, "the leader's log does not continue the one in the object store, and is replaced with it"
+            );
+        }
         self.change_log(|log| Ok(log.truncate_fully_and_start_at(start)?))
             .await?;
         self.end = Some(offset);

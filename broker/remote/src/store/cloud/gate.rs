@@ -119,6 +119,11 @@ fn broken(origin: &str, error: &HttpError) -> Failure {
             "{reason}; a private CA needs chronik.remote.ca.file"
         ));
     }
+    if cause.contains("InvalidContentType") {
+        return Failure::transient(format!(
+            "{reason}; if the server has no TLS, the endpoint must begin with http://"
+        ));
+    }
     Failure::transient(reason)
 }
 

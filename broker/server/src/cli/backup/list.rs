@@ -95,7 +95,7 @@ pub(super) async fn run(store: &Store, out: Output) -> Result<(), Failure> {
         "SIZE",
         "STATE",
     ];
-    out.if_empty("there are no backups")
+    out.if_empty("there are no backups under this prefix; is the URL that of the cluster?")
         .print_table(&headings, &rows, BackupRow::cells)?;
     let errors: Vec<String> = rows.into_iter().filter_map(|row| row.error).collect();
     if errors.is_empty() {

@@ -26,7 +26,7 @@ pub(super) struct ObjectStorageStatus {
     tiered_topics: u32,
     timeline: Option<u32>,
     restored_from: Option<String>,
-    recovering_partitions: u32,
+    pub(super) recovering_partitions: u32,
     deletion_error: Option<String>,
 }
 
@@ -106,12 +106,6 @@ impl ObjectStorageStatus {
             let time = format_time(backup.time_ms);
             format!("last complete backup: {} of {time}", backup.name)
         }));
-        if self.recovering_partitions > 0 {
-            lines.push(format!(
-                "still loading from the object store: {}",
-                count_of(self.recovering_partitions.into(), "partition")
-            ));
-        }
         let deletion = self.deletion_error.as_deref();
         lines.extend(deletion.map(|why| format!("expired objects remain: {}", escape(why))));
         lines

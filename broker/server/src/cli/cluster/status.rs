@@ -273,8 +273,13 @@ fn rows_left(total: usize, shown: usize) -> String {
 
 /// The number of partitions with each problem, the most severe first. `None` if all are healthy.
 fn partition_problems(status: &ClusterStatus) -> Option<String> {
+    let storage = status.object_storage.as_ref();
     let counts = [
         (status.offline, "offline"),
+        (
+            storage.map_or(0, |it| it.recovering_partitions),
+            "loading from the object store",
+        ),
         (status.under_minimum, "under min.insync.replicas"),
         (status.under_replicated, "under-replicated"),
         (status.reassigning, "moving"),
@@ -392,6 +397,21 @@ mod tests {
              NODE  ROLE    ADDRESS  BEHIND  HEARD      DIRECTORY\n\
              0     leader           -       -\n\
              1     voter            10      12 ms ago\n"
+        );
+    }
+
+    #[test]
+    fn partitions_that_a_restore_still_loads_are_not_called_healthy() {
+        let restoring = DescribeClusterResponse {
+            object_storage: Some(crate::admin::proto::ObjectStorage {
+                recovering_partitions: 3,
+                ..Default::default()
+            }),
+            ..answer()
+        };
+        assert_eq!(
+            to_text(&healthy(restoring)).lines().nth(1),
+            Some("partitions: 3 loading from the object store")
         );
     }
 

@@ -105,6 +105,7 @@ fn count_partition(
         counts.offline += 1;
         return;
     }
+    counts.recovering += u32::from(partition.recovery.is_some());
     let is_missing =
         |node| !partition.isr.contains(node) && !partition.adding().any(|it| it == *node);
     counts.under_replicated += u32::from(partition.replicas.iter().any(is_missing));

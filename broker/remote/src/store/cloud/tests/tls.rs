@@ -1,7 +1,9 @@
 //! The real transport, against a server with TLS on 127.0.0.1.
 
+use chronik_base::io::disk::real::RealDisk;
 use chronik_base::io::net::tls::testing::Authority;
 use chronik_base::io::pem;
+use chronik_base::io::rng::Rng;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -71,4 +73,32 @@ async fn the_store_must_have_a_certificate_from_the_ca_in_the_file_as_it_is_now(
     assert_eq!(error.kind, ErrorKind::Denied, "{error}");
     std::fs::write(cloud.path("ca.crt"), right.pem()).unwrap();
     assert_eq!(store.get("a", 1).await.unwrap(), "x");
+}
+
+#[tokio::test]
+async fn a_server_without_tls_is_named_as_the_cause() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("https://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        // They stay open, so that the client reads the response and not a reset.
+        let mut sockets = Vec::new();
+        loop {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let response = b"HTTP/1.1 400 Bad Request\r\n\r\n";
+            socket.write_all(response).await.unwrap();
+            sockets.push(socket);
+        }
+    });
+    let cloud = Cloud::with_files(S3_KEYS);
+    std::fs::write(cloud.path("ca.crt"), Authority::new().pem()).unwrap();
+    let config = store_config(&[
+        ("url", "s3://bucket"),
+        ("endpoint", &endpoint),
+        ("credentials", "keys"),
+        ("keys.dir", &cloud.path("")),
+        ("ca.file", &cloud.path("ca.crt")),
+    ]);
+    let store = Store::open(&config, Arc::new(RealDisk), Rng::seeded(1)).unwrap();
+    let error = store.get("a", 1).await.unwrap_err().to_string();
+    assert!(error.contains("must begin with http://"), "{error}");
 }
