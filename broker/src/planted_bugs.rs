@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::metadata::testing::WIPED_ELECTABLE;
+use crate::metadata::testing::{NO_UPLOAD_EPOCH_CHECK, WIPED_ELECTABLE};
 use crate::metadata::{Outcome, Proposal, ProposeError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,8 +105,9 @@ pub fn is_planted(bug: PlantedBug) -> bool {
 /// Makes this thread run with a bug, or without any (`None`).
 pub fn plant(bug: Option<PlantedBug>) {
     PLANTED.set(bug);
-    // The metadata plane must not use this module, so it has a switch of its own.
+    // The metadata plane must not use this module, so it has switches of its own.
     WIPED_ELECTABLE.set(bug == Some(PlantedBug::WipedElectable));
+    NO_UPLOAD_EPOCH_CHECK.set(bug == Some(PlantedBug::UploadWithoutEpochCheck));
 }
 
 /// Makes this thread lose replies to proposals. `timeout` is called for each proposal. If it returns
