@@ -132,8 +132,12 @@ fn run_scenario(seed: u64, scenario: Scenario, bug: Option<PlantedBug>) -> RunRe
     RUN_RNG.set(Some(rng));
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     // The runtime chooses at random in which order the receivers of a watch channel wake up.
+    // `SCHEDULE` selects another order, like those that `make test` gets.
     #[cfg(tokio_unstable)]
-    runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_be_bytes()));
+    {
+        let seed = seed ^ tests::number("SCHEDULE").unwrap_or(0);
+        runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_be_bytes()));
+    }
     let runtime = runtime
         .enable_time()
         .start_paused(true)

@@ -7,7 +7,7 @@ use super::fault_sequences::FaultSequence;
 use super::*;
 
 /// Number of seeds that must be enough to find a planted bug.
-const MAX_SEEDS_PER_BUG: u64 = 2_000;
+pub(super) const MAX_SEEDS_PER_BUG: u64 = 2_000;
 
 /// Creates the scenario of a seed, in the version in which the seed was recorded.
 type ScenarioVersion = fn(u64) -> Scenario;
@@ -174,7 +174,7 @@ fn a_seed_repeats_its_whole_run() {
 }
 
 /// Runs seeds with a planted bug. Returns those that find it, each with the violation.
-fn findings(
+pub(super) fn findings(
     bug: PlantedBug,
     scenario: ScenarioVersion,
     seeds: impl Iterator<Item = u64>,
@@ -324,7 +324,7 @@ fn init_node_log() {
     }
 }
 
-fn number(name: &str) -> Option<u64> {
+pub(super) fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 

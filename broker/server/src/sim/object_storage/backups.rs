@@ -1,7 +1,7 @@
 //! Compares each backup with what its cluster had committed (rule 18):
 //! - It has all records that were committed before it began, but for the partitions that it names.
 //! - No group's offset is ahead of the records.
-//! - The groups' offsets are no older than in the backup before.
+//! - The groups' offsets are no older than in the last backup that Raft had recorded.
 
 use chronik_base::ids::{PartitionIndex, TopicPartition};
 use chronik_remote::backup::Backup;
@@ -19,12 +19,16 @@ impl Workload {
             "incomplete backups"
         });
         let has_right_time = !(self.cluster.env.scenario.faults).contains(&Fault::ClockJump);
-        let mut history = self.history.lock();
-        let mut check = || {
+        // A backup whose controller failed before it was recorded is not known to the next one.
+        let restored_from = (backup.image.timeline_claim()).and_then(|it| it.restored_from);
+        let previous = (backup.image.last_backup().map(|it| it.id)).or(restored_from);
+        let previous = previous.and_then(|id| self.access.bucket.backup(id));
+        let history = self.history.lock();
+        let check = || {
             if has_right_time {
                 history.check_records_of(backup, self.plan())?;
             }
-            history.check_offsets_of(backup)
+            history.check_offsets_of(backup, previous.as_deref())
         };
         check().map_err(|problem| format!("backup {}: {problem}", backup.header.id))
     }
@@ -64,13 +68,13 @@ impl History {
         Ok(())
     }
 
-    fn check_offsets_of(&mut self, backup: &Backup) -> Result<(), String> {
+    fn check_offsets_of(&self, backup: &Backup, previous: Option<&Backup>) -> Result<(), String> {
         let mut partitions = self.partitions.iter();
         let Some((&id, offsets)) = partitions.find(|(_, it)| it.topic.name == OFFSETS_TOPIC) else {
             return Ok(());
         };
         let end = end_in(backup, id);
-        let earlier_end = std::mem::replace(&mut self.offsets_end_of_backup, end);
+        let earlier_end = previous.map_or(0, |previous| end_in(previous, id));
         if end < earlier_end {
             return Err(format!(
                 "the groups' offsets end at {end}, but at {earlier_end} in the backup before"

@@ -16,7 +16,7 @@ use chronik_remote::store::sim::{Change, SimStore};
 use chronik_remote::store::{Backend, Failure, Page, Store};
 use chronik_remote::{RemoteOptions, keys, manifest};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use super::plan::StorePlan;
 use crate::node::RemoteStore;
@@ -27,6 +27,8 @@ pub(super) struct Bucket {
     pub(super) store: SimStore,
     trace: Trace,
     state: Mutex<BucketState>,
+    /// Held during a check, so that another one does not end before the changes that it took are checked.
+    checking: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -49,6 +51,7 @@ impl Bucket {
             store: SimStore::new(seed),
             trace,
             state: Mutex::default(),
+            checking: tokio::sync::Mutex::default(),
         })
     }
 
@@ -64,6 +67,7 @@ impl Bucket {
 
     /// Checks the changes since the last call. Returns the backups that are new.
     pub(super) async fn check(&self) -> Result<Vec<Arc<Backup>>, String> {
+        let _checking = self.checking.lock().await;
         if let Some(violation) = self.state.lock().violation.clone() {
             return Err(violation);
         }
@@ -156,6 +160,12 @@ impl Bucket {
     }
 }
 
+/// A put whose answer waits until this is dropped.
+pub(super) struct HeldPut {
+    pub(super) partition: TopicPartition,
+    _release: oneshot::Sender<()>,
+}
+
 /// The bucket as the nodes of one cluster get it.
 #[derive(Clone)]
 pub(in crate::sim) struct BucketAccess {
@@ -168,6 +178,8 @@ pub(in crate::sim) struct BucketAccess {
     pub(super) cut_off: Arc<Mutex<BTreeSet<i32>>>,
     /// Wakes the checker while the records of an upload are still on the leader's disk.
     pub(super) put_began: Arc<Notify>,
+    /// Gets the next put of a log's object.
+    put_holder: Arc<Mutex<Option<oneshot::Sender<HeldPut>>>>,
 }
 
 impl BucketAccess {
@@ -176,7 +188,7 @@ impl BucketAccess {
         Self::new(Bucket::new(seed, trace.clone()), plan.clone())
     }
 
-    pub(super) fn new(bucket: Arc<Bucket>, plan: StorePlan) -> Self {
+    fn new(bucket: Arc<Bucket>, plan: StorePlan) -> Self {
         Self {
             bucket,
             plan: Arc::new(plan),
@@ -184,7 +196,24 @@ impl BucketAccess {
             restores: None,
             cut_off: Arc::default(),
             put_began: Arc::default(),
+            put_holder: Arc::default(),
         }
+    }
+
+    /// For a cluster that restores this backup.
+    pub(super) fn restoring(bucket: Arc<Bucket>, plan: StorePlan, backup: String) -> Self {
+        Self {
+            cluster_id: "simulated-cluster-0002",
+            restores: Some(backup),
+            ..Self::new(bucket, plan)
+        }
+    }
+
+    /// Waits for the next put of a log's object. `None` if a later call takes it.
+    pub(super) async fn hold_next_put(&self) -> Option<HeldPut> {
+        let (holder, held) = oneshot::channel();
+        *self.put_holder.lock() = Some(holder);
+        held.await.ok()
     }
 
     pub(super) fn is_read_only(&self) -> bool {
@@ -233,6 +262,21 @@ impl StoreLink {
         &self.access.bucket.store
     }
 
+    async fn wait_while_held(&self, key: &str) {
+        let Some((partition, _)) = keys::parse_log_object(key) else {
+            return;
+        };
+        let Some(holder) = self.access.put_holder.lock().take() else {
+            return;
+        };
+        let (release, released) = oneshot::channel();
+        drop(holder.send(HeldPut {
+            partition,
+            _release: release,
+        }));
+        let _dropped = released.await;
+    }
+
     fn check_writable(&self, key: &str) {
         if self.access.is_read_only() {
             let violation = format!("a read-only restore writes or deletes {key}");
@@ -255,7 +299,9 @@ impl Backend for StoreLink {
             bucket.report(format!("node {} writes {key} again", self.machine));
         }
         self.access.put_began.notify_one();
-        self.reach().await.put(key, chunks).await
+        let result = self.reach().await.put(key, chunks).await;
+        self.wait_while_held(key).await;
+        result
     }
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<Bytes, Failure> {

@@ -19,8 +19,8 @@ use crate::sim::fault_sequences::{REACTION_TIMEOUT, other_replicas};
 use crate::sim::scenario::CleanupPolicy;
 use crate::sim::trace::note;
 
-const MAX_FAULT_INTERVAL_MS: u64 = 1_200;
-const MAX_FAULT_MS: u64 = 3_000;
+const MAX_FAULT_INTERVAL_MS: u64 = 800;
+const MAX_FAULT_MS: u64 = 2_000;
 const COPY_DISABLE: &str = "remote.log.copy.disable";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +36,8 @@ pub(super) enum StoreFault {
     CutOff,
     /// Another replica becomes the leader.
     MoveLeader,
+    /// Likewise, between a put and its commit (rule 4).
+    DeposeUploader,
     DeleteRecords,
     RecreateTopic,
     /// A follower falls behind, and then is the only replica that runs (rule 8).
@@ -46,7 +48,7 @@ pub(super) enum StoreFault {
 
 impl StoreFault {
     /// Those that any run may have.
-    pub(super) const COMMON: [Self; 9] = [
+    pub(super) const COMMON: [Self; 10] = [
         Self::Delays,
         Self::Errors,
         Self::Outage,
@@ -54,6 +56,7 @@ impl StoreFault {
         Self::LateWrites,
         Self::CutOff,
         Self::MoveLeader,
+        Self::DeposeUploader,
         Self::DeleteRecords,
         Self::RecreateTopic,
     ];
@@ -70,6 +73,10 @@ impl Workload {
         let mut nemesis = JoinSet::new();
         nemesis.spawn(self.nemesis.clone().run(duration_ms));
         let mut faults = JoinSet::new();
+        if self.plan().faults.contains(&StoreFault::UncleanElection) {
+            // It takes most of the time, so one that begins later seldom ends.
+            faults.spawn(self.clone().cause(StoreFault::UncleanElection));
+        }
         loop {
             let pause = Duration::from_millis(self.cluster.rng.below(MAX_FAULT_INTERVAL_MS));
             sleep_until(end.min(Instant::now() + pause)).await;
@@ -104,7 +111,17 @@ impl Workload {
                 let machine = cluster.random_machine().id;
                 self.access.cut_off.lock().insert(machine);
             }
-            StoreFault::MoveLeader => return self.move_leader().await,
+            StoreFault::MoveLeader => {
+                let (id, _) = cluster.choose(cluster.partitions())?;
+                return self.move_leader(id).await;
+            }
+            StoreFault::DeposeUploader => {
+                let put = self.access.hold_next_put().await?;
+                self.move_leader(put.partition).await?;
+                self.observe();
+                self.count("leaders deposed during an upload");
+                return Some(());
+            }
             StoreFault::DeleteRecords => return self.delete_records().await,
             StoreFault::RecreateTopic => {
                 let (_, topic) = self.random_partition()?;
@@ -136,8 +153,7 @@ impl Workload {
         self.access.cut_off.lock().clear();
     }
 
-    async fn move_leader(&self) -> Option<()> {
-        let (id, _) = self.cluster.choose(self.cluster.partitions())?;
+    async fn move_leader(&self, id: TopicPartition) -> Option<()> {
         let image = self.cluster.newest_image()?;
         let registration = image.partition(&id)?;
         let followers = other_replicas(registration, registration.leader?);

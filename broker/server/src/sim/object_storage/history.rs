@@ -65,8 +65,6 @@ pub(super) struct History {
     pub(super) producer_ids: BTreeSet<i64>,
     /// The partitions that have acknowledged a write.
     pub(super) written: BTreeSet<TopicPartition>,
-    /// The end of the groups' offsets in the last backup.
-    pub(super) offsets_end_of_backup: i64,
     newest_index: u64,
 }
 
@@ -75,7 +73,8 @@ impl History {
     pub(super) fn observe(&mut self, cluster: &Cluster, plan: &StorePlan) -> Result<(), String> {
         let nodes = cluster.serving_nodes();
         let image = cluster.newest_image();
-        let image = image.filter(|image| image.index() > self.newest_index);
+        let image = image.filter(|image| image.index() >= self.newest_index);
+        let is_new_image = (image.as_ref()).is_some_and(|it| it.index() > self.newest_index);
         self.newest_index = image.as_ref().map_or(self.newest_index, |it| it.index());
         for (id, topic) in cluster.partitions() {
             if topic.name == TRANSACTIONS_TOPIC {
@@ -84,6 +83,8 @@ impl History {
             let new = || PartitionHistory::new(id, topic, plan);
             let partition = self.partitions.entry(id).or_insert_with(new);
             let deleted_end = self.deleted_ends.get(&partition.name).copied();
+            // A partition may become known later than the image that has it.
+            let is_unchecked = is_new_image || partition.registered.is_none();
             let mut observer = Observer {
                 cluster,
                 plan,
@@ -91,7 +92,7 @@ impl History {
                 deleted_end: deleted_end.unwrap_or(0),
                 partition,
             };
-            let result = observer.observe(&nodes, image.as_deref());
+            let result = observer.observe(&nodes, image.as_deref().filter(|_| is_unchecked));
             result.map_err(|problem| format!("{}: {problem}", partition.name))?;
         }
         Ok(())

@@ -118,7 +118,7 @@ impl Workload {
             step("no backup is complete", self.back_up()).await?;
             self.wait_for_deletion().await?;
             clients = self.start_clients();
-            self.pause(1_500).await;
+            self.pause(1_000).await;
         }
         if ending != Ending::RunsOn {
             clients.shutdown().await;

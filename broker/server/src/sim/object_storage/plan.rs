@@ -91,8 +91,8 @@ impl StorePlan {
         let retentions = [
             Retention::Forever,
             Retention::Forever,
-            Retention::Bytes(3_000),
-            Retention::Ms(2_500),
+            Retention::Bytes(2_500),
+            Retention::Ms(1_500),
         ];
         let local_retentions = [
             ("local.retention.ms", 100),
@@ -101,26 +101,26 @@ impl StorePlan {
             ("local.retention.bytes", 1_000),
         ];
         let mut unclean_topics = vec![TIERED_TOPIC, PLAIN_TOPIC, COMPACTED_TOPIC];
-        let has_unclean_elections = rng.random_ratio(1, 3);
+        let has_unclean_elections = rng.random_ratio(1, 4);
         unclean_topics.retain(|_| has_unclean_elections && rng.random_bool(0.7));
         let is_backup_enabled = rng.random_ratio(11, 12);
         let mut faults = StoreFault::COMMON.to_vec();
         faults.retain(|_| rng.random_bool(0.5));
         if !unclean_topics.is_empty() {
-            faults.extend([StoreFault::UncleanElection; 3]);
+            faults.extend([StoreFault::UncleanElection; 2]);
         }
         if !unclean_topics.contains(&TIERED_TOPIC) && rng.random_ratio(1, 6) {
             faults.extend([StoreFault::SwitchTiering; 2]);
         }
         Self {
             is_backup_enabled,
-            backup_interval_ms: one_of(rng, [500, 1_000, 1_500]),
-            backup_retention_ms: one_of(rng, [500, 2_000]),
+            backup_interval_ms: one_of(rng, [400, 700, 1_200]),
+            backup_retention_ms: one_of(rng, [500, 500, 1_500]),
             object_bytes: one_of(rng, [400, 1_000, 4_000]),
             block_bytes: one_of(rng, [100, 400]),
             small_object_bytes: one_of(rng, [0, 300, 1_000]),
             manifest_entries: one_of(rng, [4, 8, 512]),
-            commit_interval_ms: one_of(rng, [20, 100, 300]),
+            commit_interval_ms: one_of(rng, [20, 20, 100, 100, 300, 600]),
             read_memory_bytes: one_of(rng, [64 << 10, 1 << 20]),
             local_retention: one_of(rng, local_retentions),
             starts_at_remote_end: rng.random_bool(0.5),
@@ -128,7 +128,7 @@ impl StorePlan {
             unclean_topics,
             max_delay_ms: one_of(rng, [2, 10, 40]),
             faults,
-            transactional_writers: one_of(rng, [1, 1, 2]),
+            transactional_writers: one_of(rng, [1, 2]),
             restore: RestorePlan::draw(rng),
         }
     }
@@ -182,7 +182,7 @@ impl StorePlan {
         let numbers = [
             ("chronik.backup.interval.ms", self.backup_interval_ms),
             ("chronik.backup.retention.ms", self.backup_retention_ms),
-            ("chronik.backup.deletion.interval.ms", 1_000),
+            ("chronik.backup.deletion.interval.ms", 500),
             ("offsets.topic.num.partitions", 1),
             ("transaction.state.log.num.partitions", 1),
         ];
@@ -240,6 +240,9 @@ impl RestorePlan {
         let endings = [
             DestroyedAmidFaults,
             DestroyedAmidFaults,
+            DestroyedAmidFaults,
+            DestroyedAmidFaults,
+            DestroyedAmidFaults,
             DestroyedLater,
             DestroyedLater,
             RunsOn,
@@ -251,8 +254,8 @@ impl RestorePlan {
             ending,
             is_named: stays && rng.random_ratio(1, 3),
             is_read_only: stays && rng.random_ratio(1, 10),
-            fault_period_ms: one_of(rng, [0, 0, 1_000, 2_500]),
-            waits_for_deletion: rng.random_ratio(1, 3),
+            fault_period_ms: one_of(rng, [0, 0, 700, 2_000]),
+            waits_for_deletion: rng.random_ratio(1, 5),
         }
     }
 }
@@ -272,12 +275,20 @@ impl Scenario {
             consumers: 0,
             small_raft_limits: rng.random_bool(0.3),
             max_flush_us: one_of(rng, [500, 5_000, 15_000]),
-            fault_period_ms: rng.random_range(3_000..7_000),
-            max_fault_interval_ms: one_of(rng, [800, 2_000, 4_000]),
+            fault_period_ms: if rng.random_ratio(1, 8) {
+                rng.random_range(4_000..8_000)
+            } else {
+                rng.random_range(1_800..3_500)
+            },
+            max_fault_interval_ms: one_of(rng, [600, 1_200, 2_400]),
             max_outage_ms: one_of(rng, [300, 1_500, 3_000]),
             delete_retention_ms: Some(one_of(rng, [0, 500])),
             ..Self::from_seed_v1(seed)
         };
+        if !plan.unclean_topics.is_empty() {
+            // The followers must leave the ISR first, and then the leader must be fenced.
+            scenario.fault_period_ms += 2_000;
+        }
         scenario.latency.max_late_ms /= 5;
         scenario.latency.jitter_us = one_of(rng, [100, 1_000, 5_000]);
         // Clock jumps leave the checker without the times of backups, so few runs have them.

@@ -53,11 +53,7 @@ impl Workload {
         let scenario = env.scenario.restored(self.plan());
         let plan = scenario.store.clone().expect("it has a store");
         let seed = env.seed ^ 0x2e57_02ed;
-        let access = BucketAccess {
-            cluster_id: "simulated-cluster-0002",
-            restores: Some(backup),
-            ..BucketAccess::new(bucket.clone(), plan)
-        };
+        let access = BucketAccess::restoring(bucket.clone(), plan, backup);
         let cluster = Cluster::new(SimEnvironment {
             seed,
             net: SimNetwork::new(seed, scenario.latency, env.trace.clone()),
@@ -119,9 +115,6 @@ impl Workload {
             let is_restored = backup.image.partition(&id).is_some();
             let log = backup.image.remote_log(&id).unwrap_or(&RemoteLog::EMPTY);
             let restored = partition.restored(id, log, self.plan());
-            if partition.topic.name == OFFSETS_TOPIC {
-                history.offsets_end_of_backup = restored.log.end();
-            }
             history.partitions.insert(id, restored);
             if is_restored && id.partition.get() == 0 {
                 self.cluster.add_topic(id.topic, &partition.topic);

@@ -66,7 +66,7 @@ impl Writer {
     pub(super) async fn write_to(mut self, topic: TopicPlan, index: usize) {
         let workload = self.workload.clone();
         loop {
-            workload.pause(200).await;
+            workload.pause(260).await;
             let partitions = workload.cluster.partitions_of_topic(&topic.name);
             let Some(&id) = partitions.get(index) else {
                 continue;
