@@ -80,6 +80,13 @@ fn assert_full_disk_is_reported_and_avoided(cluster: &Cluster) {
     let message = format!("the disk of node {FULL} is full: it accepts no records");
     let is_reported = || status(cluster).contains(&message).then_some(());
     wait_for("a status that names the full disk", is_reported);
+    // Any node may place the topic, and each learns of the disk with its own heartbeat.
+    for node in 0..3 {
+        wait_for("each node to know of the full disk", || {
+            let status = cluster.status_from(node)?;
+            (status["nodes"][FULL]["disk_full"] == true).then_some(())
+        });
+    }
     let settings = ["--partitions", "6", "--replication-factor", "2"];
     let topic = "new";
     cluster[1]
