@@ -74,7 +74,7 @@ impl Remote {
             parts.store.clone(),
             Arc::clone(&parts.metadata),
             parts.rng.clone(),
-            options.ownership.clone(),
+            options.ownership,
         );
         let context = RemoteContext {
             node: parts.settings.node(),

@@ -64,7 +64,7 @@ pub(super) async fn reconcile(
             ..ClusterMemory::default()
         };
     }
-    let result = run_phases(&context, Arc::clone(&cluster), &mut memory).await;
+    let result = Box::pin(run_phases(&context, Arc::clone(&cluster), &mut memory)).await;
     if let Err(error) = &result {
         lasting_error::report(&context, &cluster, error, memory.failures).await;
     }

@@ -93,7 +93,10 @@ mod tests {
         let ages = last.kept.iter().map(|it| (3 * DAY - it.time_ms) / MINUTE);
         let hourly = (2..=24).rev().map(|hours| hours * 60);
         let recent = (1..=12).rev().map(|n| n * 5);
-        assert_eq!(Vec::from_iter(ages), Vec::from_iter(hourly.chain(recent)));
+        assert_eq!(
+            ages.collect::<Vec<_>>(),
+            hourly.chain(recent).collect::<Vec<_>>()
+        );
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl TestLeaders {
 
     pub(crate) fn append(&self, id: TopicPartition, records: u64) {
         self.with_log(id, |log| {
-            log.high_watermark = log.high_watermark.plus(records)
+            log.high_watermark = log.high_watermark.plus(records);
         });
     }
 

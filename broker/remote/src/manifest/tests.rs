@@ -70,8 +70,9 @@ async fn each_kind_of_object_has_its_golden_bytes() {
     ] {
         writeln!(text, "{kind}: {key}").unwrap();
         for line in bucket.object(key).unwrap().chunks(48) {
-            line.iter()
-                .for_each(|byte| write!(text, "{byte:02x}").unwrap());
+            for byte in line {
+                write!(text, "{byte:02x}").unwrap();
+            }
             text.push('\n');
         }
     }

@@ -39,7 +39,9 @@ pub fn upload_log(
     layout: Layout,
 ) -> Vec<String> {
     if node.plane.image().writable_timeline().is_none() {
-        claim_commands().into_iter().for_each(|it| node.command(it));
+        for command in claim_commands() {
+            node.command(command);
+        }
     }
     let (id, offsets) = (partition.id(), partition.offsets());
     let leader_epoch = partition.led_epoch().expect("the node leads");

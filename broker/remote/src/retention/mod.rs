@@ -237,11 +237,11 @@ impl Retention {
         let (topic, partition) = (partition.topic(), partition.index());
         match outcome {
             Ok(()) => {
-                tracing::info!(%topic, %partition, %log_start, "retention has moved the log start")
+                tracing::info!(%topic, %partition, %log_start, "retention has moved the log start");
             }
             // The next leader checks again.
             Err(refused) => {
-                tracing::debug!(%topic, %partition, %refused, "a new log start was refused")
+                tracing::debug!(%topic, %partition, %refused, "a new log start was refused");
             }
         }
     }

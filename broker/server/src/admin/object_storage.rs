@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use chronik_config::RemoteConfig;
-use chronik_core::metadata::{BackupRecord, ClusterVersion, Image};
+use chronik_core::metadata::{BackupRecord, ClusterVersion, Image, Timeline};
 use chronik_remote::ownership::NotOwner;
 use futures::future::join_all;
 
@@ -117,7 +117,7 @@ fn describe(
         pending_bytes: nodes.iter().map(|node| node.pending_bytes).sum(),
         remote_bytes: image.remote_logs().map(|(_, log)| log.bytes).sum(),
         tiered_topics: image.tiered_topics().count() as u32,
-        timeline: image.writable_timeline().map(|it| it.get()),
+        timeline: image.writable_timeline().map(Timeline::get),
         restored_from: restored_from.map(|id| id.to_string()),
         recovering_partitions: recovering.count() as u32,
         nodes,

@@ -8,6 +8,7 @@ use super::retention::{expired_segments, removable_segments};
 use super::{LocalStart, Log};
 use crate::log::error::{LogError, ReadError};
 use crate::log::producer_state::ProducerStateManager;
+use crate::log::segment::Segment;
 use crate::log::state::{AppendState, LogState, MaintenanceState};
 
 impl Log {
@@ -70,7 +71,7 @@ impl Log {
             self.roll(&mut state);
         }
         // The next base is above the end of a segment if compaction has left a gap.
-        let bases = state.segments().iter().map(|segment| segment.base());
+        let bases = state.segments().iter().map(Segment::base);
         let start = bases.take(uploaded + 1).rfind(|base| *base <= limit)?;
         (start > state.local_start()).then_some(start)
     }

@@ -298,7 +298,8 @@ fn rule_20_batches_that_the_disk_refuses_are_never_taken_for_a_gap() {
     cluster.members[HEIR].set_full(true);
     // So large that the write is not deferred.
     let builder = BatchBuilder::new(Compression::None);
-    let mut large = BytesMut::from(builder.record(1000, None, Some(&[0; 100_000])).build());
+    let value = vec![0; 100_000];
+    let mut large = BytesMut::from(builder.record(1000, None, Some(&value)).build());
     set_offset_and_epoch(&mut large, Offset::FIRST, LeaderEpoch::new(0));
     cluster
         .on_heir(recovery.append(large.freeze()))

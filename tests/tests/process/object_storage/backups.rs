@@ -74,7 +74,7 @@ fn backups_are_taken_listed_dumped_and_verified() {
         node.produce("orders", &lines(part * 50..(part + 1) * 50, 1000));
     }
     let consume = "consume orders --group g --from-beginning --max-messages 1";
-    node.run(&Vec::from_iter(consume.split(' ')))
+    node.run(&consume.split(' ').collect::<Vec<_>>())
         .expect_success();
     let backup = back_up(&node);
     let name = text(&backup["name"]);
@@ -140,8 +140,8 @@ fn the_status_and_the_metrics_show(node: &Node, backup: &Value) {
         Some((name, rest.split('|').nth(1)?.trim()))
     });
     assert_eq!(
-        BTreeSet::from_iter(shown.filter(is_ours)),
-        BTreeSet::from_iter(documented.filter(is_ours))
+        shown.filter(is_ours).collect::<BTreeSet<_>>(),
+        documented.filter(is_ours).collect::<BTreeSet<_>>()
     );
     let value = |name: &str| -> f64 {
         let mut values = metrics.lines();
@@ -195,7 +195,9 @@ fn verification_names_the_damage(store: &TestStore, name: &str, objects: &[Strin
         assert_fails(&output, 1, "has missing or damaged objects");
         let report: Value = serde_json::from_str(&output.stdout).expect("it is JSON");
         let problems = items(&report["problems"]).iter();
-        Vec::from_iter(problems.map(|it| json!([it["topic"], it["problem"], it["key"]])))
+        problems
+            .map(|it| json!([it["topic"], it["problem"], it["key"]]))
+            .collect::<Vec<_>>()
     };
     let missing = json!(["orders", "missing", objects[0]]);
     let damaged = json!(["orders", "damaged", objects[1]]);

@@ -131,7 +131,7 @@ async fn it_behaves_as_a_sorted_map(store: &Store, seed: u64, separator: &str) {
         }
     }
     store
-        .delete(&Vec::from_iter(model.into_keys()))
+        .delete(&model.into_keys().collect::<Vec<_>>())
         .await
         .unwrap();
 }

@@ -9,6 +9,7 @@ use chronik_remote::backup::Backup;
 use super::history::History;
 use super::plan::StorePlan;
 use super::{OFFSETS_TOPIC, Workload};
+use crate::sim::batches::Record;
 use crate::sim::scenario::Fault;
 
 impl Workload {
@@ -81,7 +82,7 @@ impl History {
             ));
         }
         let commits = offsets.log.committed(end);
-        for ((group, index), offset) in commits.filter_map(|record| record.offset_commit()) {
+        for ((group, index), offset) in commits.filter_map(Record::offset_commit) {
             let id = TopicPartition {
                 topic: self.groups[&group],
                 partition: PartitionIndex::new(index),

@@ -317,7 +317,9 @@ impl Backend for StoreLink {
     }
 
     async fn delete(&self, keys: &[String]) -> Result<(), Failure> {
-        keys.iter().for_each(|key| self.check_writable(key));
+        for key in keys {
+            self.check_writable(key);
+        }
         self.reach().await.delete(keys).await
     }
 }

@@ -17,6 +17,7 @@ use kafka_wire::offset_fetch_request::OffsetFetchRequestTopic;
 use super::bucket::BucketAccess;
 use super::plan::Ending;
 use super::{OFFSETS_TOPIC, STEP_TIMEOUT, TRANSACTIONS_TOPIC, Workload, step};
+use crate::sim::batches::Record;
 use crate::sim::cluster::Cluster;
 use crate::sim::machine::SimEnvironment;
 use crate::sim::network::SimNetwork;
@@ -149,7 +150,7 @@ impl Workload {
         let (groups, commits) = {
             let history = self.history.lock();
             let records = history.partitions[&coordinator].log.committed(i64::MAX);
-            let commits: BTreeMap<_, _> = records.filter_map(|it| it.offset_commit()).collect();
+            let commits: BTreeMap<_, _> = records.filter_map(Record::offset_commit).collect();
             (history.groups.clone(), commits)
         };
         for (group, topic) in groups {

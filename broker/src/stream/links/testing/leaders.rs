@@ -100,7 +100,7 @@ impl FakeLeaders {
 
     pub(crate) fn set_local_start(&self, index: i32, start: i64) {
         let set = self.with_log(led_partition(index), |log| {
-            log.local_start = Offset::new(start)
+            log.local_start = Offset::new(start);
         });
         set.expect("the partition is led");
     }

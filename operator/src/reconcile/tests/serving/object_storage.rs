@@ -228,5 +228,8 @@ async fn a_restore_over_volumes_with_data_is_reported_as_ignored() {
     let fixture = Fixture::form(restoring(), back_up).await;
     let events = fixture.server.list("events");
     let ignored = events.iter().filter(|it| it["reason"] == "RestoreIgnored");
-    assert_eq!(Vec::from_iter(ignored.map(|it| &it["type"])), ["Warning"]);
+    assert_eq!(
+        ignored.map(|it| &it["type"]).collect::<Vec<_>>(),
+        ["Warning"]
+    );
 }
