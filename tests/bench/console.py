@@ -144,7 +144,7 @@ def measure_lists() -> None:
         request("/api/v1/topic/create", topic=name, partitions="1")
         if index % 10 == 0:
             reset = ["group", "reset", name, "--topic", name, "--to-earliest", "--bootstrap", f"127.0.0.1:{PORT}"]
-            subprocess.run([BINARY, *reset], check=True, stdout=subprocess.DEVNULL)
+            subprocess.run([BINARY, *reset], check=True, capture_output=True)
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(create, range(TOPICS)))
