@@ -173,7 +173,7 @@ class KafkaClient:
 
     def produce(self, records: bytes) -> None:
         response = self.call(PRODUCE, 3, struct.pack(">hhi", -1, 1, 30_000), struct.pack(">i", len(records)) + records)
-        assert response[-22:-20] == b"\0\0", "the records were refused"
+        assert bytes(response[-22:-20]) == b"\0\0", "the records were refused"
 
     def consume(self, start: int, end: int) -> int:
         """Reads the offsets with the default limits of Kafka's consumer. Returns the bytes of the batches."""
@@ -185,7 +185,9 @@ class KafkaClient:
             max_bytes = min(MIB, (end - start) * BATCH_BYTES)
             response = self.call(FETCH, 4, limits, struct.pack(">qi", start, max_bytes))
             # The error code comes after the ids, and the records after the offsets and the aborted transactions.
-            assert response[23:25] == b"\0\0", f"error {int.from_bytes(response[23:25], 'big')} at offset {start}"
+            assert bytes(response[23:25]) == b"\0\0", (
+                f"error {int.from_bytes(response[23:25], 'big')} at offset {start}"
+            )
             position = 49
             while position < len(response) and start < end:
                 offset, length = struct.unpack_from(">qi", response, position)
