@@ -371,11 +371,16 @@ impl Machine {
         // the metadata plane changes. A node that is refused for this reason tries again.
         let is_id_in_use =
             matches!(&result, Err(NodeError::Refused(why)) if why.contains("another process"));
+        // A restore gives up after three damaged downloads. If the backup itself were damaged, the
+        // next starts would fail too, and the run with them.
+        let is_backup_damaged = matches!(&result, Err(NodeError::Refused(why))
+            if why.starts_with("cannot restore a backup") && why.contains("is damaged"));
         let has_no_space =
             matches!(&result, Err(NodeError::Failed(why)) if why.contains("no storage space"));
         let is_disk_full = self.is_disk_full.load(Ordering::Relaxed)
             || (has_no_space && self.was_disk_full.load(Ordering::Relaxed));
-        let is_expected = result.is_ok() || has_lost_power || is_id_in_use || is_disk_full;
+        let is_expected =
+            result.is_ok() || has_lost_power || is_id_in_use || is_backup_damaged || is_disk_full;
         if !is_expected {
             self.env
                 .unexpected_exits
