@@ -158,6 +158,20 @@ impl ReferenceLog {
         view
     }
 
+    /// The outcome of an open transaction according to a response. A follower can be ahead of this
+    /// copy, which gets the records of unclean topics only from a leader that is up.
+    fn outcome_beyond_end(&self, producer_id: i64, batches: &[Batch]) -> Outcome {
+        let marker = batches
+            .iter()
+            .filter(|it| it.header.base_offset >= self.end && it.header.producer_id == producer_id)
+            .find_map(|it| it.marker);
+        match marker {
+            Some(TransactionResult::Commit) => Outcome::Committed,
+            Some(TransactionResult::Abort) => Outcome::Aborted,
+            None => Outcome::Open,
+        }
+    }
+
     /// Checks the response to a fetch with `read_committed`. It has `batches`, which cover `range`,
     /// and of which a consumer hands on `delivered`. Compaction may have run below `compacted_end`.
     pub(super) fn check_read(
@@ -185,7 +199,11 @@ impl ReferenceLog {
                     "offset {offset} has {actual:?}, but had {expected:?} before"
                 ));
             }
-            let problem = match (entry.outcome, delivered.contains(&offset)) {
+            let outcome = match entry.outcome {
+                Outcome::Open => self.outcome_beyond_end(entry.producer_id, batches),
+                outcome => outcome,
+            };
+            let problem = match (outcome, delivered.contains(&offset)) {
                 (Outcome::Open, _) => "is returned, although its transaction is open",
                 (Outcome::Aborted, true) => "is delivered, although it is aborted",
                 (Outcome::Committed, false) => "is listed as aborted, although it is committed",
