@@ -25,7 +25,7 @@ pub struct PartitionCounts {
     pub total: u32,
     /// Without a leader.
     pub offline: u32,
-    /// With a leader that serves nobody until it has loaded its log from the object store.
+    /// Unavailable while the leader recovers its log from the object store.
     pub recovering: u32,
     /// With a leader, but too few in-sync replicas for acks=all.
     pub under_min_isr: u32,

@@ -63,8 +63,8 @@ pub struct BackupHeader {
     /// When the backup began. It has all records that were committed by then, except in the partitions
     /// that are behind.
     pub time_ms: i64,
-    /// It has all offsets that groups had committed by then. `None` if there is no such time: it has no
-    /// offsets, or some partitions of them have been behind in all backups.
+    /// The backup includes all group offsets committed before this time. `None` if it has no group
+    /// offsets, or if no backup so far has had all of them.
     pub group_offsets_time_ms: Option<i64>,
     pub topics: u32,
     pub partitions: u32,

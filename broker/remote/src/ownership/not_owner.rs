@@ -67,8 +67,8 @@ impl NotOwner {
         )
     }
 
-    /// Whether the check has had no result, so that the prefix may well be the cluster's. An object may
-    /// have been damaged on the way.
+    /// Whether the ownership check was inconclusive, so the cluster may still own the prefix. A damaged
+    /// timeline counts, because it may have been corrupted in transit.
     pub(crate) fn is_undecided(&self) -> bool {
         matches!(
             self,

@@ -104,7 +104,7 @@ impl AdminService {
             });
             Ok(describe_backup(&new?.backup))
         };
-        // Also if it is forwarded, because any caller can say so.
+        // Forwarded requests are audited too, because any caller can set that flag.
         audit(requester, "requested a backup");
         if request.forwarded {
             return take().await;
