@@ -1,4 +1,4 @@
-<!-- Apache Kafka's broker and its tools, each on a class path of its own. `kafka` fetches them. -->
+<!-- Apache Kafka's broker, its tools and MirrorMaker 2, each on a class path of its own. `kafka` fetches them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>chronik</groupId>
@@ -7,6 +7,7 @@
   <packaging>pom</packaging>
   <properties>
     <broker.version>4.4.0</broker.version>
+    <scala.version>2.13</scala.version>
     <!-- Release 4.4.0 has no artifact kafka-tools. -->
     <tools.version>4.3.1</tools.version>
     <log4j.version>2.25.2</log4j.version>
@@ -29,8 +30,22 @@
       <dependencies>
         <dependency>
           <groupId>org.apache.kafka</groupId>
-          <artifactId>kafka_2.13</artifactId>
+          <artifactId>kafka_${scala.version}</artifactId>
           <version>${broker.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- For Kafka 2.x, whose first releases come with a ZooKeeper that can't connect on Java 14 or later. -->
+    <profile>
+      <id>zookeeper</id>
+      <properties>
+        <scala.version>2.12</scala.version>
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.zookeeper</groupId>
+          <artifactId>zookeeper</artifactId>
+          <version>3.5.9</version>
         </dependency>
       </dependencies>
     </profile>
@@ -45,6 +60,21 @@
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>kafka_2.13</artifactId>
+          <version>${tools.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>mirror-maker</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>connect-mirror</artifactId>
+          <version>${tools.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>connect-runtime</artifactId>
           <version>${tools.version}</version>
         </dependency>
       </dependencies>

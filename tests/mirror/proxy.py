@@ -1,0 +1,50 @@
+"""A TCP proxy that stands for a host name which is moved to another cluster."""
+
+import contextlib
+import socket
+import threading
+
+
+class Proxy:
+    def __init__(self, port, target):
+        """`target` is a port, or None to close all new connections."""
+        self.address, self.target, self.drops_responses = f"127.0.0.1:{port}", target, False
+        self.dropped_bytes, self.sockets = 0, []
+        self.listener = socket.create_server(("127.0.0.1", port))
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def _accept(self):
+        with contextlib.suppress(OSError):  # The listener is closed.
+            while True:
+                client, _ = self.listener.accept()
+                if self.target is None:
+                    client.close()
+                    continue
+                server = socket.create_connection(("127.0.0.1", self.target))
+                self.sockets += [client, server]
+                for ends in [(client, server, False), (server, client, True)]:
+                    ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    threading.Thread(target=self._copy, args=ends, daemon=True).start()
+
+    def _copy(self, source, destination, is_response):
+        with contextlib.suppress(OSError):  # Either side is closed.
+            while data := source.recv(1 << 16):
+                if is_response and self.drops_responses:
+                    self.dropped_bytes += len(data)
+                else:
+                    destination.sendall(data)
+            destination.shutdown(socket.SHUT_RDWR)
+
+    def cut(self):
+        """Ends all connections, and accepts none until there is a new target."""
+        self.target = None
+        for open_socket in self.sockets:
+            with contextlib.suppress(OSError):  # It was closed before.
+                open_socket.shutdown(socket.SHUT_RDWR)
+        self.drops_responses = False
+
+    def stop(self):
+        self.cut()
+        if self.listener.fileno() >= 0:
+            self.listener.shutdown(socket.SHUT_RDWR)
+            self.listener.close()
