@@ -34,6 +34,13 @@ pub enum ClientError {
         mechanism: &'static str,
         why: String,
     },
+    /// The broker does not belong to the cluster that the client is pinned to.
+    #[error("{address} belongs to the cluster with the id {found:?}, not to {expected}")]
+    WrongCluster {
+        address: String,
+        expected: String,
+        found: String,
+    },
     /// The response takes long. The request has not failed yet.
     #[error("{address} has not answered {request} yet")]
     Unanswered {
@@ -213,6 +220,7 @@ impl ClientError {
             | Self::Records { .. }
             | Self::Tls { .. }
             | Self::WrongProtocol { .. }
+            | Self::WrongCluster { .. }
             | Self::Authentication { .. } => false,
         }
     }

@@ -18,7 +18,13 @@ pub(super) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> std::io
                 format!("it sent a frame of {length} bytes; is this a Kafka port?"),
             )
         })?;
-    let mut frame = vec![0; length];
-    stream.read_exact(&mut frame).await?;
+    // Not filled with zeros first, which would cost as much as copying the records.
+    let mut frame = Vec::with_capacity(length);
+    let mut rest = stream.take(length as u64);
+    while frame.len() < length {
+        if rest.read_buf(&mut frame).await? == 0 {
+            return Err(std::io::ErrorKind::UnexpectedEof.into());
+        }
+    }
     Ok(frame.into())
 }

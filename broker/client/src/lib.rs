@@ -1,6 +1,6 @@
-//! A small Kafka client for the command line, and for the few requests that nodes send to each other
-//! as clients. It uses the broker's own protocol code, so the command line needs neither librdkafka
-//! nor a JVM.
+//! A small Kafka client for the command line, for mirrors, and for the few requests that nodes send
+//! to each other as clients. It uses the broker's own protocol code, so the command line needs
+//! neither librdkafka nor a JVM.
 //!
 //! Reading order: [`NetworkClient`] finds the brokers and keeps a [`BrokerConnection`] to each.
 //! [`producer`], [`consumer`], [`group`] and [`admin`] build on it, and have the names of Apache

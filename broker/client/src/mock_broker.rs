@@ -27,9 +27,10 @@ use super::frame::read_frame;
 pub(super) const NODE_ID: i32 = 1;
 
 /// A request that a mock broker has received.
+#[derive(Clone)]
 pub(super) struct MockRequest {
     pub(super) api: ApiKey,
-    version: ApiVersion,
+    pub(super) version: ApiVersion,
     correlation_id: i32,
     /// The rest of the frame.
     rest: Bytes,
@@ -78,6 +79,11 @@ impl MockRequest {
 
     /// Responds to a Metadata request: the broker leads the only partition of topic `t`.
     pub(super) fn respond_with_metadata(&self) -> Reaction {
+        self.respond::<MetadataRequest>(&self.metadata())
+    }
+
+    /// What `respond_with_metadata` responds.
+    pub(super) fn metadata(&self) -> MetadataResponse {
         let broker = message!(MetadataResponseBroker {
             node_id: NODE_ID,
             host: StrBytes::from(self.address.ip().to_string()),
@@ -88,11 +94,11 @@ impl MockRequest {
             name: Some(StrBytes::from("t")),
             partitions: vec![partition],
         });
-        self.respond::<MetadataRequest>(&message!(MetadataResponse {
+        message!(MetadataResponse {
             brokers: vec![broker],
             controller_id: NODE_ID,
             topics: vec![topic],
-        }))
+        })
     }
 
     fn respond_with_api_versions(&self, has_sasl: bool) -> Reaction {
@@ -149,6 +155,14 @@ impl MockBroker {
                 react(request)
             }
         };
+        Self::start_raw(tls, react).await
+    }
+
+    /// Starts a broker at which `react` also decides about ApiVersions.
+    pub(super) async fn start_raw(
+        tls: Option<TlsAcceptor>,
+        react: impl Fn(&MockRequest) -> Reaction + Send + Sync + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await;
         let listener = listener.expect("there is a free port");
         let address = listener.local_addr().expect("the listener is bound");

@@ -11,7 +11,7 @@ use kafka_wire::SaslHandshakeRequest;
 
 use super::authentication::{handshake, mechanisms};
 use super::pipeline::RequestPipeline;
-use super::request::RequestType;
+use super::request::{CLIENT_ID, RequestType};
 use crate::security::protocol_name;
 use crate::security::tls::TlsConfig;
 use crate::{ClientError, ClientSecurity};
@@ -74,7 +74,7 @@ pub(super) async fn explain_first_request(
 }
 
 async fn probe(address: &str, tls: Option<&TlsConfig>) -> Result<RequestPipeline, ClientError> {
-    RequestPipeline::open(address, tls, Arc::new(|_| ())).await
+    RequestPipeline::open(address, tls, CLIENT_ID, Arc::new(|_| ())).await
 }
 
 fn wrong_protocol(address: &str, why: String) -> ClientError {

@@ -21,7 +21,8 @@ use authentication::authenticate;
 use futures::future::BoxFuture;
 use kafka_wire::{KafkaRequest, RequestResponsePair};
 use pipeline::{EncodedResponse, RequestPipeline};
-use request::AnyRequest;
+pub(crate) use request::CLIENT_ID;
+use request::{AnyRequest, RequestType};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
@@ -51,7 +52,18 @@ impl BrokerConnection {
         security: Arc<ClientSecurity>,
         on_delay: DelayCallback,
     ) -> Result<Self, ClientError> {
-        let pipeline = match RequestPipeline::open(address, security.tls.as_ref(), on_delay).await {
+        Self::open_as(CLIENT_ID, address, security, on_delay).await
+    }
+
+    /// Like `open`, with another `client.id`.
+    pub(super) async fn open_as(
+        client_id: &'static str,
+        address: &str,
+        security: Arc<ClientSecurity>,
+        on_delay: DelayCallback,
+    ) -> Result<Self, ClientError> {
+        let tls = security.tls.as_ref();
+        let pipeline = match RequestPipeline::open(address, tls, client_id, on_delay).await {
             Ok(pipeline) => Arc::new(pipeline),
             Err(error) => {
                 return Err(diagnosis::explain_failed_open(address, &security, error).await);
@@ -102,8 +114,32 @@ impl BrokerConnection {
     }
 
     /// The end of the last throttle time (KIP-219). No request is sent before it.
-    pub(super) fn throttled_until(&self) -> Option<Instant> {
+    pub fn throttled_until(&self) -> Option<Instant> {
         self.pipeline.throttled_until()
+    }
+
+    /// The version at which `send` sends a request of this type.
+    pub fn version_of<R: KafkaRequest>(&self) -> Result<i16, ClientError> {
+        let version = self.pipeline.version_for(RequestType::of::<R>(), i16::MAX);
+        Ok(version?.value())
+    }
+
+    /// The first half of `send_up_to`: queues the request, and returns the wait for its response.
+    /// The broker gets requests in the order in which they were queued.
+    pub async fn enqueue<R: RequestResponsePair + Sync + 'static>(
+        &self,
+        newest: i16,
+        request: &R,
+    ) -> Result<BoxFuture<'static, Result<R::Response, ClientError>>, ClientError> {
+        let request_type = RequestType::of::<R>();
+        let version = self.pipeline.version_for(request_type, newest)?;
+        let _session = self.valid_session().await?;
+        let response = self.pipeline.enqueue(request, version).await?;
+        let pipeline = Arc::clone(&self.pipeline);
+        Ok(Box::pin(async move {
+            let response = pipeline.receive(request_type, response, version).await?;
+            pipeline.decode::<R>(response)
+        }))
     }
 
     /// Sends a request at the newest version that both sides support, and waits for the response.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use chronik_protocol::ErrorCode;
 use chronik_protocol::flexible::skip_tagged_fields;
 use chronik_protocol::message;
 use kafka_wire::{ApiVersionsRequest, RequestResponsePair};
@@ -18,10 +19,10 @@ use tokio::time::Instant;
 
 use super::PROMPT_TIMEOUT;
 use super::connect::{self, Reader, Writer};
-use super::request::{AnyRequest, CLIENT_ID, RequestType, encode_frame};
+use super::request::{AnyRequest, RequestType, encode_frame};
 use super::throttle::{Throttle, quotas_of, throttle_time};
 use crate::ClientError;
-use crate::frame::read_frame;
+use crate::frame::{MAX_FRAME_BYTES, read_frame};
 use crate::retry::{DelayCallback, REPORT_THRESHOLD};
 use crate::security::tls::{self, TlsConfig};
 
@@ -92,10 +93,11 @@ impl RequestPipeline {
     pub(super) async fn open(
         address: &str,
         tls: Option<&TlsConfig>,
+        client_id: &'static str,
         on_delay: DelayCallback,
     ) -> Result<Self, ClientError> {
         let stream = connect::open(address, tls).await?;
-        Self::over(stream, address, CLIENT_ID, on_delay).await
+        Self::over(stream, address, client_id, on_delay).await
     }
 
     /// Fetches the API versions over a stream that is open.
@@ -193,7 +195,13 @@ impl RequestPipeline {
             client_software_name: StrBytes::from("chronik"),
             client_software_version: StrBytes::from(env!("CARGO_PKG_VERSION")),
         });
-        let response = self.exchange(&request, ApiVersion::new(3)).await?;
+        let mut response = self.exchange(&request, ApiVersion::new(3)).await?;
+        // Kafka before 2.4 lacks that version, and says so in the format of version 0 (KIP-511).
+        let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
+        if response.body.starts_with(&unsupported) {
+            let request = ApiVersionsRequest::default();
+            response = self.exchange(&request, ApiVersion::new(0)).await?;
+        }
         let response = self.decode::<ApiVersionsRequest>(response)?;
         Ok(response
             .api_keys
@@ -290,7 +298,9 @@ impl RequestPipeline {
         &self,
         EncodedResponse { body, version }: EncodedResponse,
     ) -> Result<R::Response, ClientError> {
-        R::Response::decode_from_bytes(body, version, DecodeLimits::default())
+        let mut limits = DecodeLimits::default();
+        limits.max_bytes_bytes = MAX_FRAME_BYTES;
+        R::Response::decode_from_bytes(body, version, limits)
             .map_err(|why| self.decode_error(R::NAME, &why))
     }
 

@@ -12,7 +12,7 @@ use kafka_wire_core::{ApiKey, ApiVersion, EncodeError, KafkaEncode, StrBytes, Ve
 use crate::frame::MAX_FRAME_BYTES;
 
 /// The name of this client in the broker's logs.
-pub(super) const CLIENT_ID: &str = "chronik-cli";
+pub(crate) const CLIENT_ID: &str = "chronik-cli";
 
 /// What a connection needs to know about a type of request.
 #[derive(Clone, Copy)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_protocol::flexible::skip_tagged_fields;
-use kafka_wire::{KafkaRequest, ProduceRequest, ProduceResponse};
+use kafka_wire::{FetchRequest, KafkaRequest, ProduceRequest, ProduceResponse, ShareFetchRequest};
 use kafka_wire_core::{ApiKey, ApiVersion, DecodeLimits, KafkaDecode};
 use tokio::time::Instant;
 
@@ -15,6 +15,10 @@ use super::request::RequestType;
 const REPORT_THRESHOLD: Duration = Duration::from_secs(1);
 /// The shortest time between two reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The versions with which the APIs for records got KIP-219. They became flexible later.
+const FIRST_THROTTLED_VERSIONS: [(ApiKey, i16); 2] =
+    [(ProduceRequest::API_KEY, 6), (FetchRequest::API_KEY, 8)];
 
 /// The throttle times of one connection.
 #[derive(Debug, Default)]
@@ -44,7 +48,6 @@ impl Throttle {
 
 /// The quotas that can throttle a request.
 pub(super) fn quotas_of(request: RequestType) -> &'static str {
-    use kafka_wire::{FetchRequest, ShareFetchRequest};
     if request.key == ProduceRequest::API_KEY {
         "producer_byte_rate or request_percentage"
     } else if [FetchRequest::API_KEY, ShareFetchRequest::API_KEY].contains(&request.key) {
@@ -63,10 +66,14 @@ pub(super) fn throttle_time(
     mut response: Bytes,
 ) -> Option<Duration> {
     // Flexible versions are newer than KIP-219, and all of them have the field.
-    if !request.has_flexible_response_header(version) {
+    if request.has_flexible_response_header(version) {
+        skip_tagged_fields(&mut response)?;
+    } else if !FIRST_THROTTLED_VERSIONS
+        .iter()
+        .any(|(key, first)| *key == request.key && version.value() >= *first)
+    {
         return None;
     }
-    skip_tagged_fields(&mut response)?;
     let ms = if request.key == ProduceRequest::API_KEY {
         let decoded =
             ProduceResponse::decode_from_bytes(response, version, DecodeLimits::default());
@@ -128,6 +135,19 @@ mod tests {
             let found = throttle_time(request, version, [&[0][..], &body].concat().into());
             assert_eq!(found, Some(Duration::from_millis(1234)), "{}", R::NAME);
         }
+    }
+
+    #[test]
+    fn a_fetch_is_throttled_from_version_8_on() {
+        let response = chronik_protocol::message!(kafka_wire::FetchResponse {
+            throttle_time_ms: 1234
+        });
+        let found = [7, 8, 11].map(ApiVersion::new).map(|version| {
+            let body = response.encode_to_bytes(version).unwrap();
+            throttle_time(RequestType::of::<FetchRequest>(), version, body)
+        });
+        let time = Some(Duration::from_millis(1234));
+        assert_eq!(found, [None, time, time]);
     }
 
     #[test]

@@ -1,55 +1,39 @@
 //! The client of a cluster: it finds the brokers and keeps connections to them.
 
+mod pinned;
 #[cfg(test)]
 mod tests;
+mod topic_metadata;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
+use kafka_wire::find_coordinator_response::Coordinator;
 use kafka_wire::metadata_request::MetadataRequestTopic;
-use kafka_wire::metadata_response::MetadataResponseTopic;
 use kafka_wire::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
-use kafka_wire_core::{StrBytes, Uuid};
+use kafka_wire_core::StrBytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub use self::topic_metadata::{PartitionMetadata, TopicMetadata};
+use super::connection::CLIENT_ID;
 use super::error::{Needs, check, check_topic};
 use super::retry::{DelayCallback, RetryMonitor, retry, retry_while};
 use super::{BrokerConnection, ClientError, ClientSecurity, Connector, connector};
 
 /// How long the automatic creation of a topic may take.
 const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// A partition in a Metadata response.
-#[derive(Debug, Clone)]
-pub struct PartitionMetadata {
-    pub index: i32,
-    pub leader: Option<i32>,
-    pub leader_epoch: i32,
-    /// The preferred leader is first.
-    pub replicas: Vec<i32>,
-    pub isr: Vec<i32>,
-}
-
-/// A topic in a Metadata response.
-#[derive(Debug, Clone)]
-pub struct TopicMetadata {
-    pub name: String,
-    pub id: Uuid,
-    /// Whether the broker created the topic for its own use.
-    pub internal: bool,
-    /// The partitions, ordered by index.
-    pub partitions: Vec<PartitionMetadata>,
-}
+/// The first version of FindCoordinator that has a list of keys (KIP-699).
+const BATCHED_FIND_COORDINATOR: i16 = 4;
 
 /// What a connection is for. A broker answers the requests of a connection in order. On a slow link
 /// a small request would wait behind megabytes of records, until it times out. So records have
 /// connections of their own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
     /// All requests except Produce and Fetch.
     Control,
@@ -62,12 +46,15 @@ pub struct NetworkClient {
     /// `HOST:PORT[,HOST:PORT…]`
     bootstrap_servers: String,
     security: Arc<ClientSecurity>,
-    /// Replaces TCP and `security`.
+    client_id: &'static str,
+    /// Replaces TCP, `security` and `client_id`.
     connector: Option<Arc<dyn Connector>>,
+    /// The id of the only cluster whose brokers the client may use.
+    cluster_id: Option<Arc<str>>,
     /// The address of each broker, from the last Metadata response.
-    brokers: Mutex<HashMap<i32, String>>,
+    brokers: Mutex<BTreeMap<i32, String>>,
     /// The last connection to each address for each purpose. It may be closed.
-    connections: Mutex<HashMap<(String, Purpose), Arc<BrokerConnection>>>,
+    connections: Mutex<BTreeMap<(String, Purpose), Arc<BrokerConnection>>>,
     retry_monitor: Mutex<RetryMonitor>,
     on_delay: DelayCallback,
 }
@@ -94,6 +81,18 @@ impl NetworkClient {
         Ok(client)
     }
 
+    /// A client with a `client.id` of its own. It connects when it is first used.
+    pub fn named(
+        client_id: &'static str,
+        bootstrap_servers: &str,
+        security: ClientSecurity,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            client_id,
+            ..Self::new(bootstrap_servers, security, Arc::new(|_| ()))
+        })
+    }
+
     /// A client that reaches the brokers through a connector, beginning with these nodes. It
     /// connects when it is first used.
     pub fn through(connector: Arc<dyn Connector>, bootstrap_nodes: &[i32]) -> Arc<Self> {
@@ -117,7 +116,9 @@ impl NetworkClient {
         Self {
             bootstrap_servers: bootstrap_servers.to_owned(),
             security: Arc::new(security),
+            client_id: CLIENT_ID,
             connector: None,
+            cluster_id: None,
             brokers: Mutex::default(),
             connections: Mutex::default(),
             retry_monitor: Mutex::default(),
@@ -141,28 +142,38 @@ impl NetworkClient {
 
     /// A connection to any bootstrap server. Open connections come first, because another server
     /// may hang. Servers whose connection has failed come last, for the same reason.
+    ///
+    /// A pinned client also uses the other brokers that it knows.
     pub async fn any_broker(&self) -> Result<Arc<BrokerConnection>, ClientError> {
+        let others = self.fallback_addresses();
         let mut addresses: Vec<&str> = self
             .bootstrap_servers
             .split(',')
             .map(str::trim)
             .filter(|address| !address.is_empty())
             .collect();
+        for other in &others {
+            if !addresses.contains(&other.as_str()) {
+                addresses.push(other);
+            }
+        }
         let open = |address: &&str| self.open_connection(address, Purpose::Control);
         if let Some(connection) = addresses.iter().find_map(open) {
             return Ok(connection);
         }
         addresses.sort_by_key(|address| self.was_connected(address));
-        let mut last_error = None;
+        let (mut last_error, mut wrong_cluster) = (None, None);
         for address in addresses {
             match self.connection(address, Purpose::Control).await {
                 Ok(connection) => return Ok(connection),
                 Err(why) if why.is_retriable() => last_error = Some(why),
+                Err(why @ ClientError::WrongCluster { .. }) => wrong_cluster = Some(why),
                 // The other servers would refuse the same credentials.
                 Err(why) => return Err(why),
             }
         }
-        Err(last_error.unwrap_or_else(|| ClientError::Connect {
+        let error = wrong_cluster.or(last_error);
+        Err(error.unwrap_or_else(|| ClientError::Connect {
             address: self.bootstrap_servers.clone(),
             why: "not HOST:PORT[,HOST:PORT…]".to_owned(),
         }))
@@ -206,19 +217,8 @@ impl NetworkClient {
         if let Some(connection) = self.open_connection(address, purpose) {
             return Ok(connection);
         }
-        let on_delay = self.on_delay.clone();
-        // Boxed, because the futures are large, and rarely needed.
-        let opened = Arc::new(match self.connector.as_deref() {
-            Some(it) => Box::pin(BrokerConnection::open_through(it, address, on_delay)).await?,
-            None => {
-                Box::pin(BrokerConnection::open(
-                    address,
-                    self.security.clone(),
-                    on_delay,
-                ))
-                .await?
-            }
-        });
+        // Boxed, because the future is large, and rarely needed.
+        let opened = Arc::new(Box::pin(self.open(address)).await?);
         let mut connections = self.connections.lock();
         // Another task may have opened a connection in the meantime. Then all tasks use that one,
         // because a producer takes another connection for a new leader.
@@ -229,6 +229,25 @@ impl NetworkClient {
             *kept = opened;
         }
         Ok(kept.clone())
+    }
+
+    async fn open(&self, address: &str) -> Result<BrokerConnection, ClientError> {
+        let on_delay = self.on_delay.clone();
+        let opened = if let Some(connector) = self.connector.as_deref() {
+            BrokerConnection::open_through(connector, address, on_delay).await?
+        } else {
+            let security = self.security.clone();
+            BrokerConnection::open_as(self.client_id, address, security, on_delay).await?
+        };
+        self.check_cluster(&opened).await?;
+        Ok(opened)
+    }
+
+    /// Opens a connection to a broker that no other user of this client gets.
+    pub async fn own_connection(&self, id: i32) -> Result<BrokerConnection, ClientError> {
+        let address = self.address_of_node(id).await?;
+        let opened = Box::pin(self.open(&address)).await;
+        opened.map_err(|why| why.at_node(id))
     }
 
     /// The connection to a broker by its node id, for all requests except Produce and Fetch.
@@ -246,23 +265,22 @@ impl NetworkClient {
         id: i32,
         purpose: Purpose,
     ) -> Result<Arc<BrokerConnection>, ClientError> {
-        let known = self.brokers.lock().get(&id).cloned();
-        let address = if let Some(address) = known {
-            address
-        } else {
-            self.metadata(Some(&[])).await?;
-            self.brokers
-                .lock()
-                .get(&id)
-                .cloned()
-                .ok_or_else(|| ClientError::Connect {
-                    address: format!("node {id}"),
-                    why: "the cluster has no such node".to_owned(),
-                })?
-        };
+        let address = self.address_of_node(id).await?;
         self.connection(&address, purpose)
             .await
             .map_err(|why| why.at_node(id))
+    }
+
+    async fn address_of_node(&self, id: i32) -> Result<String, ClientError> {
+        let known = || self.brokers.lock().get(&id).cloned();
+        if let Some(address) = known() {
+            return Ok(address);
+        }
+        self.metadata(Some(&[])).await?;
+        known().ok_or_else(|| ClientError::Connect {
+            address: format!("node {id}"),
+            why: "the cluster has no such node".to_owned(),
+        })
     }
 
     /// The connection to the active controller, which handles changes of topics and settings.
@@ -292,13 +310,10 @@ impl NetworkClient {
         key_type: i8,
         key: &str,
     ) -> Result<Arc<BrokerConnection>, ClientError> {
-        let request = message!(FindCoordinatorRequest {
-            coordinator_keys: vec![StrBytes::from(key)],
-            key_type
-        });
         retry(self, || async {
-            let response = self.any_broker().await?.send(&request).await?;
-            let coordinator = response.coordinators.into_iter().next().ok_or_else(|| {
+            let broker = self.any_broker().await?;
+            let coordinator = ask_for_coordinator(&broker, key_type, key).await?;
+            let coordinator = coordinator.ok_or_else(|| {
                 ClientError::refused(
                     format!("{kind} {key}"),
                     ErrorCode::CoordinatorNotAvailable.code(),
@@ -320,11 +335,23 @@ impl NetworkClient {
 
     /// Fetches the metadata of the named topics, or of all. The brokers' addresses come with it.
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
-        self.fetch_metadata(topics, false).await
+        self.fetch_metadata(&*self.any_broker().await?, topics, false)
+            .await
+    }
+
+    /// Like `metadata`, from a certain broker. Another one may be out of date.
+    pub async fn metadata_from(
+        &self,
+        broker: i32,
+        topics: Option<&[&str]>,
+    ) -> Result<MetadataResponse, ClientError> {
+        self.fetch_metadata(&*self.broker(broker).await?, topics, false)
+            .await
     }
 
     async fn fetch_metadata(
         &self,
+        broker: &BrokerConnection,
         topics: Option<&[&str]>,
         create: bool,
     ) -> Result<MetadataResponse, ClientError> {
@@ -340,12 +367,15 @@ impl NetworkClient {
             topics,
             allow_auto_topic_creation: create
         });
-        let response = self.any_broker().await?.send(&request).await?;
+        let response = broker.send(&request).await?;
         let addresses = response
             .brokers
             .iter()
             .map(|it| (it.node_id, self.address_of(it.node_id, &it.host, it.port)));
-        *self.brokers.lock() = addresses.collect();
+        // A broker that has just started may know none.
+        if !response.brokers.is_empty() {
+            *self.brokers.lock() = addresses.collect();
+        }
         Ok(response)
     }
 
@@ -365,7 +395,8 @@ impl NetworkClient {
     }
 
     async fn fetch_topic(&self, name: &str, create: bool) -> Result<TopicMetadata, ClientError> {
-        let response = self.fetch_metadata(Some(&[name]), create).await?;
+        let broker = self.any_broker().await?;
+        let response = self.fetch_metadata(&broker, Some(&[name]), create).await?;
         let topic = response
             .topics
             .into_iter()
@@ -387,25 +418,26 @@ impl NetworkClient {
     }
 }
 
-impl From<MetadataResponseTopic> for TopicMetadata {
-    fn from(topic: MetadataResponseTopic) -> Self {
-        let mut partitions: Vec<_> = topic
-            .partitions
-            .into_iter()
-            .map(|partition| PartitionMetadata {
-                index: partition.partition_index,
-                leader: (partition.leader_id >= 0).then_some(partition.leader_id),
-                leader_epoch: partition.leader_epoch,
-                replicas: partition.replica_nodes,
-                isr: partition.isr_nodes,
-            })
-            .collect();
-        partitions.sort_by_key(|partition| partition.index);
-        Self {
-            name: topic.name.map(StrBytes::into_string).unwrap_or_default(),
-            id: topic.topic_id,
-            internal: topic.is_internal,
-            partitions,
-        }
+async fn ask_for_coordinator(
+    broker: &BrokerConnection,
+    key_type: i8,
+    key: &str,
+) -> Result<Option<Coordinator>, ClientError> {
+    let key = StrBytes::from(key);
+    if broker.version_of::<FindCoordinatorRequest>()? >= BATCHED_FIND_COORDINATOR {
+        let request = message!(FindCoordinatorRequest {
+            coordinator_keys: vec![key],
+            key_type
+        });
+        return Ok(broker.send(&request).await?.coordinators.into_iter().next());
     }
+    let request = message!(FindCoordinatorRequest { key, key_type });
+    let response = broker.send(&request).await?;
+    Ok(Some(message!(Coordinator {
+        node_id: response.node_id,
+        host: response.host,
+        port: response.port,
+        error_code: response.error_code,
+        error_message: response.error_message,
+    })))
 }

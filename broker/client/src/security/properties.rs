@@ -56,6 +56,12 @@ impl Properties {
             .filter(|value| !value.is_empty())
     }
 
+    /// The files and folders with certificates and keys that the properties name.
+    pub fn files(&self) -> impl Iterator<Item = &str> {
+        let names = self.values.keys().filter(|it| it.ends_with(".location"));
+        names.filter_map(|name| self.get(name))
+    }
+
     pub(super) fn get_even_if_empty(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|value| value.trim())
     }
