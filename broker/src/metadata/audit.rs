@@ -8,6 +8,7 @@ use chronik_base::security::acl::AclBinding;
 use chronik_base::security::quota::{QuotaAlteration, QuotaValue};
 use chronik_base::security::scram::ScramAlteration;
 
+use super::mirror::{MirrorChange, MirrorCommand};
 use super::propose::{CommandError, propose};
 use super::{Command, MetadataPlane, Outcome};
 
@@ -17,7 +18,7 @@ pub struct Requester {
     /// On the admin port: the identity in the caller's certificate.
     pub principal: String,
     pub host: Option<IpAddr>,
-    /// `kafka` or `admin`.
+    /// `kafka` or `admin`, or `mirror` for what a mirror copies.
     pub port: &'static str,
 }
 
@@ -84,6 +85,27 @@ impl PendingChange<'_> {
             }
             Some(Command::AlterClientQuotas(alterations)) => {
                 for alteration in &alterations {
+                    lines.quota(alteration);
+                }
+            }
+            Some(Command::Mirror(MirrorCommand::Change {
+                change:
+                    MirrorChange::SyncSecurity {
+                        mut create_acls,
+                        mut delete_acls,
+                        mut quotas,
+                    },
+                ..
+            })) => {
+                if let Some(Outcome::Alterations(results)) = outcome {
+                    let mut results = results.iter();
+                    let mut is_applied = || results.next().is_some_and(Result::is_ok);
+                    create_acls.retain(|_| is_applied());
+                    delete_acls.retain(|_| is_applied());
+                    quotas.retain(|_| is_applied());
+                }
+                lines.acls(delete_acls.iter(), &create_acls);
+                for alteration in &quotas {
                     lines.quota(alteration);
                 }
             }

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
+use super::mirror::MirrorCommand;
 use super::rebalance::RebalanceCommand;
 use super::remote::{RemoteChange, RemoteCommit};
 use super::timeline::{BackupRecord, TimelineCommand};
@@ -210,6 +211,8 @@ pub enum Command {
     Timeline(TimelineCommand),
     /// Gives topics of a restored cluster their replicas and leaders.
     PlaceRestoredTopics(Vec<TopicPlacement>),
+    /// Changes a mirror, its partitions, or the write fence of a source.
+    Mirror(MirrorCommand),
     /// Sets and removes dynamic settings. Either all changes apply or none.
     SetConfigs {
         resource: ConfigResource,
@@ -316,6 +319,7 @@ impl Command {
             | Self::RecordBackup(_)
             | Self::Timeline(_)
             | Self::PlaceRestoredTopics(_)
+            | Self::Mirror(_)
             | Self::RenewLeaderEpoch { .. } => ClusterVersion::OPERATIONS,
             Self::SetEndpoints { .. }
             | Self::AlterAcls { .. }

@@ -56,6 +56,7 @@ pub(super) fn initial_registration(
         lost_leader: None,
         reassignment: None,
         recovery: None,
+        mirror: None,
     })
 }
 
@@ -205,6 +206,7 @@ fn lead(partition: &mut PartitionRegistration, elected: Option<(NodeId, BrokerEp
             }
             partition.isr = vec![leader];
             partition.elr.retain(|&eligible| eligible != leader);
+            partition.pass_reset_to(leader);
         }
     }
 }
@@ -229,6 +231,7 @@ pub(super) fn replace_isr(partition: &mut PartitionRegistration, isr: Vec<NodeId
     partition.elr.retain(|eligible| !isr.contains(eligible));
     partition.isr = isr;
     partition.elr.extend(left);
+    partition.update_stale_replicas();
     clear_elr_if_unneeded(partition, minimum);
 }
 

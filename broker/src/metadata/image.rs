@@ -19,6 +19,7 @@ use super::election::Candidate;
 use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
 use super::membership::{Member, TargetRole, VotingRole};
+use super::mirror::Mirrors;
 use super::rebalance::Rebalance;
 use super::remote::RemoteLog;
 use super::restore::Restore;
@@ -74,6 +75,7 @@ pub struct Image {
     pub(super) last_backup: Option<BackupRecord>,
     pub(super) last_complete_backup: Option<BackupRecord>,
     pub(super) restore: Restore,
+    pub(super) mirrors: Mirrors,
     /// The members of the Raft group, and those that are joining or leaving.
     pub(super) members: OrdMap<NodeId, Arc<Member>>,
     /// The voters and learners in Raft's configuration. Not part of the encoded snapshot, because
@@ -130,6 +132,7 @@ impl Image {
             last_backup: None,
             last_complete_backup: None,
             restore: Restore::default(),
+            mirrors: Mirrors::default(),
             members: OrdMap::new(),
             voting_roles: OrdMap::new(),
         }

@@ -15,6 +15,7 @@
 //! - [`membership`] and [`quorum`]: the members of the Raft group
 //! - [`timeline`], [`remote`] and [`restore`]: backups, the logs in the object store, and the image
 //!   that is made from a backup
+//! - [`mirror`]: the topics that copy another cluster
 //! - [`codec`] and [`snapshot`]: the encoding of commands and of the whole state
 //! - [`safety`], [`placement`] and [`fill`]: decisions that are made before a command is proposed
 //! - [`balance`] and [`rebalance`]: a plan that balances the load, and its state while it is executed
@@ -40,6 +41,7 @@ pub mod fill;
 pub mod heartbeat;
 pub mod image;
 pub mod membership;
+pub mod mirror;
 pub mod outcome;
 pub mod partitions;
 pub mod placement;

@@ -3,6 +3,8 @@
 use chronik_base::ids::{BrokerEpoch, ProducerId};
 use chronik_base::security::acl::AclBinding;
 
+use super::mirror::InvalidMirror;
+
 /// The result of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
@@ -21,7 +23,7 @@ pub enum Outcome {
     Partitions(Vec<Result<(), Refused>>),
     /// `AlterAcls`: the deleted ACLs of each filter, in the command's order.
     DeletedAcls(Vec<Vec<AclBinding>>),
-    /// `AlterScramCredentials`: a result for each alteration, in the command's order.
+    /// `AlterScramCredentials`, `SyncSecurity`: a result for each alteration, in the command's order.
     Alterations(Vec<Result<(), Refused>>),
     /// `AcquireOperatorLease`: the epoch of the lease.
     Leased(u64),
@@ -159,6 +161,54 @@ pub enum Refused {
     /// The cluster can't forget its objects, because a topic may have records only there.
     #[error("a topic is tiered")]
     TopicTiered,
+    /// Mirroring rule 12.
+    #[error("the topic is a mirror topic, which is read-only until its promotion")]
+    MirrorTopic,
+    /// The topic is an ordinary one, is stopped, or belongs to another mirror.
+    #[error("the topic is not a mirror topic of this mirror")]
+    NotMirrorTopic,
+    #[error("a topic is paused")]
+    MirrorTopicPaused,
+    /// An internal topic, or a source's topic with an invalid name.
+    #[error("a topic of this name can't be mirrored or fenced")]
+    UnmirrorableTopic,
+    /// Mirroring rule 3.
+    #[error("a deleted topic had this id")]
+    TopicIdDeleted,
+    /// There is no mirror of this name, or it has another id.
+    #[error("the mirror does not exist, or was created again in the meantime")]
+    UnknownMirror,
+    #[error("the mirror exists already, with another source or spec")]
+    MirrorExists,
+    #[error("a deleted mirror of this name has left read-only topics of another source")]
+    MirrorSourceChanged,
+    #[error("the mirror is paused, has ended or was deleted")]
+    MirrorNotRunning,
+    #[error(transparent)]
+    InvalidMirror(#[from] InvalidMirror),
+    #[error("the cluster has as many mirrors as it can have")]
+    TooManyMirrors,
+    #[error("the mirror has created as many ACLs or quotas as it can")]
+    TooManyMirroredRights,
+    /// `SyncSecurity`: the ACL or quota is someone else's, or there is nothing to do (mirroring rule 17).
+    #[error("the mirror may not change this ACL or quota")]
+    NotMirroredRight,
+    #[error("a promotion is running")]
+    PromotionRunning,
+    #[error("the promotion has ended")]
+    PromotionEnded,
+    /// `CompletePromotion`: a topic is missing or has failed, or a partition has another leader epoch.
+    #[error("the topics have changed since they were verified")]
+    VerificationOutdated,
+    /// Mirroring rule 8.
+    #[error("the leader has not yet reset its log")]
+    ResetPending,
+    #[error(
+        "the topic is tiered, and its uploads reach beyond that offset; turn tiering off, or delete the topic to copy it again"
+    )]
+    TruncationOfTieredRecords,
+    #[error("a leader epoch is too high")]
+    LeaderEpochTooHigh,
     /// The Raft group has no such member, or the member has another data directory.
     #[error("the node is not a member of the metadata plane, or has another data directory")]
     UnknownMember,

@@ -1,6 +1,7 @@
 //! Proposes metadata commands. The Kafka APIs and the admin service both do it here, and translate
 //! the errors for their clients.
 
+use super::mirror::MirrorCommand;
 use super::{Command, MetadataPlane, Outcome, ProposeError, Refused};
 
 /// Why a command was not carried out.
@@ -54,6 +55,7 @@ fn partition_count(command: &Command) -> usize {
     match command {
         Command::BeginReassignment(moves) => moves.len(),
         Command::CommitRemoteLogs(commits) => commits.len(),
+        Command::Mirror(MirrorCommand::ChangePartitions(changes)) => changes.len(),
         Command::CancelReassignment(partitions) | Command::ElectLeaders { partitions, .. } => {
             partitions.len()
         }

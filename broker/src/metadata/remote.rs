@@ -38,7 +38,8 @@ pub struct ManifestLocation {
 /// The part of a partition's log that is in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RemoteLog {
-    /// Never goes back. It may be above `end`, if records were deleted before their upload.
+    /// It may be above `end`, if records were deleted before their upload. It goes back only when a
+    /// mirror partition is reset.
     pub log_start: Offset,
     /// The remote end: the first offset that was not uploaded. It goes back only when the cluster
     /// gives up the objects.

@@ -80,7 +80,7 @@ impl Image {
     ///
     /// Topics, settings, users, ACLs, quotas and feature levels stay. Whatever concerns the source's
     /// nodes goes, also their own dynamic settings. So do the transactions: a recovering leader ends
-    /// those that are open in its log.
+    /// those that are open in its log. Mirrors are paused.
     pub fn restored(&self, target: RestoreTarget<'_>) -> Result<Image, EpochsExhausted> {
         let mut image = Image::empty_at(target.cluster_id, ClusterVersion::NEWEST);
         for topic in self.topics() {
@@ -115,6 +115,7 @@ impl Image {
         image.acls = Arc::clone(&self.acls);
         image.scram_users.clone_from(&self.scram_users);
         image.client_quotas = Arc::clone(&self.client_quotas);
+        image.mirrors = self.mirrors.restored();
         image.claim = Some(target.claim);
         Ok(image)
     }

@@ -7,6 +7,7 @@ use chronik_base::ids::{BrokerEpoch, NodeId};
 use prost::Message as _;
 use uuid::Uuid;
 
+use super::codec::mirror::{marks_from, marks_to, mirrors_from, mirrors_to};
 use super::codec::rebalance::{rebalance_from, rebalance_to};
 use super::codec::remote::{self, recovery_from, recovery_to};
 use super::codec::security::{
@@ -87,6 +88,7 @@ pub fn encode(image: &Image) -> Vec<u8> {
         throttle: image.throttle,
         rebalance: image.rebalance().map(rebalance_to),
         remote: remote::state_to(image),
+        mirrors: mirrors_to(&image.mirrors),
         members: image.all_members().map(member_to).collect(),
     };
     snapshot.encode_to_vec()
@@ -111,6 +113,7 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     image.throttle = snapshot.throttle;
     image.rebalance = snapshot.rebalance.map(rebalance_from).transpose()?;
     remote::load_state(&mut image, snapshot.remote.unwrap_or_default())?;
+    image.mirrors = mirrors_from(snapshot.mirrors.unwrap_or_default())?;
     for node in snapshot.endpoints {
         let endpoints = Arc::new(endpoints_from(node.endpoints)?);
         let id = node.node.try_into()?;
@@ -258,6 +261,7 @@ fn partition_to(partition: &PartitionRegistration) -> proto::Partition {
         elr: replicas_to(&partition.elr),
         offline: replicas_to(&partition.offline),
         recovery: partition.recovery.map(recovery_to),
+        mirror: partition.mirror.as_deref().map(marks_to),
         leader: partition.leader.map(NodeId::get),
         leader_broker_epoch: partition.leader_broker_epoch.map(BrokerEpoch::get),
         leader_epoch: partition.leader_epoch.get(),
@@ -286,6 +290,12 @@ fn partition_from(message: &proto::Partition) -> Result<PartitionRegistration, D
         elr: replicas_from(&message.elr)?,
         offline: replicas_from(&message.offline)?,
         recovery: message.recovery.map(recovery_from).transpose()?,
+        mirror: message
+            .mirror
+            .as_ref()
+            .map(marks_from)
+            .transpose()?
+            .map(Box::new),
         leader: message.leader.map(TryInto::try_into).transpose()?,
         leader_broker_epoch: message
             .leader_broker_epoch

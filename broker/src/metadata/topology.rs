@@ -8,6 +8,7 @@ use chronik_base::ids::{
 };
 use uuid::Uuid;
 
+use super::mirror::MirrorMarks;
 use super::partitions::Partitions;
 use super::remote::LeaderRecovery;
 
@@ -159,6 +160,8 @@ pub struct PartitionRegistration {
     pub reassignment: Option<Box<Reassignment>>,
     /// Set while the leader must bring its log in line with the object store, and may not serve.
     pub recovery: Option<LeaderRecovery>,
+    /// `None` unless the partition is or was mirrored, or is fenced for a mirror elsewhere.
+    pub mirror: Option<Box<MirrorMarks>>,
 }
 
 impl PartitionRegistration {

@@ -15,7 +15,7 @@ use super::security::{
 };
 use super::{
     DecodeError, directory_from, directory_to, endpoints_from, endpoints_to, feature_level_from,
-    feature_level_to, node_from, node_to, rebalance, remote, replicas_from, replicas_to,
+    feature_level_to, mirror, node_from, node_to, rebalance, remote, replicas_from, replicas_to,
     resource_from, resource_to, setting_to, settings_from, topic_id_from, topic_id_to,
     topic_partition_from, topic_partition_to, version_from,
 };
@@ -31,7 +31,7 @@ pub fn decode(bytes: Bytes) -> Result<Command, DecodeError> {
     command_from(proto::Command::decode(bytes)?)
 }
 
-fn each_from<M, T>(
+pub(super) fn each_from<M, T>(
     messages: Vec<M>,
     decode: fn(M) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
@@ -52,12 +52,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
         },
-        Kind::CreateTopic(message) => Command::CreateTopic(NewTopic {
-            name: message.name,
-            id: topic_id_from(&message.id)?,
-            assignment: assignment_from(message.assignment)?,
-            configs: settings_from(message.configs)?,
-        }),
+        Kind::CreateTopic(message) => Command::CreateTopic(new_topic_from(message)?),
         Kind::DeleteTopic(message) => Command::DeleteTopic(topic_id_from(&message.id)?),
         Kind::CreatePartitions(message) => Command::CreatePartitions {
             topic: topic_id_from(&message.topic)?,
@@ -152,6 +147,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::PlaceRestoredTopics(message) => {
             Command::PlaceRestoredTopics(each_from(message.topics, remote::placement_from)?)
         }
+        Kind::Mirror(message) => Command::Mirror(mirror::command_from(message)?),
         Kind::AcquireOperatorLease(message) => Command::AcquireOperatorLease {
             holder: message.holder,
         },
@@ -249,16 +245,7 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             node: node.get(),
             epoch: epoch.get(),
         }),
-        Command::CreateTopic(topic) => Kind::CreateTopic(proto::CreateTopic {
-            name: topic.name.clone(),
-            id: topic_id_to(topic.id),
-            assignment: assignment_to(&topic.assignment),
-            configs: topic
-                .configs
-                .iter()
-                .map(|(name, value)| setting_to(name, Some(value)))
-                .collect(),
-        }),
+        Command::CreateTopic(topic) => Kind::CreateTopic(new_topic_to(topic)),
         Command::DeleteTopic(id) => Kind::DeleteTopic(proto::DeleteTopic {
             id: topic_id_to(*id),
         }),
@@ -374,6 +361,7 @@ fn kind_of(command: &Command) -> proto::command::Kind {
                 topics: topics.iter().map(remote::placement_to).collect(),
             })
         }
+        Command::Mirror(command) => Kind::Mirror(mirror::command_to(command)),
         Command::AcquireOperatorLease { holder } => {
             Kind::AcquireOperatorLease(proto::AcquireOperatorLease {
                 holder: holder.clone(),
@@ -393,6 +381,28 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             command: Some(Box::new(command_to(command))),
         })),
     }
+}
+
+pub(super) fn new_topic_to(topic: &NewTopic) -> proto::CreateTopic {
+    proto::CreateTopic {
+        name: topic.name.clone(),
+        id: topic_id_to(topic.id),
+        assignment: assignment_to(&topic.assignment),
+        configs: topic
+            .configs
+            .iter()
+            .map(|(name, value)| setting_to(name, Some(value)))
+            .collect(),
+    }
+}
+
+pub(super) fn new_topic_from(message: proto::CreateTopic) -> Result<NewTopic, DecodeError> {
+    Ok(NewTopic {
+        name: message.name,
+        id: topic_id_from(&message.id)?,
+        assignment: assignment_from(message.assignment)?,
+        configs: settings_from(message.configs)?,
+    })
 }
 
 fn feature_update_to(update: FeatureUpdate) -> proto::FeatureUpdate {

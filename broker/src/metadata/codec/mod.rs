@@ -15,6 +15,7 @@ use super::topology::{ClusterVersion, ConfigResource, Endpoint, Node};
 mod command;
 mod directories;
 mod heartbeat;
+pub(super) mod mirror;
 pub(super) mod rebalance;
 pub(super) mod remote;
 pub(super) mod security;

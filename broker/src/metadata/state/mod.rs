@@ -21,6 +21,7 @@ use super::topology::{Node, PartitionRegistration, Topic};
 
 mod cluster;
 mod drain;
+mod mirror;
 mod nodes;
 mod partitions;
 mod reassignment;
@@ -118,13 +119,24 @@ impl State {
             Command::PrepareStop { node, epoch } => self.prepare_stop(node, epoch),
             Command::EndStop { node, epoch, as_of } => self.end_stop(node, epoch, as_of),
             Command::CreateTopic(topic) => self.create_topic(topic),
-            Command::DeleteTopic(id) => self.delete_topic(id),
+            Command::DeleteTopic(id) => {
+                self.check_mirror_allows_deletion(id)?;
+                self.delete_topic(id)
+            }
             Command::CreatePartitions {
                 topic,
                 existing,
                 assignment,
-            } => self.create_partitions(topic, existing, &assignment),
-            Command::SetConfigs { resource, changes } => self.set_configs(resource, changes),
+            } => {
+                if self.image.is_mirror_topic(topic) {
+                    return Err(Refused::MirrorTopic);
+                }
+                self.create_partitions(topic, existing, &assignment)
+            }
+            Command::SetConfigs { resource, changes } => {
+                self.check_mirror_allows_changes(&resource, &changes)?;
+                self.set_configs(resource, changes)
+            }
             Command::AlterPartition(change) => self.alter_partition(&change),
             Command::ElectLeaders { kind, partitions } => Ok(self.elect_leaders(kind, &partitions)),
             Command::BeginReassignment(moves) => Ok(self.begin_reassignments(moves)),
@@ -140,6 +152,7 @@ impl State {
             Command::RecordBackup(backup) => self.record_backup(backup),
             Command::Timeline(command) => self.change_timeline(command),
             Command::PlaceRestoredTopics(topics) => self.place_restored_topics(&topics),
+            Command::Mirror(command) => self.execute_for_mirrors(command),
             Command::AllocateProducerIds { node, epoch } => self.allocate_producer_ids(node, epoch),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),

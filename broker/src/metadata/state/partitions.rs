@@ -38,6 +38,9 @@ impl State {
             if partition.recovery.is_some() && isr != [change.leader] {
                 return Err(Refused::LeaderRecovering);
             }
+            if partition.pending_reset().is_some() && isr != [change.leader] {
+                return Err(Refused::ResetPending);
+            }
             if change.isr.iter().any(|&(node, epoch)| {
                 image.active_epoch(node) != Some(epoch) || partition.offline.contains(&node)
             }) {

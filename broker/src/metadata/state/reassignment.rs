@@ -179,6 +179,7 @@ fn finish_reassignment(
         .filter(|(lost, _)| replicas.contains(lost));
     partition.replicas = replicas;
     partition.reassignment = None;
+    partition.update_stale_replicas();
     let minimum = partition.minimum_isr(min_insync);
     election::clear_elr_if_unneeded(partition, minimum);
     match partition

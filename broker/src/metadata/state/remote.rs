@@ -30,6 +30,10 @@ impl State {
         if is_fenced {
             return Err(Refused::FencedLeaderEpoch);
         }
+        // A recovery comes after the reset, which would otherwise cut into what it has downloaded.
+        if partition.pending_reset().is_some() {
+            return Err(Refused::ResetPending);
+        }
         let present = *self.image.remote_log(&id).unwrap_or(&RemoteLog::EMPTY);
         match commit.change {
             RemoteChange::Recovered => self.update_partition(id, |_, _, partition| {

@@ -44,6 +44,9 @@ impl State {
             };
             let partition = Arc::make_mut(partition);
             partition.leader_epoch = unplaced.leader_epoch;
+            if self.image.is_mirror_topic(placement.topic) {
+                partition.change_marks(|marks| marks.is_mirror = true);
+            }
             if self.image.remote_log(&id).is_some() {
                 partition.recovery = Some(LeaderRecovery::Restore);
                 partition.isr = partition.leader.into_iter().collect();

@@ -23,6 +23,9 @@ impl State {
             .iter()
             .map(|filter| acls.matching(filter).cloned().collect())
             .collect();
+        for binding in deleted.iter().flatten().chain(&create) {
+            self.take_acl_from_mirrors(binding);
+        }
         for binding in deleted.iter().flatten().collect::<BTreeSet<_>>() {
             acls.remove(binding);
         }
@@ -52,6 +55,7 @@ impl State {
     pub(super) fn alter_client_quotas(&mut self, alterations: Vec<QuotaAlteration>) -> Outcome {
         let mut quotas = (*self.image.client_quotas).clone();
         for alteration in alterations {
+            self.take_quota_from_mirrors(&alteration);
             quotas.alter(alteration);
         }
         self.image.client_quotas = Arc::new(quotas);

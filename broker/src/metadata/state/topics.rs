@@ -51,6 +51,7 @@ impl State {
             self.image.remote_logs.remove(&partition);
         }
         self.image.restore.narrowed.remove(&id);
+        self.forget_mirror_topic(id);
         self.image.deleted_topics.push_back(id);
         if self.image.deleted_topics.len() > MAX_DELETED_TOPICS {
             self.image.deleted_topics.pop_front();
@@ -72,8 +73,15 @@ impl State {
         if topic.partitions.len() != existing.get() as usize {
             return Err(Refused::PartitionCountChanged);
         }
+        let mut added = self.initial_registrations(assignment)?;
+        // Mirroring rule 20: a fence covers the whole topic.
+        if let Some(fence) = topic.partitions.first().and_then(|it| it.write_fence()) {
+            for partition in &mut added {
+                Arc::make_mut(partition).change_marks(|marks| marks.fence = Some(fence));
+            }
+        }
         let mut partitions = topic.partitions.clone();
-        partitions.extend(self.initial_registrations(assignment)?);
+        partitions.extend(added);
         self.insert_topic(Topic {
             id,
             name: Arc::clone(&topic.name),

@@ -15,6 +15,7 @@ use crate::metadata::{
 
 mod leaderless;
 mod member;
+pub mod mirror;
 mod security;
 
 pub use leaderless::LeaderlessMetadata;
@@ -28,6 +29,8 @@ thread_local! {
     pub static WIPED_ELECTABLE: Cell<bool> = const { Cell::new(false) };
     /// Another one: `CommitRemoteLogs` is accepted from a deposed leader.
     pub static NO_UPLOAD_EPOCH_CHECK: Cell<bool> = const { Cell::new(false) };
+    /// Another one: a cluster with a mirror goes on giving out the producer ids that its source uses.
+    pub static COLLIDING_PRODUCER_IDS: Cell<bool> = const { Cell::new(false) };
 }
 
 /// A metadata plane without Raft, which applies each command at once.
