@@ -82,6 +82,11 @@ impl WriteLoad {
         let factor = options.replication_factor;
         let min_insync = ("min.insync.replicas", if factor > 1 { "2" } else { "1" });
         create_topic(servers, TOPIC, PARTITIONS, factor, &[min_insync]).await;
+        Self::start_writers(servers, options)
+    }
+
+    /// Starts the writers on a topic that exists, and is empty.
+    pub fn start_writers(servers: &impl BootstrapServers, options: WriteLoadOptions) -> Self {
         let producer = create_producer(servers, options.settings);
         let stop = Arc::new(AtomicBool::new(false));
         let acked: Arc<[AtomicU64]> = (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();

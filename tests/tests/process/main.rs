@@ -28,6 +28,7 @@ mod librdkafka;
 mod links;
 mod listeners;
 mod metrics;
+mod mirroring;
 mod mixed;
 mod object_storage;
 mod offsets_topic;

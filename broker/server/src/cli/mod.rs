@@ -12,6 +12,7 @@ mod broker;
 mod certificate;
 mod cluster;
 mod completions;
+mod confirm;
 mod consume;
 mod delete;
 mod dev;
@@ -21,6 +22,7 @@ mod exit;
 mod group;
 mod kafka_flags;
 mod man;
+mod mirror;
 mod output;
 mod produce;
 mod progress;
@@ -94,6 +96,9 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     /// Take, list and verify the backups in an object store
     Backup(backup::BackupArgs),
+    /// Copy another cluster at the same offsets, and take over from it: for migration and disaster
+    /// recovery
+    Mirror(mirror::MirrorArgs),
     /// Print the contents of segment, index and journal files, and of an object store's objects
     Dump(dump::DumpArgs),
     /// Copy one node's certificate out of a shared directory, and keep the copy up to date (on
@@ -127,6 +132,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     {
         args.admin_source = cluster::AdminSource::of(arguments);
     }
+    if let (Command::Mirror(args), Some((_, arguments))) = (&mut cli.command, matches.subcommand())
+    {
+        args.admin_source = cluster::AdminSource::of(arguments);
+    }
     if let (Command::Backup(args), Some((_, arguments))) = (&mut cli.command, matches.subcommand())
         && let Some((_, arguments)) = arguments.subcommand()
         && args.uses_admin()
@@ -138,6 +147,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         admin: match &cli.command {
             Command::Cluster(args) => args.admin_flag(),
             Command::Backup(args) => args.admin_flag(),
+            Command::Mirror(args) => args.admin_flag(),
             Command::User(args) => args.access.admin_flag(),
             Command::Acl(args) => args.access.admin_flag(),
             _ => String::new(),
@@ -174,6 +184,7 @@ fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
         }
         Command::Cluster(args) => block_on(Box::pin(cluster::run(args, &global))),
         Command::Backup(args) => block_on(Box::pin(backup::run(args, &global))),
+        Command::Mirror(args) => block_on(Box::pin(mirror::run(args, &global))),
         Command::Dump(args) => dump::run(&args, &global),
         Command::Certificate(args) => block_on(Box::pin(certificate::run(args))),
         Command::Bench(command) => block_on_client(&global, Box::pin(bench::run(command, &global))),

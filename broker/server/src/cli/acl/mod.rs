@@ -2,8 +2,6 @@
 
 mod selection;
 
-use std::io::{self, IsTerminal as _, Write as _};
-
 use chronik_base::security::acl::{AclBinding, AclBindingFilter, AclPermissionType};
 use chronik_client::admin;
 use clap::{Args, Subcommand};
@@ -13,6 +11,7 @@ use serde::Serialize;
 use super::access::{Access, AccessArgs};
 use super::args::GlobalArgs;
 use super::cluster::send_command;
+use super::confirm::confirm;
 use super::output::{count_of, table};
 use super::user::note_unknown_users;
 use super::{Failure, exit};
@@ -172,17 +171,10 @@ fn note_closed_resources(added: &[AclBinding]) {
 
 fn confirm_removal(acls: &[AclBinding]) -> Result<(), Failure> {
     let (count, table) = (count_of(acls.len() as u64, "ACL"), acl_table(&rows(acls)));
-    if !io::stdin().is_terminal() {
-        return Err(Failure::Usage(format!(
-            "this would remove {count}; confirm it with --yes"
-        )));
-    }
-    write!(io::stderr(), "{table}Remove {count}? [y/N] ")?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    match answer.trim().to_ascii_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::Failed("no ACLs were removed".to_owned())),
+    if confirm(&table, &format!("remove {count}"))? {
+        Ok(())
+    } else {
+        Err(Failure::Failed("no ACLs were removed".to_owned()))
     }
 }
 

@@ -10,12 +10,16 @@ use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::tls::TlsNetwork;
 use chronik_base::io::net::{Expected, Network, PeerIdentity};
 use chronik_config::environment;
+use chronik_mirror::proto::mirrors_client::MirrorsClient;
 use clap::Args;
 use futures::future::join_all;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use crate::admin::proto::DescribeNodeRequest;
-use crate::admin::{AdminServiceClient, ClaimedIdentity, client};
+use crate::admin::proto::admin_client::AdminClient;
+use crate::admin::{AdminServiceClient, ClaimedIdentity, channel};
 use crate::cli::Failure;
 use crate::cli::address_flags::{DEFAULT_ADMIN_ADDRESS, admin_flag};
 use crate::cli::exit::{note, status_text};
@@ -26,13 +30,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(100);
 /// The time for one address to answer the first request.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to try other nodes after the connection was lost.
-pub(super) const RECONNECT_TIMEOUT: Duration = Duration::from_mins(1);
+pub(in crate::cli) const RECONNECT_TIMEOUT: Duration = Duration::from_mins(1);
 /// After this time, the user sees what a command waits for.
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
 /// The maximum size of a response: a list of 100,000 partitions fits.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// The flags of all `chronik cluster` commands.
+/// A client of the service for mirrors, which a node serves beside its admin service.
+pub(in crate::cli) type MirrorsServiceClient =
+    MirrorsClient<InterceptedService<Channel, ClaimedIdentity>>;
+
+/// The flags of all `chronik cluster` and `chronik mirror` commands.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct AdminArgs {
     /// gRPC addresses of one or more nodes; the first that answers is used; if only --bootstrap is given,
@@ -101,9 +109,10 @@ impl AdminArgs {
             .filter(|address| !address.is_empty())
         {
             match connect_to(address, &credentials, self.request_timeout).await {
-                Ok(client) => {
+                Ok((client, mirrors)) => {
                     return Ok(AdminConnection {
                         client,
+                        mirrors,
                         args: self.clone(),
                     });
                 }
@@ -173,17 +182,18 @@ fn claim(certificate: &PeerIdentity, configured: Option<NodeId>) -> ClaimedIdent
 /// An admin service that has answered.
 pub(in crate::cli) struct AdminConnection {
     pub(in crate::cli) client: AdminServiceClient,
+    pub(in crate::cli) mirrors: MirrorsServiceClient,
     args: AdminArgs,
 }
 
 impl AdminConnection {
     /// Connects again, maybe to another node, after the connection was lost.
-    pub(super) async fn reconnect(&self) -> Result<Self, Failure> {
+    pub(in crate::cli) async fn reconnect(&self) -> Result<Self, Failure> {
         self.args.connect().await
     }
 
     /// The `--admin` flag that a suggested command needs to reach the same cluster.
-    pub(super) fn admin_flag(&self) -> String {
+    pub(in crate::cli) fn admin_flag(&self) -> String {
         self.args.admin_flag()
     }
 
@@ -223,22 +233,24 @@ async fn connect_to(
     address: &str,
     credentials: &Credentials,
     request_timeout: Duration,
-) -> Result<AdminServiceClient, Status> {
-    let client = client(
+) -> Result<(AdminServiceClient, MirrorsServiceClient), Status> {
+    let channel = channel(
         Arc::clone(&credentials.network),
         address,
         credentials.expected.clone(),
-        credentials.claim,
         request_timeout,
     )?;
-    let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let mut client = AdminClient::with_interceptor(channel.clone(), credentials.claim)
+        .max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let mirrors = MirrorsClient::with_interceptor(channel, credentials.claim)
+        .max_decoding_message_size(chronik_mirror::MAX_MESSAGE_BYTES);
     tokio::time::timeout(
         CONNECT_TIMEOUT,
         client.describe_node(DescribeNodeRequest {}),
     )
     .await
     .map_err(|_| Status::deadline_exceeded("no answer in time"))??;
-    Ok(client)
+    Ok((client, mirrors))
 }
 
 /// Why a connection failed. A node that answers but is not ready, for example while it starts,

@@ -14,7 +14,9 @@ mod voters;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Subcommand};
-pub(super) use connect::{AdminArgs, send_command};
+pub(super) use connect::{
+    AdminArgs, AdminConnection, MirrorsServiceClient, RECONNECT_TIMEOUT, send_command,
+};
 pub(super) use discover::AdminSource;
 pub(super) use drain::format_bytes;
 pub(super) use upgrade::upgrade_cluster;
@@ -43,7 +45,7 @@ impl ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Show the nodes, the metadata's Raft group, unhealthy partitions, backups, drains and replica moves
+    /// Show the nodes, the metadata's Raft group, unhealthy partitions, backups, mirrors, drains and replica moves
     Status,
     /// List the nodes
     Nodes,

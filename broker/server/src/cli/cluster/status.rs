@@ -16,6 +16,7 @@ use crate::admin::proto::{
     ListUnhealthyPartitionsResponse, PartitionCounts, PartitionHealth, UnhealthyPartition,
 };
 use crate::cli::Failure;
+use crate::cli::mirror::MirrorsStatus;
 use crate::cli::output::{Output, cell_or_dash, count_of, join_ids, table};
 
 /// Long lists are cut to this many rows in text output. JSON output has all rows that the service
@@ -51,6 +52,8 @@ struct ClusterStatus {
     operator: Option<String>,
     throttle_bytes_per_second: Option<u64>,
     object_storage: Option<ObjectStorageStatus>,
+    #[serde(flatten)]
+    mirrors: MirrorsStatus,
 }
 
 #[derive(Serialize)]
@@ -128,6 +131,7 @@ impl ClusterStatus {
             operator: answer.operator.map(|lease| lease.holder),
             throttle_bytes_per_second: answer.throttle_bytes_per_second,
             object_storage: answer.object_storage.map(ObjectStorageStatus::from),
+            mirrors: MirrorsStatus::default(),
         }
     }
 }
@@ -147,7 +151,10 @@ pub(super) async fn show(connection: &AdminConnection, out: Output) -> Result<()
         .into_iter()
         .map(MoveRow::from)
         .collect();
-    let status = ClusterStatus::new(answer, unhealthy, moves);
+    let mut status = ClusterStatus::new(answer, unhealthy, moves);
+    if status.metadata.leader.is_some() {
+        status.mirrors = MirrorsStatus::fetch(connection).await;
+    }
     out.print(&status, to_text)?;
     status.metadata.require_leader(connection).await
 }
@@ -193,6 +200,7 @@ fn to_text(status: &ClusterStatus) -> String {
             .iter()
             .flat_map(ObjectStorageStatus::lines),
     );
+    lines.extend(status.mirrors.lines());
     lines.extend(status.drains.iter().map(DrainRow::line));
     let rebalance = status.rebalance.as_ref().filter(|it| it.is_running());
     lines.extend(rebalance.map(RebalanceRow::line));

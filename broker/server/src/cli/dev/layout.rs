@@ -15,7 +15,7 @@ const CONSOLE_PORT_OFFSET: u16 = 499;
 const VOTER_COUNTS: [u16; 3] = [5, 3, 1];
 
 /// All development clusters can have the same id: `chronik dev` checks that their ports are free, so
-/// their nodes never connect to each other.
+/// their nodes never connect to each other. Only one that mirrors another needs its own.
 const CLUSTER_ID: &str = "dev";
 /// The data directory inside a node's directory.
 const DATA_DIR: &str = "data";
@@ -56,6 +56,11 @@ impl ClusterLayout {
     /// The directory with a node's data directory and log file.
     pub(super) fn node_dir(&self, node: u16) -> PathBuf {
         self.data_dir.join(node.to_string())
+    }
+
+    /// Where all nodes look for the properties files of mirrors, unless `--set` names another directory.
+    pub(super) fn mirror_config_dir(&self) -> PathBuf {
+        self.data_dir.join("mirrors")
     }
 
     pub(super) fn http_port(&self, node: u16) -> u16 {
@@ -114,6 +119,11 @@ impl ClusterLayout {
         // With three replicas, a topic stays available and loses no data if one node fails.
         let min_insync = if self.nodes >= 3 { "2" } else { "1" };
         let defaults = [
+            ("cluster_id".to_owned(), CLUSTER_ID.to_owned()),
+            (
+                "chronik.mirror.config.dir".to_owned(),
+                self.mirror_config_dir().display().to_string(),
+            ),
             (
                 "default.replication.factor".to_owned(),
                 self.replication_factor().to_string(),
@@ -153,7 +163,6 @@ impl ClusterLayout {
             .collect();
         let own = [
             ("node_id", node.to_string()),
-            ("cluster_id", CLUSTER_ID.to_owned()),
             ("initial_voters", voters.join(",")),
             ("seeds", seeds.join(",")),
             ("kafka_addr", local(port)),
@@ -209,6 +218,16 @@ mod tests {
             let error = layout.check().expect_err("rejected");
             assert!(error.starts_with(&format!("--set {name} is not possible")));
         }
+    }
+
+    #[test]
+    fn a_cluster_can_have_its_own_id_to_mirror_another() {
+        let settings = vec![("cluster_id".to_owned(), "standby".to_owned())];
+        let layout = ClusterLayout::new(1, 9092, PathBuf::from("/tmp/dev"), settings);
+        layout.check().expect("accepted");
+        let config = chronik_config::load(None, [], layout.settings(0)).expect("valid");
+        assert_eq!(config.mirror_config_dir, Some("/tmp/dev/mirrors".into()));
+        assert_eq!(config.cluster_id.as_deref(), Some("standby"));
     }
 
     #[test]

@@ -41,7 +41,7 @@ const UNOPTIMISED_NOTE: &str = if cfg!(debug_assertions) {
 
 /// The nodes have the ids 0, 1, … and serve Kafka clients on the ports P, P+1, …. A node's other
 /// ports are higher than its Kafka port: replication by 199, gRPC by 299, HTTP by 399, the web
-/// console by 499.
+/// console by 499. The properties files of mirrors go into `mirrors` in the data directory.
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
     /// Number of nodes
@@ -62,6 +62,9 @@ pub(super) struct DevArgs {
 pub(super) async fn run(args: DevArgs) -> Result<(), Failure> {
     let layout = ClusterLayout::new(args.nodes, args.base_port, args.data_dir, args.set);
     let first = check_layout(&layout).await?;
+    let mirrors = layout.mirror_config_dir();
+    std::fs::create_dir_all(&mirrors)
+        .map_err(|why| failed(format!("can't create {}: {why}", mirrors.display())))?;
     let mut stop = StopSignals::listen().map_err(failed)?;
     let mut nodes = Vec::new();
     for id in layout.nodes() {

@@ -20,6 +20,9 @@ use crate::cli::output::{cell_or_dash, join_ids, table};
 use crate::cli::settings::{self, SettingRow};
 use crate::cli::{Failure, exit};
 
+/// The read-only setting that only a mirror topic has.
+const MIRROR_NAME: &str = "mirror.name";
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DescribeArgs {
     /// Name of the topic
@@ -36,6 +39,9 @@ struct TopicDescription {
     name: String,
     id: String,
     internal: bool,
+    /// The mirror that copies the topic from another cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mirror: Option<String>,
     /// `None` if the user may not see them.
     settings: Option<Vec<SettingRow>>,
     partitions: Vec<PartitionRow>,
@@ -109,14 +115,19 @@ pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), F
             row.size = sizes.get(&(topic.name.clone(), row.partition)).copied();
         }
     }
-    let settings: Option<Vec<SettingRow>> =
+    let mut settings: Option<Vec<SettingRow>> =
         match settings::describe(&client, &ConfigResource::Topic(args.name)).await {
             Err(why) if why.is(ErrorCode::TopicAuthorizationFailed) => {
                 exit::note(&why.to_string());
                 None
             }
-            all => Some(all?.into_iter().filter(|it| !it.default).collect()),
+            all => Some(all?),
         };
+    let mirror = settings.iter().flatten().find(|it| it.name == MIRROR_NAME);
+    let mirror = mirror.and_then(|it| it.value.clone());
+    if let Some(settings) = &mut settings {
+        settings.retain(|it| !it.default && it.name != MIRROR_NAME);
+    }
     let is_tiered = |it: &SettingRow| {
         let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
         it.name == "remote.storage.enable" && it.value.as_deref().is_some_and(is_true)
@@ -130,6 +141,7 @@ pub(super) async fn run(args: DescribeArgs, global: &GlobalArgs) -> Result<(), F
     let description = TopicDescription {
         id: topic_id(&topic),
         internal: topic.internal,
+        mirror,
         settings,
         partitions,
         name: topic.name,
@@ -220,6 +232,12 @@ async fn add_open_transactions(
 
 fn to_text(topic: &TopicDescription, with_size: bool, is_terminal: bool) -> String {
     let mut text = format!("topic {} ({})\n", topic.name, topic.id);
+    if let Some(mirror) = topic.mirror.as_deref().map(escape) {
+        let _ = writeln!(
+            text,
+            "  a mirror topic: its records come from another cluster (see: chronik mirror describe {mirror})"
+        );
+    }
     for setting in topic.settings.iter().flatten() {
         let value = setting.value.as_deref().unwrap_or_default();
         let _ = writeln!(text, "  {}={}", escape(&setting.name), escape(value));

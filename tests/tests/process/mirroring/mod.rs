@@ -1,0 +1,6 @@
+//! Mirrors between two clusters. `tests/mirror` has the same with Apache Kafka as the source.
+
+mod copy;
+mod failover;
+mod promotion;
+mod site;
