@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &str)] = &[
     (
         "cli",
-        "server node admin client remote config datadir logging log wal metadata security protocol record io ids",
+        "server node admin mirror client remote config datadir logging log wal metadata security protocol record io ids",
     ),
     (
         "server",
@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node",
-        "console_backend kafka coordinator admin remote config datadir stream raft log wal metadata protocol io ids",
+        "console_backend kafka mirror coordinator admin remote config datadir stream raft log wal metadata protocol io ids",
     ),
     (
         "console_backend",
@@ -35,10 +35,17 @@ const LAYERS: &[(&str, &str)] = &[
         "coordinator remote config stream log wal metadata security protocol record io ids",
     ),
     (
+        "mirror",
+        "coordinator client config stream log metadata security protocol record io ids",
+    ),
+    (
         "coordinator",
         "config stream log metadata protocol record io ids",
     ),
-    ("admin", "remote config stream metadata security io ids"),
+    (
+        "admin",
+        "coordinator remote config stream metadata security io ids",
+    ),
     ("client", "security protocol record io ids"),
     ("remote", "config stream log metadata record io ids"),
     ("config", "stream log wal metadata security record io ids"),
@@ -64,12 +71,13 @@ const CRATES_OF_MODULES: [(&str, &str); 3] = [
 ];
 
 /// The crates that are one row of [`LAYERS`] each. `kafka` is `chronik_kafka`, in `broker/kafka`.
-const MODULE_CRATES: [&str; 7] = [
+const MODULE_CRATES: [&str; 8] = [
     "client",
     "config",
     "console",
     "coordinator",
     "kafka",
+    "mirror",
     "protocol",
     "remote",
 ];

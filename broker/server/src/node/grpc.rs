@@ -21,6 +21,9 @@ use chronik_coordinator::transaction::TransactionService;
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::raft::{LocalNode, PeersService, RaftNode};
 use chronik_core::stream::{LoadMeter, ReplicaManager};
+use chronik_mirror::proto::mirror_peers_server::MirrorPeersServer;
+use chronik_mirror::proto::mirrors_server::MirrorsServer;
+use chronik_mirror::{MirrorPeerService, MirrorService, Mirroring};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
@@ -69,6 +72,8 @@ pub(super) struct GrpcServer {
     transactions: PeerService<TransactionsServer<TransactionService>>,
     share_groups: PeerService<ShareGroupsServer<ShareCoordinator>>,
     partition_leaders: PeerService<PartitionLeadersServer<HighWatermarks>>,
+    mirrors: DeferredService<InterceptedService<MirrorsServer<MirrorService>, CallerAuthenticator>>,
+    mirror_peers: PeerService<MirrorPeersServer<MirrorPeerService>>,
     pub(super) console: ConsoleRoute,
     /// Ends all running requests.
     stop_requests: CancellationToken,
@@ -90,11 +95,15 @@ impl GrpcServer {
         let transactions = DeferredService::new(stop_requests.clone());
         let share_groups = DeferredService::new(stop_requests.clone());
         let partition_leaders = DeferredService::new(stop_requests.clone());
+        let mirrors = DeferredService::new(stop_requests.clone());
+        let mirror_peers = DeferredService::new(stop_requests.clone());
         let mut routes = Routes::new(PeersService::server(peers.clone()))
             .add_service(admin.clone())
             .add_service(transactions.clone())
             .add_service(share_groups.clone())
-            .add_service(partition_leaders.clone());
+            .add_service(partition_leaders.clone())
+            .add_service(mirrors.clone())
+            .add_service(mirror_peers.clone());
         let console = ConsoleRoute(DeferredService::new(stop_requests.clone()));
         // The service reads records on behalf of any principal, so no node has it unasked.
         if has_console {
@@ -107,6 +116,8 @@ impl GrpcServer {
             transactions,
             share_groups,
             partition_leaders,
+            mirrors,
+            mirror_peers,
             stop_requests: stop_requests.clone(),
         };
         tasks.spawn("serve gRPC requests", |stop| async move {
@@ -182,6 +193,26 @@ impl GrpcServer {
             CallerAuthenticator::new(&local_node.cluster_id, raft.clone()),
         ));
         (service, quorum)
+    }
+
+    /// Starts to serve the administrators of mirrors, and the other nodes' questions about them.
+    pub(super) fn serve_mirrors(
+        &self,
+        local_node: &LocalNode,
+        raft: &Arc<RaftNode>,
+        mirroring: &Arc<Mirroring>,
+        admin: &AdminService,
+    ) {
+        let cluster = local_node.cluster_id.as_str().into();
+        let peers = MirrorPeersServer::from_arc(mirroring.peer_service());
+        self.mirror_peers.set(InterceptedService::new(
+            peers,
+            PeerAuthenticator { cluster },
+        ));
+        self.mirrors.set(MirrorsServer::with_interceptor(
+            MirrorService::new(mirroring.clone(), Arc::new(admin.clone())),
+            CallerAuthenticator::new(&local_node.cluster_id, raft.clone()),
+        ));
     }
 }
 

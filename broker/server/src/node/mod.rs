@@ -17,6 +17,7 @@
 //! - `endpoints` publishes the addresses of its listeners.
 //! - `remote` starts the uploads to the object store, and `backups` the backups.
 //! - `replication` starts the links between leaders and followers.
+//! - `mirror` starts the copying of other clusters.
 
 pub mod addresses;
 mod admin_port;
@@ -26,6 +27,7 @@ mod endpoints;
 mod grpc;
 mod lifecycle;
 mod maintenance;
+mod mirror;
 mod rack;
 mod raft_group;
 mod remote;
@@ -68,6 +70,7 @@ use chronik_kafka::metrics::ListenerMetrics;
 use chronik_kafka::share_partition::SharePartitions;
 use chronik_kafka::throttling::Throttler;
 use chronik_kafka::{Broker, WebAuthenticator};
+use chronik_mirror::Mirroring;
 use chronik_protocol::response_memory::ResponseMemory;
 use chronik_remote::Remote;
 use chronik_remote::store::Store;
@@ -75,6 +78,8 @@ pub use disk_watchdog::DiskWatchdog;
 use endpoints::EndpointPublisher;
 use futures::TryFutureExt as _;
 use grpc::{ConsoleRoute, GrpcServer};
+use mirror::MirrorForwarder;
+pub use mirror::MirrorSetup;
 pub use remote::RemoteStore;
 use storage::Storage;
 pub use storage::{JOURNAL_DIR, wal_options};
@@ -135,6 +140,8 @@ pub struct PlanesOptions {
     pub endpoints: ListenerEndpoints,
     /// `None` without `chronik.remote.url`.
     pub remote: Option<RemoteStore>,
+    /// `None` reaches sources by the files in `chronik.mirror.config.dir`.
+    pub mirror: Option<MirrorSetup>,
 }
 
 /// Both planes of a node that is registered in its cluster. It leads and follows partitions, and
@@ -159,6 +166,7 @@ pub struct Planes {
     pub object_storage: Option<ObjectStorage>,
     pub coordinators: Coordinators,
     shares: Arc<SharePartitions>,
+    pub mirroring: Arc<Mirroring>,
     pub link_metrics: LinkMetrics,
     /// The addresses that other nodes use to connect to this node.
     pub addresses: AdvertisedAddresses,
@@ -174,6 +182,8 @@ pub struct Planes {
     replica_tasks: TaskGroup,
     /// Use the object store. They stop at once, whatever the store does.
     remote_tasks: TaskGroup,
+    /// Copy other clusters. They stop at once, whatever the sources do.
+    mirror_tasks: TaskGroup,
     /// Replicate to and from other nodes.
     link_tasks: TaskGroup,
     /// Send heartbeats, and publish the addresses of the listeners.
@@ -203,6 +213,7 @@ impl Planes {
             advertised_addr,
             endpoints,
             remote: store,
+            mirror: mirror_setup,
         } = options;
         let disk_monitor = DiskMonitor::new(io.clock.clone());
         io.disk = Arc::new(WatchedDisk::new(io.disk, disk_monitor.clone()));
@@ -363,6 +374,16 @@ impl Planes {
         grpc_server.serve_coordinators(&local_node, &coordinators);
         let (admin, quorum) =
             grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings, load);
+        let mut mirror_tasks = TaskGroup::new();
+        let mirroring = mirror::start(
+            mirror_setup,
+            &context,
+            &coordinators,
+            &raft,
+            io.raft_run_mode,
+            &mut mirror_tasks,
+        );
+        grpc_server.serve_mirrors(&local_node, &raft, &mirroring, &admin);
         let object_storage = remote
             .clone()
             .map(|remote| backups::start(remote, &raft, &admin, &mut remote_tasks));
@@ -381,6 +402,7 @@ impl Planes {
             object_storage,
             coordinators,
             shares,
+            mirroring,
             link_metrics,
             addresses,
             settings,
@@ -391,6 +413,7 @@ impl Planes {
             cluster_reachable: true,
             replica_tasks,
             remote_tasks,
+            mirror_tasks,
             link_tasks,
             registration_tasks,
             metadata_tasks,
@@ -421,6 +444,9 @@ impl Planes {
             partitions: self.partitions.clone(),
             logs: self.logs.clone(),
             remote: self.remote.as_ref().map(|it| it.reader.clone()),
+            forwarder: Some(Arc::new(MirrorForwarder(
+                self.mirroring.forwarder().clone(),
+            ))),
             withdrawn: self.disk.withdrawn(),
             audit: AuditLog::default(),
             diagnostics: has_console.then(|| Diagnostics::new(self.clock.clone())),
@@ -476,6 +502,7 @@ impl Planes {
             Some(reason) = self.fatal_errors.recv() => reason,
             reason = self.replica_tasks.failure() => reason,
             reason = self.remote_tasks.failure() => reason,
+            reason = self.mirror_tasks.failure() => reason,
             reason = self.link_tasks.failure() => reason,
             reason = self.registration_tasks.failure() => reason,
             reason = self.metadata_tasks.failure() => reason,
@@ -495,6 +522,7 @@ impl Planes {
     /// returned value is dropped.
     pub async fn stop(self) -> Result<Vec<DataDir>, NodeError> {
         self.remote_tasks.stop().await;
+        self.mirror_tasks.stop().await;
         self.coordinators.stop().await;
         self.registration_tasks.stop().await;
         if self.cluster_reachable {

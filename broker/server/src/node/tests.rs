@@ -40,6 +40,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
     Planes::start(PlanesOptions {
         endpoints: Default::default(),
         remote: None,
+        mirror: None,
         io: Io {
             disk,
             clock: Arc::new(SystemClock::start()),

@@ -232,6 +232,7 @@ impl Server {
             advertised_addr: advertised_addr.clone(),
             endpoints,
             remote,
+            mirror: None,
         })
         .await?;
 

@@ -1,0 +1,175 @@
+//! Checks what the source keeps for its clients, besides records.
+
+use std::collections::BTreeSet;
+
+use chronik_client::ClientError;
+use chronik_client::admin::{list_transactions, list_users};
+use chronik_coordinator::name_pattern::NameMatcher;
+use chronik_core::metadata::Image;
+use chronik_core::metadata::mirror::MirrorSpec;
+use chronik_protocol::{ErrorCode, message};
+use futures::future::join_all;
+use kafka_wire::{DescribeDelegationTokenRequest, ListGroupsRequest};
+
+use crate::findings::{error, explained, line, note, some_of, warning};
+use crate::groups::list_source_groups;
+use crate::inspector::{Inspector, SourceCluster};
+use crate::proto::Finding;
+
+/// The groups that would be copied, and the findings about groups.
+pub(super) async fn groups(
+    inspector: &Inspector,
+    spec: &MirrorSpec,
+    source: &SourceCluster,
+) -> (Vec<String>, Vec<Finding>) {
+    if spec.groups.include.is_empty() {
+        let message = "none are included, so consumers would not find their offsets here";
+        return (Vec::new(), vec![note("groups", message)]);
+    }
+    let listed = list_source_groups(inspector.source()).await.map_err(line);
+    let included = listed.and_then(|mut groups| {
+        let matcher = NameMatcher::new(&spec.groups).map_err(line)?;
+        groups.retain(|it| matcher.matches(it));
+        Ok(groups)
+    });
+    let groups = match included {
+        Ok(groups) => groups,
+        Err(why) => {
+            return (
+                Vec::new(),
+                vec![error("groups", format!("they can't be listed: {why}"))],
+            );
+        }
+    };
+    let mut findings = Vec::new();
+    if groups.is_empty() {
+        let message = "none of the source's is included; a pattern must match a whole name, and the mirror's user sees only groups that it may describe";
+        findings.push(note("groups", message));
+    }
+    let share_groups = share_groups(inspector, source).await;
+    if !share_groups.is_disjoint(&groups) {
+        let message = format!(
+            "only the start offsets of {} are copied, so they may get records again that they have acknowledged",
+            some_of(share_groups.intersection(&groups))
+        );
+        findings.push(warning("share groups", message));
+    }
+    (groups.iter().map(line).collect(), findings)
+}
+
+/// A broker that does not answer has failed the listing of all groups already.
+async fn share_groups(inspector: &Inspector, source: &SourceCluster) -> BTreeSet<String> {
+    let mut requests = Vec::new();
+    for &broker in &source.brokers {
+        requests.push(inspector.in_time("ListGroups", async move {
+            let connection = inspector.client().broker(broker).await?;
+            connection.send(&ListGroupsRequest::default()).await
+        }));
+    }
+    let responses = join_all(requests).await;
+    let groups = responses.into_iter().flatten().flat_map(|it| it.groups);
+    let share_groups = groups.filter(|it| it.protocol_type.as_str() == "share");
+    share_groups.map(|it| it.group_id.to_string()).collect()
+}
+
+pub(super) async fn logins_and_transactions(inspector: &Inspector, image: &Image) -> Vec<Finding> {
+    let (users, tokens, transactions) = tokio::join!(
+        biased;
+        Box::pin(missing_users(inspector, image)),
+        Box::pin(delegation_tokens(inspector)),
+        Box::pin(transactional_ids(inspector)),
+    );
+    users
+        .into_iter()
+        .chain(tokens)
+        .chain(transactions)
+        .collect()
+}
+
+fn unchecked(subject: &str, why: &ClientError) -> Finding {
+    note(
+        subject,
+        format!(
+            "they don't move, and the source does not list them: {}",
+            explained(why)
+        ),
+    )
+}
+
+/// Mirroring rule 17.
+async fn missing_users(inspector: &Inspector, image: &Image) -> Vec<Finding> {
+    let listing = list_users(inspector.client());
+    let users = match inspector
+        .in_time("DescribeUserScramCredentials", listing)
+        .await
+    {
+        Ok(users) => users,
+        Err(why) => return vec![unchecked("SCRAM users", &why)],
+    };
+    let missing = users.iter().filter_map(|user| {
+        let mechanisms = user.credentials.iter().map(|(mechanism, _)| *mechanism);
+        let missing: Vec<_> = mechanisms.filter(|it| image.scram_users().credential(&user.name, *it).is_none()).collect();
+        (!missing.is_empty()).then(|| {
+            let message = format!("it has no password for {} here, and passwords can't be copied; see: chronik user --help", some_of(missing));
+            warning(format!("user {}", user.name), message)
+        })
+    });
+    missing.collect()
+}
+
+/// The response has the tokens' secrets, so only their owners leave this function.
+async fn delegation_tokens(inspector: &Inspector) -> Option<Finding> {
+    const SUBJECT: &str = "delegation tokens";
+    let request = message!(DescribeDelegationTokenRequest { owners: None });
+    let exchange = async { inspector.client().any_broker().await?.send(&request).await };
+    let response = match inspector.in_time("DescribeDelegationToken", exchange).await {
+        Ok(response) => response,
+        Err(ClientError::Unsupported { .. }) => return None,
+        Err(why) => return Some(unchecked(SUBJECT, &why)),
+    };
+    // The source has none, or does not tell over this listener.
+    let without_tokens = [
+        ErrorCode::DelegationTokenAuthDisabled,
+        ErrorCode::DelegationTokenRequestNotAllowed,
+    ];
+    if response.error_code != 0
+        && !without_tokens
+            .iter()
+            .any(|it| it.code() == response.error_code)
+    {
+        return Some(unchecked(
+            SUBJECT,
+            &ClientError::refused("list them", response.error_code, None),
+        ));
+    }
+    let owners: BTreeSet<&str> = response
+        .tokens
+        .iter()
+        .map(|it| it.principal_name.as_str())
+        .collect();
+    (!owners.is_empty()).then(|| {
+        warning(
+            SUBJECT,
+            format!(
+                "those of {} don't move; give their clients passwords or certificates",
+                some_of(owners)
+            ),
+        )
+    })
+}
+
+async fn transactional_ids(inspector: &Inspector) -> Option<Finding> {
+    const SUBJECT: &str = "transactional ids";
+    let listing = list_transactions(inspector.client(), false);
+    match inspector.in_time("ListTransactions", listing).await {
+        Ok(listed) if listed.is_empty() => None,
+        Ok(listed) => {
+            let ids = some_of(listed.iter().map(|(_, it)| it.transactional_id.as_str()));
+            let message = format!(
+                "{ids} don't move, and their writes can't be forwarded; stop their producers before the promotion, and start them here after it"
+            );
+            Some(warning(SUBJECT, message))
+        }
+        Err(why) => Some(unchecked(SUBJECT, &why)),
+    }
+}

@@ -1,0 +1,118 @@
+//! The ACL that stops the writers of a topic at the source (mirroring rule 20).
+
+use chronik_base::ids::TopicId;
+use chronik_base::security::Principal;
+use chronik_base::security::acl::{
+    AccessControlEntry, AclBinding, AclOperation, AclPermissionType, PatternType, ResourcePattern,
+    ResourceType, WILDCARD,
+};
+use chronik_client::admin::{delete_acls, list_acls};
+use chronik_core::metadata::mirror::{Mirror, MirrorChange, MirrorState};
+use chronik_core::metadata::{Image, Topic};
+use chronik_protocol::ErrorCode;
+
+use super::worker::{SyncError, Worker};
+use crate::findings::explained;
+use crate::inspector::Inspector;
+
+pub(super) fn fence_of(topic: &str) -> AclBinding {
+    AclBinding {
+        pattern: ResourcePattern {
+            resource_type: ResourceType::Topic,
+            pattern_type: PatternType::Literal,
+            name: topic.into(),
+        },
+        entry: AccessControlEntry {
+            principal: Principal::user(WILDCARD),
+            host: WILDCARD.into(),
+            operation: AclOperation::Write,
+            permission_type: AclPermissionType::Deny,
+        },
+    }
+}
+
+pub(super) fn is_fence(acl: &AclBinding) -> bool {
+    &*acl.pattern.name != WILDCARD && *acl == fence_of(&acl.pattern.name)
+}
+
+/// Why a topic must not be fenced at a source with these ACLs. `is_ours` is whether an earlier promotion
+/// may have left its fence there.
+pub(super) fn objection(acls: &[AclBinding], topic: &str, is_ours: bool) -> Option<String> {
+    let on_topic = |acl: &&AclBinding| {
+        acl.pattern.resource_type == ResourceType::Topic && acl.pattern.matches(topic)
+    };
+    let (fences, others): (Vec<_>, Vec<_>) =
+        acls.iter().filter(on_topic).partition(|acl| is_fence(acl));
+    if !fences.is_empty() && !is_ours {
+        // A refusal would remove the user's own ACL.
+        Some(format!(
+            "topic {topic}: the source denies Write on it already; promote it without the fence"
+        ))
+    } else if others.is_empty() {
+        // Brokers don't reveal the setting. Without it only super users can write, who ignore a fence.
+        Some(format!(
+            "topic {topic}: the fence would be its first ACL at the source, which locks out its readers under allow.everyone.if.no.acl.found; allow them by ACLs first, or stop the producers and promote without the fence"
+        ))
+    } else {
+        None
+    }
+}
+
+/// Why these topics can't be fenced. Empty if they can.
+pub(crate) async fn objections(
+    inspector: &Inspector,
+    mirror: &Mirror,
+    topics: &[&Topic],
+) -> Vec<String> {
+    let listing = Box::pin(list_acls(inspector.client()));
+    match inspector.in_time("DescribeAcls", listing).await {
+        Ok(acls) => topics
+            .iter()
+            .filter_map(|it| objection(&acls, &it.name, mirror.acl_fences.contains(&it.id)))
+            .collect(),
+        Err(why) if why.is(ErrorCode::SecurityDisabled) => vec![
+            "the source has no authorizer, so an ACL can't fence it; stop the producers, and promote without the fence".to_owned(),
+        ],
+        Err(why) => vec![format!("the source can't be fenced: {}", explained(&why))],
+    }
+}
+
+/// The topics that a refused or cancelled promotion has left fenced.
+pub(crate) fn leftovers<'a>(image: &'a Image, mirror: &Mirror) -> Vec<&'a Topic> {
+    let is_stopping = |id: TopicId| {
+        image
+            .mirror_topic(id)
+            .is_some_and(|it| it.state == MirrorState::Stopping)
+    };
+    let left = mirror.acl_fences.iter().filter(|id| !is_stopping(**id));
+    left.filter_map(|id| image.topic_by_id(*id).map(|it| &**it))
+        .collect()
+}
+
+impl Worker {
+    pub(super) async fn remove_fences(
+        &self,
+        image: &Image,
+        mirror: &Mirror,
+    ) -> Result<(), SyncError> {
+        let topics = leftovers(image, mirror);
+        let acls: Vec<_> = topics.iter().map(|it| fence_of(&it.name)).collect();
+        let inspector = self.inspector(mirror).await?;
+        let client = inspector.client();
+        let deletion = Box::pin(delete_acls(client, &acls));
+        if let Err(why) = inspector.in_time("DeleteAcls", deletion).await {
+            if why.is_retriable() {
+                return Err(why.into());
+            }
+            // A user who may not delete them may never have created them.
+            let existing = inspector
+                .in_time("DescribeAcls", Box::pin(list_acls(client)))
+                .await?;
+            if acls.iter().any(|it| existing.contains(it)) {
+                return Err(why.into());
+            }
+        }
+        let ids = topics.iter().map(|it| it.id).collect();
+        self.change(MirrorChange::ForgetAclFences(ids)).await
+    }
+}

@@ -1,0 +1,312 @@
+//! Verifies a promotion, and completes or refuses it (mirroring rules 20 and 21). A new Raft leader
+//! begins the verification again, with the same deadline.
+
+mod examiner;
+mod obstacle;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::time::Duration;
+
+use chronik_client::admin::create_acls;
+use chronik_core::metadata::Image;
+use chronik_core::metadata::mirror::{
+    Mirror, MirrorChange, MirrorState, Promotion, PromotionState,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::examiner::Examiner;
+pub(crate) use self::obstacle::{Obstacle, listed};
+use self::verdict::Verifier;
+pub(crate) use self::verdict::known_obstacles;
+use super::acl_fence::{fence_of, leftovers};
+use super::report::Concern;
+use super::topics::read_only_topics;
+use super::worker::{SyncError, Worker};
+use crate::findings::{error, explained, line, some_of};
+use crate::proto::Severity;
+
+/// What users should know about producers after a promotion or a failover (rule 19).
+pub(crate) fn producer_note(image: &Image) -> Option<String> {
+    let below = image.ambiguous_producer_ids()?;
+    Some(format!(
+        "the state of producer ids below {below} is cleared, because this cluster has given them out too; a producer with such an id may write its last batches twice unless it is restarted"
+    ))
+}
+
+/// One leader's verification of one promotion.
+struct Attempt<'a> {
+    promotion: &'a Promotion,
+    verifier: Verifier,
+    needs_fence: bool,
+    /// When producers were last looked up. That takes too long for each round.
+    named_at: Option<Instant>,
+}
+
+/// How a round of the verification has ended.
+enum Round {
+    Promoted,
+    Blocked(Vec<Obstacle>),
+    /// The obstacles that were last reported are better than those of this round.
+    StillBlocked,
+}
+
+impl Worker {
+    pub(super) async fn follow_promotions(&self) {
+        loop {
+            let (image, mirror) = self
+                .wait_until(|image, it| {
+                    it.running_promotion().is_some() || !leftovers(image, it).is_empty()
+                })
+                .await;
+            let running = mirror.running_promotion().map(|it| it.id);
+            let work = async {
+                match mirror.running_promotion() {
+                    Some(promotion) => self.decide(promotion).await,
+                    None => self.lift_fences(&image, &mirror).await,
+                }
+            };
+            tokio::select! {
+                biased;
+                (_, now) = self.wait_until(|_, it| it.running_promotion().map(|it| it.id) != running) => {
+                    self.log_result(&now);
+                }
+                () = work => {}
+            }
+        }
+    }
+
+    fn log_result(&self, now: &Mirror) {
+        let mirror = &*self.name;
+        match now.promotion.as_ref().map(|it| &it.state) {
+            Some(PromotionState::Promoted { .. }) => {
+                tracing::info!(mirror, "promoted mirror topics")
+            }
+            Some(PromotionState::Refused { obstacles }) => {
+                tracing::warn!(
+                    mirror,
+                    obstacles = some_of(obstacles),
+                    "refused a promotion"
+                );
+            }
+            Some(PromotionState::Cancelled) => tracing::info!(mirror, "a promotion was cancelled"),
+            Some(PromotionState::Verifying) | None => {}
+        }
+    }
+
+    async fn lift_fences(&self, image: &Image, mirror: &Mirror) {
+        match self.remove_fences(image, mirror).await {
+            Ok(()) => self.report_findings(Concern::Fence, Vec::new()),
+            Err(why) => {
+                let finding = error("source", format!("the fence can't be removed: {why}"));
+                self.report_findings(Concern::Fence, vec![finding]);
+                sleep(self.options().topics_interval).await;
+            }
+        }
+    }
+
+    /// Completes or refuses the promotion, and then waits to be dropped.
+    async fn decide(&self, promotion: &Promotion) {
+        let unverified = "the source and the partitions' leaders have not answered yet";
+        self.report_obstacles(promotion, &[Obstacle::Other(unverified.to_owned())]);
+        let left_ms = promotion
+            .deadline_ms
+            .saturating_sub(self.context().clock.wall_ms());
+        let left = Duration::from_millis(left_ms.max(0) as u64);
+        if !timeout(left, Box::pin(self.verify(promotion)))
+            .await
+            .unwrap_or(false)
+        {
+            let obstacles = self.report.lock().obstacles.clone();
+            let refusal = MirrorChange::AbortPromotion {
+                promotion: promotion.id,
+                obstacles,
+            };
+            while let Err(error) = self.change(refusal.clone()).await {
+                tracing::debug!(mirror = &*self.name, %error, "could not refuse a promotion yet");
+                sleep(self.options().verify_interval).await;
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
+    /// Returns whether the topics were promoted. If not, an obstacle is final.
+    async fn verify(&self, promotion: &Promotion) -> bool {
+        let mut attempt = Attempt {
+            promotion,
+            verifier: Verifier::new(self.options().standstill),
+            needs_fence: promotion.fences_with_acl,
+            named_at: None,
+        };
+        loop {
+            let obstacles = match self.round(&mut attempt).await {
+                Ok(Round::Promoted) => return true,
+                Ok(Round::Blocked(obstacles)) => obstacles,
+                Ok(Round::StillBlocked) => Vec::new(),
+                Err(why) => vec![Obstacle::Other(format!(
+                    "the promotion can't be verified: {why}"
+                ))],
+            };
+            if !obstacles.is_empty() {
+                self.report_obstacles(promotion, &obstacles);
+            }
+            if obstacles.iter().any(Obstacle::is_final) {
+                return false;
+            }
+            sleep(self.options().verify_interval).await;
+        }
+    }
+
+    fn report_obstacles(&self, promotion: &Promotion, obstacles: &[Obstacle]) {
+        let mut report = self.report.lock();
+        (report.promotion, report.obstacles) = (promotion.id, listed(obstacles));
+    }
+
+    async fn round(&self, attempt: &mut Attempt<'_>) -> Result<Round, SyncError> {
+        let (image, mirror) = self.wait_until(|_, _| true).await;
+        let mut topics = read_only_topics(&image, &self.name);
+        topics.retain(|(_, it)| attempt.promotion.ends_mirror || it.state == MirrorState::Stopping);
+        let mut known: Vec<_> = topics
+            .iter()
+            .flat_map(|(topic, it)| known_obstacles(topic, it))
+            .collect();
+        if attempt.promotion.fences_with_acl {
+            let unfenced = topics
+                .iter()
+                .filter(|(it, _)| !mirror.acl_fences.contains(&it.id));
+            known.extend(unfenced.map(|(it, _)| {
+                Obstacle::Final(format!(
+                    "topic {} has appeared during the promotion, and is not fenced; promote again",
+                    it.name
+                ))
+            }));
+        }
+        if !known.is_empty() {
+            return Ok(Round::Blocked(known));
+        }
+        let inspector = self.inspector(&mirror).await?;
+        if attempt.needs_fence {
+            let fences: Vec<_> = topics.iter().map(|(it, _)| fence_of(&it.name)).collect();
+            let creation = Box::pin(create_acls(inspector.client(), &fences));
+            match inspector.in_time("CreateAcls", creation).await {
+                Ok(()) => attempt.needs_fence = false,
+                Err(why) if why.is_retriable() => return Err(why.into()),
+                Err(why) => {
+                    let obstacle =
+                        Obstacle::Final(format!("the source can't be fenced: {}", explained(&why)));
+                    return Ok(Round::Blocked(vec![obstacle]));
+                }
+            }
+        }
+        let examiner = Examiner {
+            nodes: &self.nodes,
+            inspector: &inspector,
+            image: &image,
+            mirror: &mirror,
+            topics: &topics,
+            ends_mirror: attempt.promotion.ends_mirror,
+        };
+        let seen = examiner.observe().await?;
+        let lost = examiner.lost_topics(&seen.source).await;
+        if !lost.is_empty() {
+            return Ok(Round::Blocked(lost));
+        }
+        if let Err(mut obstacles) = attempt.verifier.judge(&topics, &seen) {
+            if matches!(
+                obstacles[0],
+                Obstacle::Writer { .. } | Obstacle::OpenTransaction { .. }
+            ) {
+                if attempt
+                    .named_at
+                    .is_some_and(|at| at.elapsed() < self.options().standstill / 5)
+                {
+                    return Ok(Round::StillBlocked);
+                }
+                examiner.name_producers(&seen.source, &mut obstacles).await;
+                attempt.named_at = Some(Instant::now());
+            }
+            return Ok(Round::Blocked(obstacles));
+        }
+
+        let (copied, left_behind, diverged) = tokio::join!(
+            biased;
+            Box::pin(self.copy_once_more(&examiner)),
+            Box::pin(examiner.left_behind(&seen.source)),
+            Box::pin(examiner.divergences(&seen)),
+        );
+        let obstacles = [copied, left_behind?, diverged].concat();
+        if !obstacles.is_empty() {
+            self.report_obstacles(attempt.promotion, &obstacles);
+            // These steps are too much work for the source to repeat them at once.
+            sleep(self.options().standstill / 10).await;
+            return Ok(Round::StillBlocked);
+        }
+        self.complete(attempt, &examiner).await
+    }
+
+    /// Copies settings, ACLs, quotas and offsets. Returns what could not be copied.
+    async fn copy_once_more(&self, examiner: &Examiner<'_>) -> Vec<Obstacle> {
+        let (settings, security, groups) = tokio::join!(
+            biased;
+            self.sync_settings(examiner.inspector, examiner.topics),
+            self.sync_security(examiner.mirror),
+            self.nodes.sync_groups(examiner.mirror),
+        );
+        let mut obstacles = Vec::new();
+        match settings {
+            Ok(findings) => {
+                let errors = findings
+                    .iter()
+                    .filter(|it| it.severity() == Severity::Error);
+                obstacles.extend(errors.map(|it| format!("{}: {}", it.subject, it.message)));
+            }
+            Err(why) => obstacles.push(format!("the topics' settings are not copied: {why}")),
+        }
+        obstacles.extend(
+            security
+                .err()
+                .map(|why| format!("the ACLs and quotas are not copied: {why}")),
+        );
+        obstacles.extend(
+            groups
+                .err()
+                .map(|why| format!("the groups' offsets are not copied: {why}")),
+        );
+        obstacles.into_iter().map(Obstacle::Other).collect()
+    }
+
+    /// Looks at the source a last time, and proposes the promotion while that is fresh.
+    async fn complete(
+        &self,
+        attempt: &mut Attempt<'_>,
+        examiner: &Examiner<'_>,
+    ) -> Result<Round, SyncError> {
+        let seen = examiner.observe().await?;
+        let topics = match attempt.verifier.judge(examiner.topics, &seen) {
+            Ok(topics) => topics,
+            Err(obstacles) => return Ok(Round::Blocked(obstacles)),
+        };
+        let options = self.options();
+        if seen.asked_at.elapsed() > options.standstill.max(options.peer_timeout) {
+            let why = "the source answers too slowly to show that its log ends stand still";
+            return Ok(Round::Blocked(vec![Obstacle::Other(why.to_owned())]));
+        }
+        let mut notes =
+            Vec::from_iter(producer_note(examiner.image).filter(|_| !topics.is_empty()));
+        if attempt.promotion.fences_with_acl {
+            let names = some_of(examiner.topics.iter().map(|(it, _)| &it.name));
+            notes.push(line(format!(
+                "the source keeps the ACLs that deny everyone Write on {names}"
+            )));
+        }
+        self.change(MirrorChange::CompletePromotion {
+            promotion: attempt.promotion.id,
+            topics,
+            at_ms: self.context().clock.wall_ms(),
+            notes,
+        })
+        .await?;
+        Ok(Round::Promoted)
+    }
+}

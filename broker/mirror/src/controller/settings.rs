@@ -1,0 +1,169 @@
+//! Decides which settings a mirror topic gets (mirroring rule 13). No I/O.
+
+use std::collections::BTreeMap;
+
+use chronik_config::check::{CheckError, ConfigOverrides, check_topic};
+use chronik_config::{ConfigLayers, topic_definition};
+use chronik_core::metadata::ConfigChange;
+use chronik_core::metadata::mirror::is_local_setting;
+
+use crate::findings::{some_of, warning};
+use crate::inspector::{MIRROR_NAME, Origin, SourceSettings};
+use crate::proto::Finding;
+
+/// Kafka 3.6 has replaced this setting by the other two.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] = [
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+];
+
+/// The settings that are not copied, with the reason and their topics. Most are inherited, so that a
+/// finding for each topic would say the same many times.
+#[derive(Debug, Default)]
+pub(crate) struct SkippedSettings(BTreeMap<(String, String), Vec<String>>);
+
+impl SkippedSettings {
+    fn add(&mut self, topic: &str, setting: &str, reason: String) {
+        let topics = self.0.entry((setting.to_owned(), reason)).or_default();
+        topics.push(topic.to_owned());
+    }
+
+    pub(crate) fn findings(self) -> impl Iterator<Item = Finding> {
+        self.0.into_iter().map(|((setting, reason), topics)| {
+            let message = format!("it is not copied for {}: {reason}", some_of(topics));
+            warning(format!("setting {setting}"), message)
+        })
+    }
+}
+
+/// The settings to store on a topic that has `current`: those that are set on the source's topic, and
+/// those that it inherits there but would not here.
+pub(crate) fn wanted(
+    layers: &ConfigLayers,
+    topic: &str,
+    current: &ConfigOverrides,
+    source: &SourceSettings,
+    skipped: &mut SkippedSettings,
+) -> Result<ConfigOverrides, CheckError> {
+    let mut wanted = current.clone();
+    wanted.retain(|name, _| is_local_setting(name));
+    let replacements = TIMESTAMP_LIMITS
+        .into_iter()
+        .filter(|name| !source.contains_key(*name))
+        .filter_map(|name| Some((name, source.get(TIMESTAMP_DIFFERENCE)?)));
+    let settings = source.iter().map(|(name, value)| (name.as_str(), value));
+    for (name, (text, origin)) in settings.chain(replacements) {
+        if is_local_setting(name) || [MIRROR_NAME, TIMESTAMP_DIFFERENCE].contains(&name) {
+            continue;
+        }
+        let Some(definition) = topic_definition(name) else {
+            if *origin != Origin::Default {
+                skipped.add(topic, name, "Chronik has no such setting".to_owned());
+            }
+            continue;
+        };
+        match definition.parse(text) {
+            Ok(value) => {
+                let differs = layers.topic_default(definition).as_ref() != Some(&value);
+                if *origin == Origin::Topic || differs && definition.has_effect() {
+                    wanted.insert(name.to_owned(), value.to_string());
+                }
+            }
+            Err(invalid) => {
+                let reason = format!("it is {}, but here it {}", invalid.shown, invalid.reason);
+                skipped.add(topic, name, reason);
+                if let Some(value) = current.get(name) {
+                    wanted.insert(name.to_owned(), value.clone());
+                }
+            }
+        }
+    }
+    check_topic(layers, topic, current, &wanted)?;
+    Ok(wanted)
+}
+
+pub(crate) fn changes(current: &ConfigOverrides, wanted: ConfigOverrides) -> Vec<ConfigChange> {
+    let removed = current.keys().filter(|name| !wanted.contains_key(*name));
+    let mut changes: Vec<ConfigChange> = removed.map(|name| (name.clone(), None)).collect();
+    let set = wanted
+        .into_iter()
+        .filter(|(name, value)| current.get(name) != Some(value));
+    changes.extend(set.map(|(name, value)| (name, Some(value))));
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn overrides(pairs: &[(&str, &str)]) -> ConfigOverrides {
+        pairs
+            .iter()
+            .map(|&(name, value)| (name.into(), value.into()))
+            .collect()
+    }
+
+    fn copy(
+        current: &[(&str, &str)],
+        source: &[(&str, &str, Origin)],
+    ) -> (ConfigOverrides, Vec<Finding>) {
+        let source = source
+            .iter()
+            .map(|&(name, value, origin)| (name.into(), (value.into(), origin)));
+        let mut skipped = SkippedSettings::default();
+        let layers = ConfigLayers::default();
+        let wanted = wanted(
+            &layers,
+            "t",
+            &overrides(current),
+            &source.collect(),
+            &mut skipped,
+        );
+        (wanted.unwrap(), skipped.findings().collect())
+    }
+
+    #[test]
+    fn mirror_rule_13_inherited_settings_are_stored_where_they_differ() {
+        let (wanted, findings) = copy(
+            &[("min.insync.replicas", "2"), ("segment.ms", "5")],
+            &[
+                ("retention.ms", "-1", Origin::Broker),
+                ("segment.ms", "604800000", Origin::Default),
+                ("cleanup.policy", "delete", Origin::Topic),
+                ("min.insync.replicas", "3", Origin::Topic),
+                ("message.format.version", "2.1-IV2", Origin::Default),
+                (TIMESTAMP_DIFFERENCE, "9223372036854775807", Origin::Default),
+            ],
+        );
+        let expected = [
+            ("cleanup.policy", "delete"),
+            ("message.timestamp.after.max.ms", "9223372036854775807"),
+            ("min.insync.replicas", "2"),
+            ("retention.ms", "-1"),
+        ];
+        assert_eq!((wanted, findings), (overrides(&expected), vec![]));
+    }
+
+    #[test]
+    fn mirror_rule_13_unknown_and_invalid_settings_are_findings_and_change_nothing() {
+        let current = [("segment.bytes", "2000000")];
+        let (wanted, findings) = copy(
+            &current,
+            &[
+                ("segment.bytes", "14", Origin::Topic),
+                ("vendor.x", "1", Origin::Topic),
+            ],
+        );
+        assert_eq!(changes(&overrides(&current), wanted), []);
+        let invalid = "it is not copied for t: it is 14, but here it must be at least 1048576";
+        let unknown = "it is not copied for t: Chronik has no such setting";
+        assert_eq!(
+            findings,
+            [
+                warning("setting segment.bytes", invalid),
+                warning("setting vendor.x", unknown)
+            ]
+        );
+    }
+}

@@ -1,0 +1,287 @@
+//! Reads the source's topics and their settings, and proposes what differs.
+
+use std::collections::BTreeSet;
+
+use chronik_config::check::ConfigOverrides;
+use chronik_coordinator::name_pattern::NameMatcher;
+use chronik_core::metadata::mirror::{
+    Mirror, MirrorChange, MirrorCommand, MirrorSpec, MirrorTopic, NewMirrorTopic,
+};
+use chronik_core::metadata::{Command, ConfigResource, Image, Topic};
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::deletions::{Suspects, fate};
+use super::report::Concern;
+use super::settings::{self, SkippedSettings};
+use super::topics::{
+    NewTopics, PARTITIONS_PER_COMMAND, Planner, epochs_to_raise, followed_topics, missing_topics,
+    original, other_ids,
+};
+use super::worker::{SyncError, Worker};
+use crate::MirrorContext;
+use crate::findings::{error, explained, line};
+use crate::inspector::{Inspector, SourceCluster};
+use crate::proto::Finding;
+
+const TOPICS_PER_COMMAND: usize = 500;
+/// How many commands for single topics share a round of Raft.
+const CONCURRENT_CHANGES: usize = 64;
+
+/// Plans the topics that a mirror lacks. The mirror need not exist.
+pub(crate) async fn plan_new_topics(
+    context: &MirrorContext,
+    inspector: &Inspector,
+    mirror: &str,
+    spec: &MirrorSpec,
+    source: &SourceCluster,
+) -> Result<NewTopics, SyncError> {
+    let matcher = NameMatcher::new(&spec.topics)?;
+    let missing = missing_topics(&context.metadata.image(), mirror, &matcher, source);
+    let described = inspector.settings(&missing).await?;
+    let planner = Planner {
+        image: &context.metadata.image(),
+        settings: &context.settings,
+        full_disks: &context.metadata.full_disks(),
+        rng: &context.rng,
+        mirror,
+        spec,
+        source,
+    };
+    Ok(planner.new_topics(&described))
+}
+
+/// What one round leaves for the next.
+#[derive(Default)]
+struct Memory {
+    suspects: Suspects,
+    /// When the settings were copied, and of how many topics.
+    settings: Option<(Instant, usize)>,
+}
+
+impl Worker {
+    pub(super) async fn follow_topics(&self) {
+        let mut memory = Memory::default();
+        loop {
+            let mirror = self.wait_until_running().await;
+            let result = self.sync_topics(&mirror, &mut memory).await;
+            let source_error = match result {
+                Ok(()) => None,
+                // The metadata has changed meanwhile, or Raft has no majority.
+                Err(why @ (SyncError::NotCommitted(_) | SyncError::Refused(_))) => {
+                    let finding = error(
+                        "topics",
+                        format!("they do not follow the source's yet: {why}"),
+                    );
+                    self.report_findings(Concern::Topics, vec![finding]);
+                    None
+                }
+                Err(why) => {
+                    memory.suspects = Suspects::default();
+                    Some(line(why))
+                }
+            };
+            let before =
+                std::mem::replace(&mut self.report.lock().source_error, source_error.clone());
+            match (before, source_error) {
+                (None, Some(error)) => tracing::warn!(
+                    mirror = &*self.name,
+                    error,
+                    "cannot read the source of a mirror"
+                ),
+                (Some(_), None) => {
+                    tracing::info!(mirror = &*self.name, "the source of a mirror answers again")
+                }
+                _ => {}
+            }
+            self.pause(self.options().topics_interval, &mirror).await;
+        }
+    }
+
+    async fn sync_topics(&self, mirror: &Mirror, memory: &mut Memory) -> Result<(), SyncError> {
+        let context = self.context();
+        let inspector = self.inspector(mirror).await?;
+        let source = inspector.cluster(None).await?;
+        let raised = epochs_to_raise(&context.metadata.image(), &self.name, &source);
+        for epochs in raised.chunks(PARTITIONS_PER_COMMAND) {
+            let command = MirrorCommand::RaiseLeaderEpochs(epochs.to_vec());
+            self.propose(Command::Mirror(command)).await?;
+        }
+
+        let plan = plan_new_topics(context, &inspector, &self.name, &mirror.spec, &source).await?;
+        let mut findings = plan.findings;
+        for topics in in_commands(plan.topics) {
+            let count = topics.len();
+            self.change(MirrorChange::CreateTopics(topics)).await?;
+            tracing::info!(
+                mirror = &*self.name,
+                topics = count,
+                "created mirror topics"
+            );
+        }
+
+        let image = context.metadata.image();
+        let (changes, unplaced) = Planner {
+            image: &image,
+            settings: &context.settings,
+            full_disks: &context.metadata.full_disks(),
+            rng: &context.rng,
+            mirror: &self.name,
+            spec: &mirror.spec,
+            source: &source,
+        }
+        .new_partitions();
+        findings.extend(unplaced);
+        self.change_each(changes).await?;
+
+        let topics = followed_topics(&image, &self.name);
+        let with_other_id = topics
+            .iter()
+            .filter(|(topic, it)| it.source_id != Some(topic.id));
+        findings.extend(other_ids(
+            &with_other_id.map(|(it, _)| &*it.name).collect::<Vec<_>>(),
+        ));
+        findings.extend(
+            self.fail_lost_topics(&inspector, &source, &topics, &mut memory.suspects)
+                .await?,
+        );
+        self.report_findings(Concern::Topics, findings);
+
+        let is_fresh = |(at, count): (Instant, usize)| {
+            count == topics.len() && at.elapsed() < self.options().settings_interval
+        };
+        if !memory.settings.is_some_and(is_fresh) {
+            let findings = self.sync_settings(&inspector, &topics).await?;
+            self.report_findings(Concern::Settings, findings);
+            memory.settings = Some((Instant::now(), topics.len()));
+        }
+        Ok(())
+    }
+
+    /// Fails the topics that the source no longer has. Returns findings for those that it only hides.
+    async fn fail_lost_topics(
+        &self,
+        inspector: &Inspector,
+        source: &SourceCluster,
+        topics: &[(&Topic, &MirrorTopic)],
+        suspects: &mut Suspects,
+    ) -> Result<Vec<Finding>, SyncError> {
+        let mut unseen = topics.to_vec();
+        unseen.retain(|(topic, state)| original(source, topic, state).is_none());
+        let (mut gone, mut findings) = (Vec::new(), Vec::new());
+        if !unseen.is_empty() {
+            let names: BTreeSet<String> =
+                unseen.iter().map(|(it, _)| it.name.to_string()).collect();
+            let hurried = inspector.with_timeout(self.options().peer_timeout);
+            let views = hurried.views_of(&source.brokers, Some(&names)).await;
+            for (topic, state) in unseen {
+                if let Some(failure) = fate(&views, source.brokers.len(), topic, state) {
+                    gone.push((topic.id, failure));
+                } else if views.iter().any(|view| view.denies(&topic.name)) {
+                    let message = "the mirror's user may not describe it at the source; allow it Read and DescribeConfigs there";
+                    findings.push(error(format!("topic {}", topic.name), message));
+                }
+            }
+        }
+        let failed = suspects.confirm(gone, Instant::now(), self.options().deletion_delay);
+        if !failed.is_empty() {
+            self.change(MirrorChange::FailTopics(failed.clone()))
+                .await?;
+            for (topic, _) in topics {
+                if let Some((_, failure)) = failed.iter().find(|(id, _)| *id == topic.id) {
+                    tracing::warn!(
+                        mirror = &*self.name,
+                        topic = &*topic.name,
+                        "a mirror topic has failed: {failure}"
+                    );
+                }
+            }
+        }
+        Ok(findings)
+    }
+
+    /// Copies the settings of topics. Findings that are errors name the topics that got none.
+    pub(super) async fn sync_settings(
+        &self,
+        inspector: &Inspector,
+        topics: &[(&Topic, &MirrorTopic)],
+    ) -> Result<Vec<Finding>, SyncError> {
+        let _turn = self.settings_turn.lock().await;
+        let names: Vec<String> = topics.iter().map(|(it, _)| it.name.to_string()).collect();
+        let described = inspector.settings(&names).await?;
+        // The settings have no topic id. Those of a re-created topic could delete the only copy.
+        let source = inspector
+            .cluster(Some(&names.into_iter().collect()))
+            .await?;
+        let image = self.context().metadata.image();
+        let layers = self.context().settings.layers(&image);
+        let (mut changes, mut findings) = (Vec::new(), Vec::new());
+        let mut skipped = SkippedSettings::default();
+        for &(topic, state) in topics {
+            let is_copied =
+                image.is_mirror_topic(topic.id) && original(&source, topic, state).is_some();
+            let Some(described) = described.get(&*topic.name).filter(|_| is_copied) else {
+                continue;
+            };
+            let current = overrides(&image, topic);
+            let wanted = described.as_ref().map_err(explained).and_then(|it| {
+                settings::wanted(&layers, &topic.name, &current, it, &mut skipped).map_err(line)
+            });
+            match wanted {
+                Ok(wanted) if wanted == current => {}
+                Ok(wanted) => changes.push(MirrorChange::SetTopicConfigs {
+                    topic: topic.id,
+                    changes: settings::changes(&current, wanted),
+                }),
+                Err(why) => findings.push(error(
+                    format!("topic {}", topic.name),
+                    format!("its settings are not copied: {why}"),
+                )),
+            }
+        }
+        self.change_each(changes).await?;
+        findings.extend(skipped.findings());
+        Ok(findings)
+    }
+
+    async fn change_each(&self, mut changes: Vec<MirrorChange>) -> Result<(), SyncError> {
+        while !changes.is_empty() {
+            let next = changes.split_off(changes.len().saturating_sub(CONCURRENT_CHANGES));
+            let proposals: Vec<_> = next.into_iter().map(|it| self.change(it)).collect();
+            join_all(proposals)
+                .await
+                .into_iter()
+                .collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+}
+
+fn overrides(image: &Image, topic: &Topic) -> ConfigOverrides {
+    let resource = ConfigResource::Topic(topic.name.clone());
+    let configs = image.configs(&resource);
+    configs
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// Splits new topics into commands of limited size.
+fn in_commands(topics: Vec<NewMirrorTopic>) -> Vec<Vec<NewMirrorTopic>> {
+    let mut commands: Vec<Vec<NewMirrorTopic>> = Vec::new();
+    let mut partitions = 0;
+    for topic in topics {
+        partitions += topic.leader_epochs.len();
+        match commands.last_mut() {
+            Some(last)
+                if last.len() < TOPICS_PER_COMMAND && partitions <= PARTITIONS_PER_COMMAND =>
+            {
+                last.push(topic)
+            }
+            _ => {
+                partitions = topic.leader_epochs.len();
+                commands.push(vec![topic]);
+            }
+        }
+    }
+    commands
+}

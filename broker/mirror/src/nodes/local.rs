@@ -1,0 +1,196 @@
+//! What this node answers as a partition leader, a coordinator and the controller.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_core::metadata::mirror::{WriteFence, check_mirror_name};
+use chronik_core::stream::Partition;
+use tonic::{Request, Response, Status};
+
+use crate::MirrorContext;
+use crate::controller::Reports;
+use crate::fetcher::Fetcher;
+use crate::findings::line;
+use crate::groups::{GroupSync, GroupSyncError};
+use crate::proto::mirror_peers_server::MirrorPeers;
+use crate::proto::{
+    DescribeNodeRequest, Fence, FenceReport, FenceReports, LeaderReport, LeaderReports,
+    LeadersRequest, MirrorReport, NodeReport, PromoteGroupRequest, PromoteGroupsResponse,
+    ReachSourceRequest, ReachSourceResponse, SyncGroupsRequest, SyncGroupsResponse,
+};
+
+/// Serves `MirrorPeers`. The callers limit the time of each call.
+pub struct MirrorPeerService {
+    pub(crate) context: MirrorContext,
+    pub(crate) fetcher: Arc<Fetcher>,
+    pub(crate) groups: Arc<GroupSync>,
+    pub(crate) reports: Reports,
+}
+
+impl MirrorPeerService {
+    /// This node's replicas of the topics of a request.
+    async fn replicas(&self, request: LeadersRequest) -> Vec<Arc<Partition>> {
+        self.context.partitions.applied(request.index).await;
+        let ids: BTreeSet<&[u8]> = request.topic_ids.iter().map(|it| &it[..]).collect();
+        let mut replicas = self.context.partitions.all();
+        replicas.retain(|it| ids.contains(&it.id().topic.to_bytes()[..]));
+        replicas
+    }
+
+    /// `None` unless this node leads the partition, and it is a mirror partition.
+    fn leader_report(&self, partition: &Partition) -> Option<LeaderReport> {
+        let position = partition.mirror_position().ok()?;
+        let mut report = LeaderReport {
+            topic_id: topic_id_of(partition),
+            index: partition.index().get(),
+            leader_epoch: position.leader_epoch.get(),
+            log_start: position.log_start.get(),
+            log_end: position.log_end.get(),
+            high_watermark: position.high_watermark.get(),
+            last_stable: position.last_stable.get(),
+            last_epoch: position.last_epoch.map(LeaderEpoch::get),
+            ..LeaderReport::default()
+        };
+        if let Some(status) = self.fetcher.status(&partition.id()) {
+            report.source_end = status.source_end.map(Offset::get);
+            report.lag_records = status.lag_records;
+            report.lag_ms = status.lag.map(|it| it.as_millis() as u64);
+            report.error = status.error.map(line).unwrap_or_default();
+        }
+        Some(report)
+    }
+}
+
+fn topic_id_of(partition: &Partition) -> Bytes {
+    Bytes::copy_from_slice(&partition.id().topic.to_bytes())
+}
+
+fn group_error(error: GroupSyncError) -> Status {
+    match error {
+        GroupSyncError::Coordinator(_) | GroupSyncError::NoOffsetsTopic => {
+            Status::unavailable(line(error))
+        }
+        _ => Status::failed_precondition(line(error)),
+    }
+}
+
+#[tonic::async_trait]
+impl MirrorPeers for MirrorPeerService {
+    async fn describe_node(
+        &self,
+        request: Request<DescribeNodeRequest>,
+    ) -> Result<Response<NodeReport>, Status> {
+        let request = request.into_inner();
+        let is_wanted = |name: &str| request.mirror.is_empty() || request.mirror == name;
+        let image = self.context.metadata.image();
+        let replicas = self.context.partitions.all();
+        let partitions = replicas
+            .iter()
+            .filter(|it| {
+                image
+                    .mirror_topic(it.id().topic)
+                    .is_some_and(|it| is_wanted(&it.mirror))
+            })
+            .filter_map(|it| self.leader_report(it));
+        let mirrors = image
+            .mirrors()
+            .filter(|it| is_wanted(&it.name))
+            .map(|mirror| MirrorReport {
+                name: mirror.name.to_string(),
+                groups: if request.groups {
+                    self.groups.statuses(&mirror.name)
+                } else {
+                    Vec::new()
+                },
+                group_error: self
+                    .groups
+                    .error(&mirror.name)
+                    .map(line)
+                    .unwrap_or_default(),
+                controller: self.reports.of(&mirror.name),
+            });
+        Ok(Response::new(NodeReport {
+            partitions: partitions.collect(),
+            mirrors: mirrors.collect(),
+        }))
+    }
+
+    async fn describe_leaders(
+        &self,
+        request: Request<LeadersRequest>,
+    ) -> Result<Response<LeaderReports>, Status> {
+        let replicas = self.replicas(request.into_inner()).await;
+        let partitions = replicas
+            .iter()
+            .filter_map(|it| self.leader_report(it))
+            .collect();
+        Ok(Response::new(LeaderReports { partitions }))
+    }
+
+    async fn describe_fences(
+        &self,
+        request: Request<LeadersRequest>,
+    ) -> Result<Response<FenceReports>, Status> {
+        let replicas = self.replicas(request.into_inner()).await;
+        let led = replicas.iter().filter(|it| it.led_epoch().is_some());
+        let partitions = led.map(|partition| {
+            let fence = match partition.write_fence() {
+                None => Fence::None,
+                Some(WriteFence::Draining) => Fence::Draining,
+                Some(WriteFence::Closed) => Fence::Closed,
+            };
+            FenceReport {
+                topic_id: topic_id_of(partition),
+                index: partition.index().get(),
+                fence: fence.into(),
+                has_open_transaction: partition.has_open_transaction(),
+            }
+        });
+        Ok(Response::new(FenceReports {
+            partitions: partitions.collect(),
+        }))
+    }
+
+    async fn sync_groups(
+        &self,
+        request: Request<SyncGroupsRequest>,
+    ) -> Result<Response<SyncGroupsResponse>, Status> {
+        let request = request.into_inner();
+        self.context.partitions.applied(request.index).await;
+        let shards = self
+            .groups
+            .sync_now(&request.mirror)
+            .await
+            .map_err(group_error)?;
+        let shards = shards.iter().map(|it| it.get()).collect();
+        Ok(Response::new(SyncGroupsResponse { shards }))
+    }
+
+    async fn promote_group(
+        &self,
+        request: Request<PromoteGroupRequest>,
+    ) -> Result<Response<PromoteGroupsResponse>, Status> {
+        let request = request.into_inner();
+        self.context.partitions.applied(request.index).await;
+        self.groups
+            .promote(&request.mirror, &request.group)
+            .await
+            .map_err(group_error)?;
+        Ok(Response::new(PromoteGroupsResponse {}))
+    }
+
+    async fn reach_source(
+        &self,
+        request: Request<ReachSourceRequest>,
+    ) -> Result<Response<ReachSourceResponse>, Status> {
+        let name = request.into_inner().mirror;
+        check_mirror_name(&name).map_err(|why| Status::invalid_argument(why.to_string()))?;
+        let source = self.context.sources.unpinned(&name).await;
+        let source = source.map_err(|why| Status::failed_precondition(why.to_string()))?;
+        Ok(Response::new(ReachSourceResponse {
+            cluster_id: source.cluster_id().to_owned(),
+        }))
+    }
+}

@@ -1,0 +1,371 @@
+//! Promotions and switch-overs, for clients of the `Mirrors` service (mirroring rules 20, 21 and 24).
+//!
+//! All state is in the two clusters. A reversal that was interrupted continues when it is repeated.
+
+mod calls;
+mod opposite;
+mod promotion;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
+
+use self::calls::{Cluster, is_transient, method};
+pub use self::calls::{Polling, Transport};
+use self::promotion::Running;
+pub use self::promotion::promote_and_wait;
+use crate::description::unknown_mirror;
+use crate::findings::STALE_SUBJECT;
+use crate::proto::mirrors_client::MirrorsClient;
+use crate::proto::{
+    self, Fence, Mirror, MirrorSpec, MirrorTopic, Severity, TopicSelection, TopicState,
+};
+
+/// The step that begins, or goes on.
+#[derive(Debug, Clone, Copy)]
+pub enum Progress<'a> {
+    CheckingSource,
+    Fencing,
+    Draining { open_transactions: u32 },
+    Verifying(&'a Mirror),
+    MirroringBack,
+    Unfencing,
+}
+
+pub type OnProgress<'a> = &'a (dyn Fn(Progress<'_>) + Send + Sync);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Promoted {
+    /// Empty if all were promoted before.
+    pub topics: Vec<String>,
+    pub notes: Vec<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReversalError {
+    /// Of the cluster that has the mirror.
+    #[error("{}", .0.message())]
+    Call(Status),
+    #[error("at the source: {}", .0.message())]
+    SourceCall(Status),
+    /// Nothing was promoted.
+    #[error("the promotion is refused: {}", .obstacles.join("; "))]
+    Refused { obstacles: Vec<String> },
+    #[error("the promotion was cancelled")]
+    Cancelled,
+    /// The topics may have been promoted, so a fence stays.
+    #[error("the result is not known: {0}; repeat the command to continue")]
+    Unknown(String),
+}
+
+#[derive(Debug, Clone)]
+pub struct Reversal {
+    /// Of the mirror, and of the one in the other direction.
+    pub name: String,
+    pub topics: TopicSelection,
+    /// For the end of open transactions, and again for the promotion.
+    pub timeout: Duration,
+    pub polling: Polling,
+}
+
+/// Moves the writers of topics from a Chronik source to its mirror, and makes the source a mirror of it.
+pub async fn reverse<T: Transport, U: Transport>(
+    destination: &mut MirrorsClient<T>,
+    source: &mut MirrorsClient<U>,
+    reversal: &Reversal,
+    progress: OnProgress<'_>,
+) -> Result<Promoted, ReversalError> {
+    let polling = reversal.polling;
+    let steps = Steps {
+        destination: Cluster {
+            client: destination.clone(),
+            polling,
+        },
+        source: Cluster {
+            client: source.clone(),
+            polling,
+        },
+        reversal,
+        progress,
+    };
+    let (mirror, spec) = steps.check().await?;
+    let mut fenced = steps.names(&mirror, |it| it.state() != TopicState::Stopped);
+    let promoted = match steps.fence_and_promote(&mirror, &mut fenced).await {
+        Ok(promoted) => promoted,
+        Err(error) => return Err(steps.roll_back(error, &fenced).await),
+    };
+    steps.mirror_back(spec).await.map_err(|why| {
+        let message = format!(
+            "the topics are promoted, and stay fenced at the old source, but are not mirrored back yet: {}; repeat the command to continue",
+            why.message()
+        );
+        ReversalError::SourceCall(Status::new(why.code(), message))
+    })?;
+    Ok(promoted)
+}
+
+struct Steps<'a, T, U> {
+    destination: Cluster<T>,
+    source: Cluster<U>,
+    reversal: &'a Reversal,
+    progress: OnProgress<'a>,
+}
+
+impl<T: Transport, U: Transport> Steps<'_, T, U> {
+    /// The selected topics that fit.
+    fn names(&self, mirror: &Mirror, fits: fn(&MirrorTopic) -> bool) -> BTreeSet<String> {
+        let selection = &self.reversal.topics;
+        let selected = mirror
+            .topics
+            .iter()
+            .filter(|it| selection.all || selection.names.contains(&it.name));
+        selected
+            .filter(|it| fits(it))
+            .map(|it| it.name.clone())
+            .collect()
+    }
+
+    /// Makes sure that the last step can succeed, before the first one stops any writer. Returns the
+    /// mirror, and the spec of the opposite one.
+    async fn check(&self) -> Result<(Mirror, MirrorSpec), ReversalError> {
+        (self.progress)(Progress::CheckingSource);
+        let Reversal { name, topics, .. } = self.reversal;
+        let (destination_id, mirror) = self
+            .destination
+            .describe(name)
+            .await
+            .map_err(ReversalError::Call)?;
+        let mirror = mirror.ok_or_else(|| ReversalError::Call(unknown_mirror(name)))?;
+        if !is_latest(&mirror) {
+            return Err(ReversalError::Call(Status::unavailable(format!(
+                "reverse mirror {name}: the metadata has no leader that answers; see: chronik cluster voters"
+            ))));
+        }
+        let (source_id, existing) = self
+            .source
+            .describe(name)
+            .await
+            .map_err(ReversalError::SourceCall)?;
+        // An earlier run may have fenced or promoted, so these are not refusals of the promotion.
+        let objection = |why: String| {
+            ReversalError::Call(Status::failed_precondition(format!(
+                "reverse mirror {name}: {why}"
+            )))
+        };
+        if source_id != mirror.source_cluster_id {
+            return Err(objection(format!(
+                "its source is cluster {}, but the address is of cluster {source_id}",
+                mirror.source_cluster_id
+            )));
+        }
+        let known = self.names(&mirror, |_| true);
+        if let Some(topic) = topics.names.iter().find(|it| !known.contains(*it)) {
+            return Err(objection(format!("it has no topic {topic}")));
+        }
+        if let Some(topic) = self.names(&mirror, |it| !it.has_source_id).first() {
+            return Err(objection(format!(
+                "topic {topic} has another id than at the source, so it can't be mirrored back; promote it instead"
+            )));
+        }
+
+        let spec = opposite::spec(&mirror, existing.as_ref(), topics);
+        let request = proto::CheckMirrorRequest {
+            name: name.clone(),
+            spec: Some(spec.clone()),
+        };
+        let checked = self
+            .source
+            .call(method!(check_mirror), request)
+            .await
+            .map_err(ReversalError::SourceCall)?;
+        let at_source = |why: String| {
+            ReversalError::SourceCall(Status::failed_precondition(format!(
+                "it can't mirror back: {why}"
+            )))
+        };
+        if checked.source_cluster_id != destination_id {
+            return Err(at_source(format!(
+                "its {name}.properties leads to cluster {} instead of {destination_id}; correct its bootstrap.servers",
+                checked.source_cluster_id
+            )));
+        }
+        // Other topics don't concern this reversal.
+        let mut errors = checked.findings.iter().filter(|it| {
+            it.severity() == Severity::Error
+                && it
+                    .subject
+                    .strip_prefix("topic ")
+                    .is_none_or(|topic| known.contains(topic))
+        });
+        match errors.next() {
+            Some(error) => Err(at_source(format!("{}: {}", error.subject, error.message))),
+            None => Ok((mirror, spec)),
+        }
+    }
+
+    /// Returns how many partitions have an open transaction.
+    async fn set_fence(
+        &self,
+        topics: &BTreeSet<String>,
+        fence: Fence,
+    ) -> Result<u32, ReversalError> {
+        if topics.is_empty() {
+            return Ok(0);
+        }
+        let request = proto::FenceTopicsRequest {
+            operator_epoch: None,
+            topics: Some(TopicSelection {
+                all: false,
+                names: topics.iter().cloned().collect(),
+            }),
+            fence: fence.into(),
+        };
+        let response = self.source.call(method!(fence_topics), request).await;
+        Ok(response
+            .map_err(ReversalError::SourceCall)?
+            .open_transactions)
+    }
+
+    fn promotion(&self, dry_run: bool) -> proto::PromoteTopicsRequest {
+        proto::PromoteTopicsRequest {
+            name: self.reversal.name.clone(),
+            topics: Some(self.reversal.topics.clone()),
+            timeout_ms: self.reversal.timeout.as_millis() as u64,
+            dry_run,
+            ..Default::default()
+        }
+    }
+
+    /// Adds the topics that join the promotion to `fenced`.
+    async fn fence_and_promote(
+        &self,
+        mirror: &Mirror,
+        fenced: &mut BTreeSet<String>,
+    ) -> Result<Promoted, ReversalError> {
+        (self.progress)(Progress::Fencing);
+        // The promotion of an earlier run relies on the closed fence.
+        if !is_verifying(mirror) {
+            self.drain(fenced).await?;
+        }
+        self.set_fence(fenced, Fence::Closed).await?;
+        let Some(running) = Running::begin(&self.destination, self.promotion(false)).await? else {
+            return Ok(Promoted::default());
+        };
+        loop {
+            let mirror = running.look(&self.destination).await?;
+            if let Some(result) = running.result(&mirror) {
+                return result;
+            }
+            (self.progress)(Progress::Verifying(&mirror));
+            let joined = &self.names(&mirror, |it| it.state() == TopicState::Stopping) - fenced;
+            fenced.extend(joined.iter().cloned());
+            self.set_fence(&joined, Fence::Closed).await?;
+            sleep(self.reversal.polling.interval).await;
+        }
+    }
+
+    /// Stops all writes but those of transactions that have begun, and waits for their end.
+    async fn drain(&self, topics: &BTreeSet<String>) -> Result<(), ReversalError> {
+        let deadline = Instant::now() + self.reversal.timeout;
+        loop {
+            let open_transactions = self.set_fence(topics, Fence::Draining).await?;
+            if open_transactions == 0 {
+                return Ok(());
+            }
+            (self.progress)(Progress::Draining { open_transactions });
+            if Instant::now() >= deadline {
+                let examined = self
+                    .destination
+                    .call(method!(promote_topics), self.promotion(true))
+                    .await;
+                let examined = examined
+                    .map_err(ReversalError::Call)?
+                    .promotion
+                    .unwrap_or_default();
+                let summary = format!(
+                    "{open_transactions} partitions of the source still have an open transaction"
+                );
+                let obstacles = std::iter::once(summary).chain(examined.obstacles).collect();
+                return Err(ReversalError::Refused { obstacles });
+            }
+            sleep(self.reversal.polling.interval).await;
+        }
+    }
+
+    /// Lifts the fences if it is certain that no promotion has succeeded, or still can.
+    async fn roll_back(&self, error: ReversalError, fenced: &BTreeSet<String>) -> ReversalError {
+        let in_doubt = |why: &str| {
+            ReversalError::Unknown(format!("{why}; the topics may be fenced at the source"))
+        };
+        match &error {
+            ReversalError::Unknown(why) => return in_doubt(why),
+            // The request may yet begin a promotion.
+            ReversalError::Call(why) if is_transient(why) => return in_doubt(why.message()),
+            _ => {}
+        }
+        let mirror = match self.destination.describe(&self.reversal.name).await {
+            Ok((_, Some(mirror))) if is_latest(&mirror) && !is_verifying(&mirror) => mirror,
+            _ => return in_doubt(&error.to_string()),
+        };
+        (self.progress)(Progress::Unfencing);
+        // One that was failed over meanwhile has its writers in the other cluster.
+        let unpromoted = &self.names(&mirror, |it| it.state() != TopicState::Stopped) & fenced;
+        match self.set_fence(&unpromoted, Fence::None).await {
+            Ok(_) => error,
+            Err(why) => in_doubt(&format!(
+                "{error}; then the fence could not be lifted {why}"
+            )),
+        }
+    }
+
+    async fn mirror_back(&self, spec: MirrorSpec) -> Result<(), Status> {
+        (self.progress)(Progress::MirroringBack);
+        let Reversal { name, topics, .. } = self.reversal;
+        // The broker that the old source asks may not have applied the promotion yet.
+        let should_repeat =
+            |why: &Status| is_transient(why) || why.code() == Code::FailedPrecondition;
+        let (operator_epoch, spec) = (None, Some(spec));
+        let create = proto::CreateMirrorRequest {
+            operator_epoch,
+            name: name.clone(),
+            spec: spec.clone(),
+        };
+        match self
+            .source
+            .call_while(should_repeat, method!(create_mirror), create)
+            .await
+        {
+            Ok(_) => {}
+            Err(why) if why.code() == Code::AlreadyExists => {
+                let alter = proto::AlterMirrorRequest {
+                    operator_epoch,
+                    name: name.clone(),
+                    spec,
+                };
+                self.source.call(method!(alter_mirror), alter).await?;
+            }
+            Err(why) => return Err(why),
+        }
+        let adopt = proto::AdoptTopicsRequest {
+            operator_epoch,
+            name: name.clone(),
+            topics: Some(topics.clone()),
+            dry_run: false,
+        };
+        self.source
+            .call_while(should_repeat, method!(adopt_topics), adopt)
+            .await
+            .map(drop)
+    }
+}
+
+fn is_latest(mirror: &Mirror) -> bool {
+    !mirror.findings.iter().any(|it| it.subject == STALE_SUBJECT)
+}
+
+fn is_verifying(mirror: &Mirror) -> bool {
+    let promotion = mirror.promotion.as_ref();
+    promotion.is_some_and(|it| it.state() == proto::PromotionState::Verifying)
+}

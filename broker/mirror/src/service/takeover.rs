@@ -1,0 +1,261 @@
+//! Begins and cancels promotions, fails over, and promotes groups (mirroring rules 15, 21 and 22).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chronik_coordinator::name_pattern::NameMatcher;
+use chronik_core::metadata::Topic;
+use chronik_core::metadata::mirror::{MirrorChange, MirrorPhase, MirrorState, MirrorTopic};
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
+
+use super::{MirrorRequest, MirrorService, ids_of, names_of, selection};
+use crate::controller::promotion::{Examiner, Obstacle, known_obstacles, listed, producer_note};
+use crate::controller::topics::read_only_topics;
+use crate::controller::{acl_fence, connect};
+use crate::findings::{line, some_of};
+use crate::{description, proto};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
+const MAX_TIMEOUT: Duration = Duration::from_hours(24);
+const MAX_GROUPS: usize = 1000;
+/// The longest string of Kafka's protocol.
+const MAX_GROUP_ID_BYTES: usize = i16::MAX as usize;
+
+impl MirrorRequest<'_> {
+    fn stopping_topics(&self) -> Vec<(&Topic, &MirrorTopic)> {
+        let mut topics = read_only_topics(&self.image, &self.mirror.name);
+        topics.retain(|(_, it)| it.state == MirrorState::Stopping);
+        topics
+    }
+}
+
+impl MirrorService {
+    pub(super) async fn promote(
+        &self,
+        request: proto::PromoteTopicsRequest,
+    ) -> Result<proto::PromoteTopicsResponse, Status> {
+        let selection = selection(request.topics)?;
+        let timeout = match Duration::from_millis(request.timeout_ms) {
+            Duration::ZERO => DEFAULT_TIMEOUT,
+            timeout if timeout <= MAX_TIMEOUT => timeout,
+            _ => {
+                return Err(Status::invalid_argument(
+                    "the timeout of a promotion is at most 24 hours",
+                ));
+            }
+        };
+        let current = self
+            .begin("promote topics of", &request.name, request.operator_epoch)
+            .await?;
+        let mirror = &current.mirror;
+        let topics = current.select(&selection)?;
+        let respond = |promotion| proto::PromoteTopicsResponse {
+            topics: names_of(&topics),
+            promotion,
+        };
+        if topics.is_empty() && !(selection.all && mirror.is_active()) {
+            return Ok(respond(None));
+        }
+        current.check_active()?;
+        if mirror.phase == MirrorPhase::Paused {
+            return Err(current.refused("it is paused; resume it, or fail over"));
+        }
+        if let Some(running) = mirror.running_promotion().filter(|_| !request.dry_run) {
+            let is_repeated = running.ends_mirror == selection.all
+                && running.fences_with_acl == request.fence_with_acl
+                && (selection.all || ids_of(&topics) == ids_of(&current.stopping_topics()));
+            if is_repeated {
+                return Ok(respond(Some(description::promotion(running, Vec::new()))));
+            }
+            return Err(Status::aborted(format!(
+                "{}: another promotion is running; wait for its end; see: chronik mirror describe {}",
+                current.attempt, mirror.name
+            )));
+        }
+
+        let mut obstacles: Vec<_> = topics
+            .iter()
+            .flat_map(|(topic, it)| known_obstacles(topic, it))
+            .collect();
+        if request.fence_with_acl {
+            obstacles.extend(
+                self.objections_to_fence(&current, &topics)
+                    .await
+                    .into_iter()
+                    .map(Obstacle::Final),
+            );
+        }
+        if request.dry_run {
+            obstacles.extend(
+                self.present_obstacles(&current, &topics, selection.all)
+                    .await,
+            );
+            obstacles.sort();
+            obstacles.dedup();
+            return Ok(respond(Some(proto::Promotion {
+                state: proto::PromotionState::Verifying.into(),
+                obstacles: listed(&obstacles),
+                ..Default::default()
+            })));
+        }
+        if !obstacles.is_empty() {
+            return Err(current.refused(some_of(obstacles.iter().map(line))));
+        }
+        current
+            .change(MirrorChange::BeginPromotion {
+                topics: ids_of(&topics),
+                deadline_ms: self.context().clock.wall_ms() + timeout.as_millis() as i64,
+                ends_mirror: selection.all,
+                fences_with_acl: request.fence_with_acl,
+            })
+            .await?;
+        let image = self.context().metadata.image();
+        let begun = image
+            .mirror(&mirror.name)
+            .and_then(|it| it.promotion.as_ref());
+        let begun = begun.ok_or_else(|| {
+            Status::aborted(format!("{}: it was deleted meanwhile", current.attempt))
+        })?;
+        Ok(respond(Some(description::promotion(begun, Vec::new()))))
+    }
+
+    async fn objections_to_fence(
+        &self,
+        current: &MirrorRequest<'_>,
+        topics: &[(&Topic, &MirrorTopic)],
+    ) -> Vec<String> {
+        let topics: Vec<&Topic> = topics.iter().map(|(it, _)| *it).collect();
+        match connect(self.context(), &self.nodes().options, &current.mirror).await {
+            Ok(inspector) => acl_fence::objections(&inspector, &current.mirror, &topics).await,
+            Err(why) => vec![format!("the source can't be fenced: {why}")],
+        }
+    }
+
+    async fn present_obstacles(
+        &self,
+        current: &MirrorRequest<'_>,
+        topics: &[(&Topic, &MirrorTopic)],
+        ends_mirror: bool,
+    ) -> Vec<Obstacle> {
+        let examine = async {
+            let inspector = connect(self.context(), &self.nodes().options, &current.mirror).await?;
+            let examiner = Examiner {
+                nodes: self.nodes(),
+                inspector: &inspector,
+                image: &current.image,
+                mirror: &current.mirror,
+                topics,
+                ends_mirror,
+            };
+            Box::pin(examiner.dry_run()).await
+        };
+        let obstacles = examine.await;
+        obstacles.unwrap_or_else(|why| {
+            vec![Obstacle::Other(format!(
+                "the promotion can't be verified: {why}"
+            ))]
+        })
+    }
+
+    pub(super) async fn cancel(
+        &self,
+        request: proto::CancelPromotionRequest,
+    ) -> Result<Vec<String>, Status> {
+        let current = self
+            .begin(
+                "cancel the promotion of",
+                &request.name,
+                request.operator_epoch,
+            )
+            .await?;
+        if let Some(running) = current.mirror.running_promotion() {
+            let (promotion, obstacles) = (running.id, Vec::new());
+            current
+                .change(MirrorChange::AbortPromotion {
+                    promotion,
+                    obstacles,
+                })
+                .await?;
+        }
+        Ok(names_of(&current.stopping_topics()))
+    }
+
+    /// Never asks the source, and waits only briefly for the lag that the leaders know.
+    pub(super) async fn fail_over(
+        &self,
+        request: proto::FailOverTopicsRequest,
+    ) -> Result<proto::FailOverTopicsResponse, Status> {
+        let selection = selection(request.topics)?;
+        let current = self
+            .begin("fail over", &request.name, request.operator_epoch)
+            .await?;
+        let selected = current.select(&selection)?;
+        if selected.is_empty() && !(selection.all && current.mirror.is_active()) {
+            return Ok(proto::FailOverTopicsResponse::default());
+        }
+        let question = proto::DescribeMirrorsRequest {
+            name: request.name,
+            ..Default::default()
+        };
+        let limit = self.nodes().options.peer_timeout / 4;
+        let described =
+            description::describe(self.nodes(), &current.image, &question, limit).await?;
+        if !request.dry_run {
+            let topics = (!selection.all).then(|| ids_of(&selected));
+            let at_ms = self.context().clock.wall_ms();
+            current
+                .change(MirrorChange::FailOver { topics, at_ms })
+                .await?;
+        }
+        let names: BTreeSet<String> = names_of(&selected).into_iter().collect();
+        let topics = described.mirrors.into_iter().flat_map(|it| it.topics);
+        Ok(proto::FailOverTopicsResponse {
+            topics: topics.filter(|it| names.contains(&it.name)).collect(),
+            notes: producer_note(&current.image).into_iter().collect(),
+        })
+    }
+
+    pub(super) async fn promote_each_group(
+        &self,
+        request: proto::PromoteGroupsRequest,
+    ) -> Result<(), Status> {
+        let is_valid = |group: &String| (1..=MAX_GROUP_ID_BYTES).contains(&group.len());
+        if request.groups.len() > MAX_GROUPS || !request.groups.iter().all(is_valid) {
+            return Err(Status::invalid_argument(format!(
+                "name at most {MAX_GROUPS} groups, each with 1 to {MAX_GROUP_ID_BYTES} bytes"
+            )));
+        }
+        let current = self
+            .begin("promote groups of", &request.name, request.operator_epoch)
+            .await?;
+        let matcher = NameMatcher::new(&current.mirror.spec.groups)
+            .map_err(|why| current.refused(line(why)))?;
+        if let Some(group) = request.groups.iter().find(|it| !matcher.matches(it)) {
+            return Err(Status::not_found(line(format!(
+                "{}: it does not include group {group}",
+                current.attempt
+            ))));
+        }
+        // It holds back no group any more.
+        if !current.mirror.is_active() {
+            return Ok(());
+        }
+        let options = &self.nodes().options;
+        let deadline = Instant::now() + options.source_timeout;
+        for group in &request.groups {
+            while let Err(why) = self.nodes().promote_group(&request.name, group).await {
+                if why.code() != Code::Unavailable || Instant::now() >= deadline {
+                    let message = line(format!(
+                        "{}: group {group}: {}",
+                        current.attempt,
+                        why.message()
+                    ));
+                    return Err(Status::new(why.code(), message));
+                }
+                sleep(options.verify_interval).await;
+            }
+        }
+        Ok(())
+    }
+}
