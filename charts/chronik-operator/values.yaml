@@ -31,7 +31,7 @@ allowRoutes: true
 # it can't read storage classes; and somebody else has to apply the custom resource definitions, as with applyCrds: false.
 createGlobalResources: true
 
-# Whether Kubernetes' roles view, edit and admin include ChronikCluster, ChronikTopic and ChronikUser resources. Needs
+# Whether Kubernetes' roles view, edit and admin include the operator's resources, such as ChronikCluster. Needs
 # createGlobalResources.
 aggregateRoles: true
 

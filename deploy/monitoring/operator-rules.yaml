@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: >-
             {{ $value }} {{ $labels.kind }} resources of {{ $labels.namespace }}/{{ $labels.chronik_cluster }} are not ready
-          description: '`kubectl get chronikusers,chroniktopics` says why.'
+          description: '`kubectl get chronikusers,chroniktopics,chronikmirrors` says why.'
       - alert: ChronikCertificateNotRenewed
         expr: >-
           min by (namespace, chronik_cluster, secret) (chronik_operator_certificate_expiry_timestamp_seconds) - time()

@@ -47,10 +47,10 @@ metadata:
     helm.sh/chart: chronik-operator-0.2.0
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chronikmirrors, chroniktopics, chronikusers]
     verbs: [get, list, watch]
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses/status, chronikclusters/status, chroniktopics/status, chronikusers/status]
+    resources: [chronikaccesses/status, chronikclusters/status, chronikmirrors/status, chroniktopics/status, chronikusers/status]
     verbs: [get, patch, update]
   # Needed for owner references with blockOwnerDeletion, if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [chronik.io]
@@ -109,10 +109,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chronikmirrors, chroniktopics, chronikusers]
     verbs: [get, list, watch]
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses/status, chronikclusters/scale, chronikclusters/status, chroniktopics/status, chronikusers/status]
+    resources: [chronikaccesses/status, chronikclusters/scale, chronikclusters/status, chronikmirrors/status, chroniktopics/status, chronikusers/status]
     verbs: [get]
 ---
 # Source: chronik-operator/templates/user-roles.yaml
@@ -130,7 +130,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chronikmirrors, chroniktopics, chronikusers]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [chronik.io]
     resources: [chronikclusters/scale]

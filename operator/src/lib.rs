@@ -2,11 +2,11 @@
 //! describes, and keeps the cluster in that state without losing data.
 //!
 //! Reading order:
-//! - [`crd`]: the resources `ChronikCluster`, `ChronikUser`, `ChronikTopic` and `ChronikAccess`
+//! - [`crd`]: the resources `ChronikCluster`, `ChronikUser`, `ChronikTopic`, `ChronikAccess` and `ChronikMirror`
 //! - [`lifecycle`]: decides the next step, without I/O
 //! - [`build`]: builds the Kubernetes objects of a cluster, without I/O
 //! - [`certificates`]: issues the certificates of the nodes and of the operator, without I/O
-//! - [`user`] and [`topic`]: what a user or a topic means for the brokers, without I/O
+//! - [`user`], [`topic`] and [`mirror`]: what each of these means for the brokers, without I/O
 //! - [`admin`]: the client for the brokers' admin service
 //! - [`reconcile`]: the controller, which puts the parts above together
 
@@ -23,6 +23,7 @@ pub mod leader;
 pub mod lifecycle;
 pub mod logging;
 pub mod metrics;
+pub mod mirror;
 pub mod names;
 pub mod quantity;
 pub mod reconcile;

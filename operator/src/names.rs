@@ -47,6 +47,8 @@ pub const ADVERTISED_LISTENERS: &str = "chronik.io/advertised-listeners";
 /// Annotation of a pod: the hash of the listeners' certificates. A kubelet updates the files of a Secret
 /// at once when the pod changes, and otherwise within two minutes.
 pub const LISTENER_CERTIFICATES: &str = "chronik.io/listener-certificates";
+/// Annotation of a pod: the version of the Secret with the sources of mirrors, for the same reason.
+pub const MIRROR_SOURCES: &str = "chronik.io/mirror-sources";
 /// Annotation of a PodDisruptionBudget: the number of pods without the label [`IN_SYNC`].
 pub const UNSYNCED_PODS: &str = "chronik.io/unsynced-pods";
 /// Annotation of a volume claim: the id of the cluster whose data it holds.
@@ -69,7 +71,7 @@ pub const HELD: &str = "chronik.io/held";
 /// Annotation of a volume claim: the cluster's version allows several data directories. A cluster that is
 /// restored from its claims has no status, and its nodes need all their directories when they start.
 pub const LOG_DIRS: &str = "chronik.io/log-dirs";
-/// Label of a Secret, set by a person: a `ChronikUser` may take its password from it.
+/// Label of a Secret, set by a person: a `ChronikUser` or a `ChronikMirror` may take credentials from it.
 pub const PASSWORD_SOURCE: &str = "chronik.io/password-source";
 
 /// Annotations of a volume claim that protect it from Argo CD. Argo CD treats every object as part of
@@ -210,6 +212,11 @@ pub fn listeners_secret(cluster: &str) -> String {
 /// The Secret with copies of the passwords that the operator has generated for users.
 pub fn passwords_secret(cluster: &str) -> String {
     format!("{cluster}-chronikusers")
+}
+
+/// The Secret with the addresses and credentials of the sources of mirrors.
+pub fn mirrors_secret(cluster: &str) -> String {
+    format!("{cluster}-chronikmirrors")
 }
 
 /// The Secret with the operator's certificate.

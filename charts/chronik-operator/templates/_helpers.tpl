@@ -68,10 +68,10 @@ capabilities:
 {{/* The permissions that the operator needs in each watched namespace. */}}
 {{- define "chronik-operator.rules" -}}
 - apiGroups: [chronik.io]
-  resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+  resources: [chronikaccesses, chronikclusters, chronikmirrors, chroniktopics, chronikusers]
   verbs: [get, list, watch]
 - apiGroups: [chronik.io]
-  resources: [chronikaccesses/status, chronikclusters/status, chroniktopics/status, chronikusers/status]
+  resources: [chronikaccesses/status, chronikclusters/status, chronikmirrors/status, chroniktopics/status, chronikusers/status]
   verbs: [get, patch, update]
 # Needed for owner references with blockOwnerDeletion, if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
 - apiGroups: [chronik.io]

@@ -52,7 +52,7 @@ rules:
   {{- if include "chronik-operator.applyCrds" . }}
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
-    resourceNames: [chronikaccesses.chronik.io, chronikclusters.chronik.io, chroniktopics.chronik.io, chronikusers.chronik.io]
+    resourceNames: [chronikaccesses.chronik.io, chronikclusters.chronik.io, chronikmirrors.chronik.io, chroniktopics.chronik.io, chronikusers.chronik.io]
     verbs: [get, list, watch, patch]
   # Kubernetes can't limit this to names.
   - apiGroups: [apiextensions.k8s.io]

@@ -12,10 +12,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chronikmirrors, chroniktopics, chronikusers]
     verbs: [get, list, watch]
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses/status, chronikclusters/scale, chronikclusters/status, chroniktopics/status, chronikusers/status]
+    resources: [chronikaccesses/status, chronikclusters/scale, chronikclusters/status, chronikmirrors/status, chroniktopics/status, chronikusers/status]
     verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -28,7 +28,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [chronik.io]
-    resources: [chronikaccesses, chronikclusters, chroniktopics, chronikusers]
+    resources: [chronikaccesses, chronikclusters, chronikmirrors, chroniktopics, chronikusers]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [chronik.io]
     resources: [chronikclusters/scale]

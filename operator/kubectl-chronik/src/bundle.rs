@@ -70,6 +70,10 @@ pub(crate) fn collect(
         "topics.json",
         resources_of(kubectl, "chroniktopics", cluster),
     )?;
+    add(
+        "mirrors.json",
+        resources_of(kubectl, "chronikmirrors", cluster),
+    )?;
     for (name, log) in operator_logs(kubectl, operator_namespace) {
         add(&name, log)?;
     }

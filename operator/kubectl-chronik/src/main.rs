@@ -68,6 +68,15 @@ enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
+    /// List the mirrors, or show all topics, partitions and groups of one with their present lag
+    Mirrors {
+        #[command(flatten)]
+        cluster: ClusterArgument,
+        /// Name of the mirror; all are listed by default
+        mirror: Option<String>,
+        #[command(flatten)]
+        output: OutputArgument,
+    },
     /// Forward a local port to the web console, and print its URL
     Console {
         #[command(flatten)]
@@ -235,6 +244,17 @@ fn main() -> ExitCode {
             output,
         } => {
             let arguments = inspection("group", &["list", "--lag"], group.as_deref(), &output);
+            brokers::run_chronik(&kubectl, &cluster.name, &arguments)
+        }
+        Command::Mirrors {
+            cluster,
+            mirror,
+            output,
+        } => {
+            let arguments = match &mirror {
+                Some(name) => vec!["mirror", "describe", "--output", &output.format, "--", name],
+                None => vec!["mirror", "list", "--output", &output.format],
+            };
             brokers::run_chronik(&kubectl, &cluster.name, &arguments)
         }
         Command::Rebalance {

@@ -18,7 +18,7 @@ case "$*" in
     "get pods --all-namespaces"*) exec cat operators.json ;;
 esac
 case "$1 $2" in
-    "get chronikusers.chronik.io" | "get chroniktopics.chronik.io") cat entities.json ;;
+    "get chronikusers.chronik.io" | "get chroniktopics.chronik.io" | "get chronikmirrors.chronik.io") cat entities.json ;;
     "logs "*) echo "the log of $2" ;;
     "get chronikclusters.chronik.io") cat cluster.json ;;
     "get pods") cat pods.json ;;
@@ -293,7 +293,7 @@ fn a_bundle_has_the_log_of_the_operator_and_the_users_and_topics_of_its_cluster(
     );
     let files = kubectl.bundle();
     assert_eq!(files["operator/op.log"], "the log of op\n");
-    for name in ["users.json", "topics.json"] {
+    for name in ["users.json", "topics.json", "mirrors.json"] {
         let resources: Value = serde_json::from_str(&files[name]).expect("JSON");
         assert_eq!(resources, json!([entity("events")]));
     }
@@ -319,6 +319,11 @@ fn topics_groups_and_rebalances_use_the_admin_port_of_a_ready_pod() {
         (
             "groups events -- -g",
             "group describe --output table --admin -- -g",
+        ),
+        ("mirrors events", "mirror list --output table"),
+        (
+            "mirrors events old -o json",
+            "mirror describe --output json -- old",
         ),
         ("rebalance events --dry-run", "cluster rebalance --dry-run"),
         (

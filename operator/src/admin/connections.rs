@@ -22,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// A change of the Raft group takes up to 30 s.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Enough for a cluster of 1,000 nodes. Brokers truncate longer lists.
-const MAX_RESPONSE_BYTES: usize = 16 << 20;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// The operator's certificate, and the CAs that it trusts.
 #[derive(Clone, PartialEq, Eq)]
@@ -297,6 +297,12 @@ impl BrokerConnections {
         &mut self,
         holder: &str,
     ) -> Result<(AdminClient<Channel>, u64), Status> {
+        let (channel, epoch) = self.write_channel(holder).await?;
+        Ok((Self::client(&channel), epoch))
+    }
+
+    /// Like [`Self::write_client`], for any service.
+    pub async fn write_channel(&mut self, holder: &str) -> Result<(Channel, u64), Status> {
         let connection = self
             .leader
             .and_then(|leader| self.by_node.get(&leader))
@@ -312,7 +318,7 @@ impl BrokerConnections {
             write(client.acquire_operator_lease(request)).await?.epoch
         };
         self.epoch = Some(epoch);
-        Ok((client, epoch))
+        Ok((connection.channel.clone(), epoch))
     }
 
     /// Forgets the operator's lease if a write failed because another operator has a newer one.

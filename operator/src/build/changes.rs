@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::object_storage::{CA_VOLUME, KEYS_VOLUME};
 use super::pod::CONFIG_HASH;
-use super::{DesiredCluster, DesiredPool, pod};
+use super::{DesiredCluster, DesiredPool, mirrors, pod};
 use crate::{names, quantity};
 
 /// The fields of the spec in which an outdated pod differs from its pool's template. At least one.
@@ -45,6 +45,10 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
         (
             "spec.backup".to_owned(),
             variables_differ(&["CHRONIK_BACKUP_"]),
+        ),
+        (
+            "the volumes for the first ChronikMirror".to_owned(),
+            desired.existing.has_mirrors() && !mirrors::has_volume(pod),
         ),
         (of_pool("storage"), variables_differ(&["CHRONIK_LOG_DIRS"])),
         (of_pool("resources"), resources_differ(old, new)),

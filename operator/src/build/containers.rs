@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::console::DesiredConsole;
 use super::listener_settings::{self, CERTIFICATES_PATH};
 use super::object_storage::DesiredStore;
-use super::{DesiredCluster, DesiredPool, config};
+use super::{DesiredCluster, DesiredPool, config, mirrors};
 use crate::crd::{DataVolume, PoolTemplate};
 use crate::names;
 
@@ -120,6 +120,7 @@ pub(super) fn broker(
     if let Some(store) = DesiredStore::of(desired) {
         mounts.extend(store.volumes().map(|(_, mount)| mount));
     }
+    mounts.push(mirrors::mount());
     mounts.extend(overrides.volume_mounts.iter().map(|it| json!(it)));
     let ports = listeners.all.iter().map(|it| (it.name.as_str(), it.port));
     let ports: Vec<Value> = ports

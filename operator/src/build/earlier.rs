@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::containers::{ANY_IPV4, CERTIFICATE_CONTAINER};
+use super::mirrors::MIRRORS_VOLUME;
 use super::pod::{CONFIG_HASH, config_hash, with_fixed_ids};
 use super::{DesiredCluster, DesiredPool, config};
 use crate::names;
@@ -47,7 +48,8 @@ pub(super) fn templates(
     desired: &DesiredCluster,
     pool: &DesiredPool,
 ) -> Vec<Value> {
-    let mut templates = vec![with_former_fields(current.clone(), desired, pool)];
+    let last = without_mirrors(current.clone());
+    let mut templates = vec![with_former_fields(last.clone(), desired, pool)];
     for first in 0..FORMERLY_STATIC.len() {
         let formerly_static = FORMERLY_STATIC[first..].concat();
         let mut settings = desired.spec.config.clone();
@@ -57,12 +59,25 @@ pub(super) fn templates(
         }
         settings.extend(config::static_settings(&desired.spec.config));
         let hash = config_hash(config::file_with(&settings));
-        for mut template in [templates[0].clone(), current.clone()] {
+        for mut template in [templates[0].clone(), last.clone()] {
             template["metadata"]["annotations"][CONFIG_HASH] = json!(hash);
             templates.push(template);
         }
     }
+    templates.push(last);
     templates
+}
+
+/// Operators up to 0.2 had no volume for mirrors.
+pub(super) fn without_mirrors(mut template: Value) -> Value {
+    let remove = |list: &mut Value| {
+        let list = list.as_array_mut().expect("a list of volumes or mounts");
+        list.retain(|it| it["name"] != MIRRORS_VOLUME);
+    };
+    let spec = &mut template["spec"];
+    remove(&mut spec["volumes"]);
+    remove(&mut container(&mut spec["containers"], names::BROKER_CONTAINER)["volumeMounts"]);
+    template
 }
 
 /// Undoes what has changed in the fields of `template`, which is the current one. What the spec says stays,

@@ -37,6 +37,8 @@ pub struct ExistingObjects {
     pods: i32,
     /// The number of pods without the label [`names::IN_SYNC`].
     unsynced_pods: usize,
+    /// Whether the Secret [`names::mirrors_secret`] exists.
+    has_mirrors: bool,
 }
 
 impl ExistingObjects {
@@ -75,6 +77,17 @@ impl ExistingObjects {
         let rules = policy.and_then(|it| it["spec"]["ingress"].as_array());
         self.ingress_rules = rules.cloned().unwrap_or_default();
         self
+    }
+
+    /// Says whether the Secret with the sources of mirrors exists.
+    #[must_use]
+    pub fn with_mirrors(mut self, has_mirrors: bool) -> Self {
+        self.has_mirrors = has_mirrors;
+        self
+    }
+
+    pub(super) fn has_mirrors(&self) -> bool {
+        self.has_mirrors
     }
 
     fn add_template(

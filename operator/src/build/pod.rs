@@ -8,7 +8,7 @@ use super::containers::{
 };
 use super::listener_settings::jwks_volume;
 use super::object_storage::DesiredStore;
-use super::{DesiredCluster, DesiredPool, config, earlier, hash, profile, template_hash};
+use super::{DesiredCluster, DesiredPool, config, earlier, hash, mirrors, profile, template_hash};
 use crate::certificates::CA;
 use crate::crd::{PoolTemplate, SecretRef};
 use crate::names;
@@ -23,9 +23,12 @@ const HOST_NAME: &str = "kubernetes.io/hostname";
 pub(super) const CONFIG_HASH: &str = "chronik.io/config-hash";
 
 /// An upgrade of the operator must not restart pods. So existing pods keep the template of earlier
-/// operators as long as nothing else in it changes.
+/// operators as long as nothing else in it changes, and the cluster has no mirror, which needs a volume.
 pub(super) fn template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
     let current = current_template(desired, pool);
+    if desired.existing.has_mirrors() {
+        return current;
+    }
     let exists = |template: &Value| desired.existing.has_template(&template_hash(template));
     let earlier = earlier::templates(&current, desired, pool);
     earlier.into_iter().find(exists).unwrap_or(current)
@@ -126,6 +129,7 @@ fn own_volumes(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
     if let Some(store) = DesiredStore::of(desired) {
         volumes.extend(store.volumes().map(|(volume, _)| volume));
     }
+    volumes.push(mirrors::volume(desired));
     volumes
 }
 

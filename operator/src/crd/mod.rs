@@ -14,6 +14,9 @@ mod endpoint;
 mod external;
 mod listener;
 mod metadata;
+mod mirror;
+mod mirror_source;
+mod mirror_status;
 mod object;
 mod object_storage;
 mod pool;
@@ -44,6 +47,14 @@ pub use listener::{
     Authentication, AuthenticationType, Authorization, Listener, ListenerType, SecretRef,
 };
 pub use metadata::InheritedMetadata;
+pub use mirror::{ChronikMirror, ChronikMirrorSpec, MirrorPromote, MirrorTopics, NamePatterns};
+pub use mirror_source::{
+    CertificateAndKey, ClientSecret, MirrorSource, PasswordSecret, SourceAuthentication,
+    SourceAuthenticationType, SourceTls, TrustedCertificate,
+};
+pub use mirror_status::{
+    ChronikMirrorStatus, MirrorFinding, MirrorGroupStatus, MirrorTopicStatus, PromotionStatus,
+};
 pub use object::{ClusterObject, UnreadableCluster};
 pub use object_storage::{Backup, ObjectStorage, Restore, StoreCredentials, duration_ms};
 pub use pool::{ClaimTemplate, DataVolume, Pool, Storage};

@@ -7,7 +7,9 @@ use proptest::test_runner::TestRunner;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::{ChronikAccess, ChronikCluster, ChronikTopic, ChronikUser, ClusterObject, yaml};
+use super::{
+    ChronikAccess, ChronikCluster, ChronikMirror, ChronikTopic, ChronikUser, ClusterObject, yaml,
+};
 
 /// Number of strings generated for each pattern.
 const STRINGS_PER_PATTERN: usize = 16;
@@ -173,6 +175,7 @@ fn what_the_schema_accepts_can_be_read() {
     assert_eq!(decoding_errors::<ChronikTopic>(50), [""; 0]);
     assert_eq!(decoding_errors::<ChronikUser>(100), [""; 0]);
     assert_eq!(decoding_errors::<ChronikAccess>(50), [""; 0]);
+    assert_eq!(decoding_errors::<ChronikMirror>(100), [""; 0]);
 }
 
 /// The definition of an older version may be installed, which lacks the rule.

@@ -7,7 +7,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::{CustomResourceExt, ResourceExt};
 
 use super::bounds::add_bounds;
-use super::{ChronikAccess, ChronikCluster, ChronikTopic, ChronikUser};
+use super::{ChronikAccess, ChronikCluster, ChronikMirror, ChronikTopic, ChronikUser};
 
 /// Annotation of a definition: the version of Chronik that it belongs to.
 pub const VERSION: &str = "chronik.io/version";
@@ -19,6 +19,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         ChronikTopic::crd(),
         ChronikUser::crd(),
         ChronikAccess::crd(),
+        ChronikMirror::crd(),
     ];
     for definition in &mut definitions {
         let version = env!("CARGO_PKG_VERSION").to_owned();

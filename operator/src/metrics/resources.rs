@@ -91,7 +91,7 @@ pub(super) fn register_not_ready<'a>(
     let family = gauges(
         registry,
         "resources_not_ready",
-        "ChronikUser or ChronikTopic resources of a cluster whose newest spec is not applied",
+        "ChronikUser, ChronikTopic or ChronikMirror resources of a cluster whose newest spec is not applied",
     );
     for (group, count) in counts {
         let labels = labels(

@@ -13,7 +13,7 @@
 //! 7. [`status`] writes the status, and publishes events.
 //!
 //! [`pause`] and [`unreadable`] replace the phases for a resource that is paused or can't be read.
-//! [`entities`] reconciles the users and topics of a cluster.
+//! [`entities`] reconciles the users, topics and mirrors of a cluster.
 
 mod apply;
 mod common;

@@ -219,7 +219,7 @@ fn properties(entries: &SecretData) -> String {
 }
 
 /// A value in a properties file. It is ASCII, because Java reads such files as ISO 8859-1 or as UTF-8.
-fn escaped(value: &str) -> String {
+pub(crate) fn escaped(value: &str) -> String {
     let mut text = String::new();
     for unit in value.encode_utf16() {
         match u8::try_from(unit) {

@@ -80,7 +80,7 @@ pub fn password_entries(user: &ChronikUser, password: &str) -> SecretData {
 }
 
 /// A string as Java's `StreamTokenizer` reads it.
-fn jaas_string(text: &str) -> String {
+pub(crate) fn jaas_string(text: &str) -> String {
     let escapes = [("\\", "\\\\"), ("\"", "\\\""), ("\n", "\\n"), ("\r", "\\r")];
     let escape = |text: String, (from, to): (&str, &str)| text.replace(from, to);
     format!("\"{}\"", escapes.into_iter().fold(text.to_owned(), escape))

@@ -137,6 +137,7 @@ fn the_owner_of_a_namespace_can_use_the_resources_and_a_viewer_can_only_read_the
     for resource in [
         "chronikaccesses",
         "chronikclusters",
+        "chronikmirrors",
         "chroniktopics",
         "chronikusers",
     ] {
@@ -286,6 +287,7 @@ fn the_chart_has_the_current_definitions_and_alert_rules() {
     let definitions = [
         "chronikaccesses",
         "chronikclusters",
+        "chronikmirrors",
         "chroniktopics",
         "chronikusers",
     ]

@@ -57,7 +57,7 @@ fn each_field_is_a_variable_and_each_secret_a_directory() {
     assert_eq!(
         pod["containers"][0]["volumeMounts"]
             .as_array()
-            .expect("mounts")[4..],
+            .expect("mounts")[4..6],
         [
             json!({ "name": "chronik-store-keys", "mountPath": "/etc/chronik/store/keys", "readOnly": true }),
             json!({ "name": "chronik-store-ca", "mountPath": "/etc/chronik/store/ca", "readOnly": true }),

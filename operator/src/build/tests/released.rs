@@ -91,7 +91,7 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
         let mut desired = upgraded(json!({ "pools": [main_pool()], "config": settings }));
         let mut in_file = desired.spec.config.clone();
         in_file.retain(|name, _| !became_dynamic[..known].contains(&name.as_str()));
-        let mut former = template(&desired, &desired.pools[0]);
+        let mut former = earlier::without_mirrors(template(&desired, &desired.pools[0]));
         former["metadata"]["annotations"][CONFIG_HASH] =
             json!(config_hash(config::file_with(&in_file)));
         let former_hash = template_hash(&former);
@@ -106,7 +106,48 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
 fn templates_of_new_clusters_stay_as_they_are() {
     assert_eq!(
         (hash_of(&small()).as_str(), hash_of(&full()).as_str()),
-        ("a80ee91ba769ba21", "0a86c21229688b29")
+        ("e195e259af67b8e7", "50e281e8150ebcc1")
+    );
+}
+
+/// The objects of a cluster that release 0.2 has created.
+fn without_mirror_volume(desired: &DesiredCluster, hash: &str) -> ExistingObjects {
+    let mut pod = template_of(desired);
+    pod["metadata"]["annotations"][names::TEMPLATE_HASH] = json!(hash);
+    let pod = Arc::new(decode(&pod).expect("a pod"));
+    ExistingObjects::new("events", [].iter(), [].iter(), &[pod])
+}
+
+#[test]
+fn pods_of_release_0_2_get_the_volume_for_mirrors_with_their_next_image_or_the_first_mirror() {
+    for (new, hash) in [(small(), "a80ee91ba769ba21"), (full(), "0a86c21229688b29")] {
+        let mut old = new.clone();
+        old.existing = without_mirror_volume(&new, hash);
+        assert_eq!(hash_of(&old), hash);
+        let pod = template_of(&old);
+        assert!(!mirrors::has_volume(&pod));
+
+        let mut upgraded = old.clone();
+        upgraded.image = "chronik:2".to_owned();
+        assert!(mirrors::has_volume(&template_of(&upgraded)));
+
+        old.existing = old.existing.with_mirrors(true);
+        assert_eq!(hash_of(&old), hash_of(&new));
+        let fields = changed_fields(&old, &old.pools[0], &pod);
+        assert_eq!(fields, ["the volumes for the first ChronikMirror"]);
+    }
+}
+
+/// Brokers of earlier releases don't start with a setting for mirrors.
+#[test]
+fn the_first_mirror_changes_no_new_pod_and_none_has_a_setting_for_mirrors() {
+    let mut mirrored = small();
+    mirrored.existing = mirrored.existing.with_mirrors(true);
+    assert_eq!(build(&mirrored), build(&small()));
+    assert!(
+        !template_of(&mirrored)
+            .to_string()
+            .contains("CHRONIK_MIRROR")
     );
 }
 

@@ -1,5 +1,6 @@
 //! Annotates each pod with the addresses of its external listeners. The broker reads the annotation from
-//! a downward API volume, and advertises them without a restart.
+//! a downward API volume, and advertises them without a restart. Further annotations make the kubelet
+//! update the files of Secrets at once.
 
 use std::collections::BTreeMap;
 
@@ -38,6 +39,10 @@ pub(crate) async fn annotate(
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &observed.namespace);
     let listeners = desired.listeners();
     let certificates = certificates_hash(&files);
+    let mirrors = context
+        .stores
+        .mirrors_version(&observed.namespace, &observed.name)
+        .unwrap_or_default();
     let pods = observed.pods.iter();
     for pod in pods.filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
         let name = pod.name_any();
@@ -56,6 +61,7 @@ pub(crate) async fn annotate(
         let mut changes = BTreeMap::from([
             (names::ADVERTISED_LISTENERS, advertised.as_str()),
             (names::LISTENER_CERTIFICATES, certificates.as_str()),
+            (names::MIRROR_SOURCES, mirrors.as_str()),
         ]);
         changes
             .retain(|key, value| pod.annotations().get(*key).map_or("", String::as_str) != *value);

@@ -171,6 +171,13 @@ impl Stores {
     pub(crate) fn of(&self, kind: Kind) -> &Store<DynamicObject> {
         &self.objects[&kind]
     }
+
+    /// The version of the Secret with the sources of a cluster's mirrors. `None` until it has had a mirror.
+    pub(crate) fn mirrors_version(&self, namespace: &str, cluster: &str) -> Option<String> {
+        let name = ObjectRef::new_with(&names::mirrors_secret(cluster), resource(Kind::Secret));
+        let secret = self.of(Kind::Secret).get(&name.within(namespace))?;
+        secret.resource_version()
+    }
 }
 
 /// Watches the objects that the operator manages, and retries after errors.

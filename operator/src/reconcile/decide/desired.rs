@@ -40,6 +40,9 @@ pub(crate) fn desired_cluster(
     let policy = objects.find(|((kind, _), it)| {
         *kind == build::Kind::NetworkPolicy && is_owned(it.as_ref(), &observed.uid)
     });
+    let mirrors = context
+        .stores
+        .mirrors_version(&observed.namespace, &observed.name);
     DesiredCluster {
         cluster_version: status.and_then(|it| Some(it.metadata.as_ref()?.cluster_version)),
         allows_log_dirs: volumes::allows_log_dirs(observed),
@@ -59,7 +62,8 @@ pub(crate) fn desired_cluster(
             observed.stateful_sets.values(),
             &observed.pods,
         )
-        .with_network_policy(policy.map(|(_, it)| &it.data)),
+        .with_network_policy(policy.map(|(_, it)| &it.data))
+        .with_mirrors(mirrors.is_some()),
         spec,
     }
 }

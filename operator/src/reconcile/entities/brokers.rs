@@ -3,22 +3,28 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::FutureExt;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::ClusterName;
 use super::outcome::Outcome;
+use crate::admin::mirror_proto::mirrors_client::MirrorsClient;
 use crate::admin::proto::admin_client::AdminClient;
-use crate::admin::{root_cause, write};
+use crate::admin::{MAX_RESPONSE_BYTES, root_cause, write};
 use crate::crd::ChronikCluster;
 use crate::reconcile::common::context::Context;
+use crate::reconcile::observe::claims;
+use crate::{names, user};
 
 pub(in crate::reconcile) struct Brokers<'a> {
     pub(super) context: &'a Context,
     pub(super) name: &'a ClusterName,
     pub(super) cluster: &'a ChronikCluster,
-    client: AdminClient<Channel>,
+    channel: Channel,
     epoch: u64,
     is_superseded: AtomicBool,
 }
@@ -33,22 +39,40 @@ impl<'a> Brokers<'a> {
         let mut memory = memory.lock().await;
         let is_same = cluster.uid().is_some_and(|uid| uid == memory.uid);
         let connected = match memory.connections.as_mut().filter(|_| is_same) {
-            Some(connections) => connections.write_client(&context.settings.holder).await,
+            Some(connections) => connections.write_channel(&context.settings.holder).await,
             None => Err(Status::unavailable("the operator has no connection yet")),
         };
-        let (client, epoch) = connected.map_err(|status| unavailable(&status))?;
+        let (channel, epoch) = connected.map_err(|status| unavailable(&status))?;
         Ok(Self {
             context,
             name,
             cluster,
-            client,
+            channel,
             epoch,
             is_superseded: AtomicBool::new(false),
         })
     }
 
     pub(super) fn client(&self) -> AdminClient<Channel> {
-        self.client.clone()
+        AdminClient::new(self.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
+    }
+
+    pub(super) fn mirrors_client(&self) -> MirrorsClient<Channel> {
+        MirrorsClient::new(self.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
+    }
+
+    /// Whether the operator has made a Secret for all entities of this cluster.
+    pub(super) fn is_own(&self, secret: &Secret) -> bool {
+        let mut labels = names::entity_labels(&self.name.name).into_iter();
+        labels.all(|(label, value)| secret.labels().get(&label) == Some(&value))
+            && !secret.annotations().contains_key(user::secret::USER)
+    }
+
+    /// The owners of such a Secret, which lasts as long as the cluster's data.
+    pub(super) fn claims_as_owners(&self) -> Vec<OwnerReference> {
+        let status = self.cluster.status.as_ref();
+        let id = status.and_then(|it| it.cluster_id.as_deref());
+        claims::as_owners(self.context, &self.name.namespace, id.unwrap_or_default())
     }
 
     /// The operator epoch, which every write carries.
@@ -98,6 +122,18 @@ impl<'a> Brokers<'a> {
             connections.forget_epoch(self.epoch);
         }
     }
+}
+
+/// Makes some errors of a call a part of its response, so that [`Brokers::write`] leaves them to its caller.
+pub(super) fn expecting<T>(
+    is_expected: impl FnOnce(&Status) -> bool,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> impl Future<Output = Result<Response<Result<T, Status>>, Status>> {
+    Box::pin(call).map(|result| match result {
+        Ok(response) => Ok(response.map(Ok)),
+        Err(status) if is_expected(&status) => Ok(Response::new(Err(status))),
+        Err(status) => Err(status),
+    })
 }
 
 /// The messages that the brokers share with Apache Kafka end with a full stop, and the others don't.

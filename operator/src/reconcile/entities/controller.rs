@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join;
+use futures::future::join3;
 use futures::stream::FuturesUnordered;
 use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::reflector::{ObjectRef, Store};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::cache::{Cache, Stored};
 use super::phases::{Memory, Reconciliation};
 use super::{ClusterName, Entity};
-use crate::crd::{ChronikTopic, ChronikUser, ClusterObject};
+use crate::crd::{ChronikMirror, ChronikTopic, ChronikUser, ClusterObject};
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::stores::Scope;
 
@@ -28,9 +28,9 @@ const DEBOUNCE: Duration = Duration::from_millis(100);
 /// backoff does not grow for a failed list, so it would ask every second.
 const INSTALLATION_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Tells the controllers of users and topics that a cluster or one of its objects has changed.
+/// Tells the controllers of users, topics and mirrors that a cluster or one of its objects has changed.
 #[derive(Clone)]
-pub struct EntityTrigger([UnboundedSender<ClusterName>; 2]);
+pub struct EntityTrigger([UnboundedSender<ClusterName>; 3]);
 
 impl EntityTrigger {
     pub fn notify(&self, cluster: &ObjectRef<ClusterObject>) {
@@ -44,7 +44,7 @@ impl EntityTrigger {
     }
 }
 
-/// The controllers of users and topics. They run until the future is dropped, which is safe at any
+/// The controllers of users, topics and mirrors. They run until the future is dropped, which is safe at any
 /// point.
 pub fn entity_controllers(
     context: Arc<Context>,
@@ -53,14 +53,16 @@ pub fn entity_controllers(
 ) -> (EntityTrigger, impl Future<Output = ()> + Send) {
     let (users, user_triggers) = mpsc::unbounded_channel();
     let (topics, topic_triggers) = mpsc::unbounded_channel();
+    let (mirrors, mirror_triggers) = mpsc::unbounded_channel();
     let controllers = async move {
-        join(
+        join3(
             run::<ChronikUser>(&context, &scope, &clusters, user_triggers),
             run::<ChronikTopic>(&context, &scope, &clusters, topic_triggers),
+            run::<ChronikMirror>(&context, &scope, &clusters, mirror_triggers),
         )
         .await;
     };
-    (EntityTrigger([users, topics]), controllers)
+    (EntityTrigger([users, topics, mirrors]), controllers)
 }
 
 /// The clusters that wait for a reconciliation. Each has one at a time.

@@ -1,4 +1,4 @@
-//! The ConfigMap with the ledger of a cluster's users or topics.
+//! The ConfigMap with the ledger of a cluster's users, topics or mirrors.
 //!
 //! The volume claims own it, because it describes what the brokers store on them. So it lasts as long as the
 //! data, also while there is no `ChronikCluster`.
@@ -28,11 +28,16 @@ fn name<E: Entity>(cluster: &ClusterName) -> String {
     format!("{}-{}", cluster.name, E::plural(&()))
 }
 
-/// Whether the cache has the ConfigMap.
-pub(super) fn is_cached<E: Entity>(context: &Context, cluster: &ClusterName) -> bool {
+/// The version of the ConfigMap. `None` if the cache does not have it.
+pub(super) fn cached_version<E: Entity>(
+    context: &Context,
+    cluster: &ClusterName,
+) -> Option<String> {
     let reference = ObjectRef::new_with(&name::<E>(cluster), stores::resource(Kind::ConfigMap));
     let cache = context.stores.of(Kind::ConfigMap);
-    cache.get(&reference.within(&cluster.namespace)).is_some()
+    cache
+        .get(&reference.within(&cluster.namespace))?
+        .resource_version()
 }
 
 pub(super) struct StoredLedger<'a, E: Entity> {

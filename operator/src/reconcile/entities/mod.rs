@@ -1,5 +1,6 @@
-//! Reconciles the users and topics of clusters, called entities here, with their `ChronikUser` and
-//! `ChronikTopic` resources. All resources of one kind and one cluster are reconciled together.
+//! Reconciles the users, topics and mirrors of clusters, called entities here, with their `ChronikUser`,
+//! `ChronikTopic` and `ChronikMirror` resources. All resources of one kind and one cluster are reconciled
+//! together.
 //!
 //! Resources have no finalizers. Instead, a ledger lists the entities that the operator manages. An
 //! entity that is in the ledger and has no resource is removed.
@@ -10,7 +11,7 @@
 //! - [`outcome`]: whether a cluster can be changed, and the status of a resource
 //! - [`notices`]: the events about a resource
 //! - [`ledger`]: the ConfigMap with the ledger
-//! - [`phases`]: a reconciliation, which uses [`users`] or [`topics`] for each resource
+//! - [`phases`]: a reconciliation, which uses [`users`], [`topics`] or [`mirrors`] for each resource
 //! - [`controller`]: when each cluster is reconciled
 //! - [`access_sources`]: what the Secret of a `ChronikAccess` is made from
 //! - [`access`]: delivers and withdraws that Secret
@@ -23,6 +24,10 @@ mod brokers;
 pub(super) mod cache;
 mod controller;
 mod ledger;
+mod mirror_calls;
+mod mirror_health;
+mod mirror_secret;
+mod mirrors;
 mod notices;
 mod outcome;
 mod passwords;
@@ -56,7 +61,7 @@ pub(super) struct ClusterName {
     pub(super) name: String,
 }
 
-/// A resource that describes a user or a topic.
+/// A resource that describes a user, a topic or a mirror.
 pub(super) trait Entity:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()>
     + DeserializeOwned

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::build::SECURITY_VERSION;
 use crate::crd::{ChronikCluster, ClusterObject, READY};
+use crate::mirror::MIRROR_VERSION;
 use crate::reconcile::common::error::{ReconcileError, is_refusal};
 use crate::reconcile::pause::is_paused;
 
@@ -43,6 +44,8 @@ pub(in crate::reconcile) struct Outcome {
     pub(super) message: String,
     /// Other fields of the status. `null` removes one, and those that are absent stay.
     pub(super) fields: Value,
+    /// Whether a failure is checked only as often as a ready resource.
+    pub(super) is_lasting: bool,
 }
 
 impl Outcome {
@@ -52,6 +55,7 @@ impl Outcome {
             reason,
             message: message.into(),
             fields: json!({}),
+            is_lasting: false,
         }
     }
 
@@ -73,6 +77,13 @@ impl Outcome {
 
     pub(super) fn with_fields(self, fields: Value) -> Self {
         Self { fields, ..self }
+    }
+
+    pub(super) fn lasting(self) -> Self {
+        Self {
+            is_lasting: true,
+            ..self
+        }
     }
 
     /// The merge patch that gives a status this outcome. `None` if the status needs no change.
@@ -178,8 +189,8 @@ pub(super) fn available(
     };
     if metadata.cluster_version < SECURITY_VERSION {
         let what = format!(
-            "has cluster version {}, and users and topics need version {SECURITY_VERSION}. Set its spec.image to a newer \
-             release: the operator raises the version when all nodes run it",
+            "has cluster version {}, and users and topics need version {SECURITY_VERSION}, mirrors {MIRROR_VERSION}. Set its \
+             spec.image to a newer release: the operator raises the version when all nodes run it",
             metadata.cluster_version
         );
         return waiting("ClusterVersionTooLow", &what);

@@ -14,7 +14,6 @@ use super::outcome::Outcome;
 use super::user_secrets::UserSecrets;
 use crate::crd::ChronikUser;
 use crate::reconcile::common::reasons::FOREIGN_OBJECT;
-use crate::reconcile::observe::claims;
 use crate::user::secret::ROTATE;
 use crate::{build, names, user};
 
@@ -50,12 +49,6 @@ impl<'a> SavedPasswords<'a> {
         }
     }
 
-    fn is_own(&self, secret: &Secret) -> bool {
-        let mut labels = names::entity_labels(&self.brokers.name.name).into_iter();
-        labels.all(|(label, value)| secret.labels().get(&label) == Some(&value))
-            && !secret.annotations().contains_key(user::secret::USER)
-    }
-
     fn entry(&self, user: &ChronikUser, password: String) -> SavedPassword {
         SavedPassword {
             password,
@@ -69,7 +62,7 @@ impl<'a> SavedPasswords<'a> {
     /// the user or its Secret was deleted, a person wants a new password.
     pub(super) async fn former(&self, user: &ChronikUser) -> Result<Option<String>, Outcome> {
         let secret = self.secrets.read(&self.name).await?;
-        let saved = secret.filter(|it| self.is_own(it));
+        let saved = secret.filter(|it| self.brokers.is_own(it));
         let saved = saved.and_then(|it| read_entry(&it, &user::name(user)));
         let now = self.entry(user, String::new());
         let is_restored = |it: &SavedPassword| {
@@ -82,18 +75,14 @@ impl<'a> SavedPasswords<'a> {
     pub(super) async fn save(&self, user: &ChronikUser, password: String) -> Result<(), Outcome> {
         let (name, cluster) = (&self.name, self.brokers.name);
         let secret = self.secrets.read(name).await?;
-        if secret.as_ref().is_some_and(|it| !self.is_own(it)) {
+        if secret.as_ref().is_some_and(|it| !self.brokers.is_own(it)) {
             let message = format!(
                 "The operator needs the name {name} for a Secret with copies of generated passwords, and does not change the \
                  one that has it. Rename that Secret."
             );
             return Err(Outcome::failed(FOREIGN_OBJECT, message));
         }
-        let status = self.brokers.cluster.status.as_ref();
-        let cluster_id = status
-            .and_then(|it| it.cluster_id.as_deref())
-            .unwrap_or_default();
-        let owners = claims::as_owners(self.brokers.context, &cluster.namespace, cluster_id);
+        let owners = self.brokers.claims_as_owners();
         let (user_name, entry) = (user::name(user), self.entry(user, password));
         let is_saved = |it: &Secret| {
             it.owner_references() == owners && read_entry(it, &user_name).as_ref() == Some(&entry)
@@ -127,7 +116,7 @@ impl<'a> SavedPasswords<'a> {
         is_obsolete: impl FnOnce(&SavedPassword) -> bool,
     ) -> Result<(), Outcome> {
         let secret = self.secrets.read_cached(&self.name)?;
-        let saved = secret.filter(|it| self.is_own(it));
+        let saved = secret.filter(|it| self.brokers.is_own(it));
         let saved = saved.and_then(|it| read_entry(&it, user));
         if saved.as_ref().is_some_and(is_obsolete) {
             let patch = json!({ "data": { key(user): null } });

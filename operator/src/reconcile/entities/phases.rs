@@ -1,4 +1,4 @@
-//! A reconciliation of the users, or of the topics, of one cluster.
+//! A reconciliation of the users, the topics or the mirrors of one cluster.
 //!
 //! The order of its writes lets the operator be killed at any point. The ledger lists an entity before
 //! the entity is changed, and until it is removed. A status is written after the ledger.
@@ -74,7 +74,7 @@ impl<E: Entity> Reconciliation<'_, E> {
     pub(in crate::reconcile) async fn run(mut self) -> Option<Instant> {
         self.context.stores.ready().await.ok()?;
         let is_unused = self.resources.is_empty() && self.memory.deleted.is_empty();
-        if is_unused && !ledger::is_cached::<E>(self.context, self.cluster) {
+        if is_unused && ledger::cached_version::<E>(self.context, self.cluster).is_none() {
             return None;
         }
         let (outcomes, mut next) = match self.reconcile().await {

@@ -55,6 +55,7 @@ impl Schedule {
     ) {
         let interval = match outcome.readiness {
             Readiness::Ready | Readiness::AtRisk => CHECK_INTERVAL,
+            Readiness::Failed if outcome.is_lasting => CHECK_INTERVAL,
             Readiness::Waiting | Readiness::Failed => RETRY_INTERVAL,
         };
         let attempt = LastAttempt {

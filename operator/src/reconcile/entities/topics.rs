@@ -1,8 +1,10 @@
 //! Applies a `ChronikTopic`, and deletes its topic. [`crate::topic`] makes the decisions.
 
 use serde_json::json;
+use tonic::{Code, Status};
 
-use super::brokers::Brokers;
+use super::brokers::{Brokers, expecting};
+use super::mirrors::await_new_mirrors;
 use super::outcome::{Findings, Outcome};
 use super::{ClusterName, Entity};
 use crate::crd::ChronikTopic;
@@ -36,12 +38,22 @@ impl Entity for ChronikTopic {
     ) -> Result<Outcome, Outcome> {
         let request = record.apply_request(self);
         let mut request = request.map_err(|why| Outcome::failed("InvalidConfig", why))?;
+        if record.id().is_none() {
+            await_new_mirrors(brokers).await?;
+        }
         request.operator_epoch = Some(brokers.epoch());
         let mut client = brokers.client();
-        let applied = brokers
-            .write("the topic", client.apply_topic(request))
-            .await?;
         let topic = topic::name(self);
+        let is_mirrored =
+            |it: &Status| it.code() == Code::FailedPrecondition && it.message().contains("mirror");
+        let call = expecting(is_mirrored, client.apply_topic(request));
+        let applied = brokers.write("the topic", call).await?.map_err(|status| {
+            let message = format!(
+                "The resource is applied when a mirror no longer has the topic: {}.",
+                status.message().trim_end_matches('.')
+            );
+            Outcome::waiting("AwaitingPromotion", message)
+        })?;
         if let Some(former) = record.id().filter(|it| *it != applied.topic_id) {
             let how = if applied.created {
                 "The operator has created it again, empty"

@@ -29,9 +29,21 @@ where
     I: Message + Default + 'static,
     O: Message + 'static,
 {
+    service_route("chronik.admin.v1.Admin", name, handler)
+}
+
+pub(super) fn service_route<I, O>(
+    service: &str,
+    name: &str,
+    handler: impl Fn(I) -> Result<O, Status> + Clone + Send + Sync + 'static,
+) -> Router
+where
+    I: Message + Default + 'static,
+    O: Message + 'static,
+{
     let answer = move |request: Request| async move {
         let mut grpc = Grpc::new(ProstCodec::<O, I>::default());
         grpc.unary(Method(handler), request).await
     };
-    Router::new().route(&format!("/chronik.admin.v1.Admin/{name}"), post(answer))
+    Router::new().route(&format!("/{service}/{name}"), post(answer))
 }

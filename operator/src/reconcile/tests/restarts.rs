@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::reconciler::Reconciler;
 use super::{ApiServer, cluster, create_pods};
+use crate::names;
 use crate::reconcile::apply::restart::{RESTART, RESTARTED_AT};
 
 async fn start() -> (ApiServer, Reconciler) {
@@ -66,5 +67,27 @@ async fn an_upgrade_of_the_operator_follows_no_old_request() {
     let before = pod_uids(&server);
     restart_rollout(&server, Timestamp::now() - SignedDuration::from_hours(2));
     operator.settle().await;
+    assert_eq!(pod_uids(&server), before);
+}
+
+#[tokio::test]
+async fn a_changed_source_of_a_mirror_touches_the_pods_and_restarts_none() {
+    let (server, operator) = start().await;
+    let before = pod_uids(&server);
+    for content in ["YQ==", "Yg=="] {
+        let labels = names::entity_labels("events");
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "data": { "old.properties": content },
+            "metadata": { "name": "events-chronikmirrors", "labels": labels },
+        });
+        server.put("secrets", secret);
+        operator.settle().await;
+        let secret = server.get("secrets", "events-chronikmirrors");
+        let version = &secret.expect("it is kept")["metadata"]["resourceVersion"];
+        for pod in server.list("pods") {
+            let annotations = &pod["metadata"]["annotations"];
+            assert_eq!(annotations[names::MIRROR_SOURCES], *version);
+        }
+    }
     assert_eq!(pod_uids(&server), before);
 }

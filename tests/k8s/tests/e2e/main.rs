@@ -12,6 +12,7 @@ mod deletion;
 mod install;
 mod links;
 mod load;
+mod mirroring;
 mod mistakes;
 mod security;
 mod suspend;

@@ -13,6 +13,7 @@ use tonic::service::Routes;
 use tonic::transport::server::{ServerTlsConfig, TcpIncoming};
 use tonic::transport::{Identity, Server};
 
+use super::mirror_service::{self, Mirroring};
 use crate::admin::proto::{
     Acl, AcquireOperatorLeaseRequest, AcquireOperatorLeaseResponse, AlterAclsRequest,
     AlterAclsResponse, ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest,
@@ -37,6 +38,7 @@ pub(super) struct Metadata {
     pub(super) acls: Vec<Acl>,
     pub(super) quotas: BTreeMap<String, BTreeMap<String, f64>>,
     pub(super) topics: BTreeMap<String, Topic>,
+    pub(super) mirroring: Mirroring,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -80,7 +82,8 @@ impl FakeBrokers {
             .merge(route("AlterAcls", &metadata, Metadata::alter_acls))
             .merge(route("SetUserQuotas", &metadata, Metadata::set_quotas))
             .merge(route("ApplyTopic", &metadata, Metadata::apply_topic))
-            .merge(route("DeleteTopic", &metadata, Metadata::delete_topic));
+            .merge(route("DeleteTopic", &metadata, Metadata::delete_topic))
+            .merge(mirror_service::routes(&metadata));
         let mut server = Server::builder().tls_config(tls).expect("a certificate");
         let server = server.add_routes(Routes::from(routes));
         Self {
@@ -129,7 +132,7 @@ where
 }
 
 impl Metadata {
-    fn check(&self, epoch: Option<u64>) -> Result<(), Status> {
+    pub(super) fn check(&self, epoch: Option<u64>) -> Result<(), Status> {
         if epoch == Some(self.epoch) {
             return Ok(());
         }
@@ -211,6 +214,9 @@ impl Metadata {
 
     fn apply_topic(&mut self, request: ApplyTopicRequest) -> Result<ApplyTopicResponse, Status> {
         self.check(request.operator_epoch)?;
+        if self.mirroring.is_mirror_topic(&request.topic) {
+            return Err(Status::failed_precondition("it is a mirror topic"));
+        }
         let before = self.topics.get(&request.topic).cloned();
         let topic = self.topics.entry(request.topic).or_insert_with(|| Topic {
             id: format!("id-{}", self.requests),

@@ -1,7 +1,9 @@
-//! Reconciles the users or the topics of the cluster `events`, whose brokers are in memory.
+//! Reconciles the users, the topics or the mirrors of the cluster `events`, whose brokers are in memory.
 
 mod access;
 mod brokers;
+mod mirror_service;
+mod mirrors;
 mod topics;
 mod users;
 
