@@ -50,7 +50,11 @@ pub struct Coordinators {
 
 impl Coordinators {
     pub fn start(context: &CoordinatorContext) -> Self {
-        let producer_ids = ProducerIds::start(context.node, Arc::clone(&context.metadata));
+        let producer_ids = ProducerIds::start(
+            context.node,
+            Arc::clone(&context.metadata),
+            context.rng.clone(),
+        );
         let groups = GroupCoordinator::start(context);
         Self {
             transactions: TransactionCoordinator::start(

@@ -1,6 +1,7 @@
 //! Regular expressions that clients send. As in Kafka, the syntax is that of RE2, and an expression
 //! must match a whole name. Unicode classes (`\p{L}`) are not supported.
 
+use chronik_core::metadata::mirror::NameFilter;
 use regex_lite::{Error, Regex, RegexBuilder};
 
 /// Maximum size of a compiled expression. It bounds the time of a match, which is linear in it.
@@ -24,6 +25,42 @@ impl NamePattern {
 
     pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
+    }
+}
+
+/// Selects the names that match one of the included expressions, and none of the excluded ones.
+#[derive(Debug, Clone)]
+pub struct NameMatcher {
+    include: Vec<NamePattern>,
+    exclude: Vec<NamePattern>,
+}
+
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{pattern:?} is not a valid regular expression: {cause}")]
+pub struct InvalidPattern {
+    pattern: String,
+    cause: Error,
+}
+
+impl NameMatcher {
+    pub fn new(filter: &NameFilter) -> Result<Self, InvalidPattern> {
+        let compile = |pattern: &String| {
+            NamePattern::new(pattern).map_err(|cause| InvalidPattern {
+                pattern: pattern.clone(),
+                cause,
+            })
+        };
+        let compile_all =
+            |patterns: &[String]| patterns.iter().map(compile).collect::<Result<_, _>>();
+        Ok(Self {
+            include: compile_all(&filter.include)?,
+            exclude: compile_all(&filter.exclude)?,
+        })
+    }
+
+    pub fn matches(&self, name: &str) -> bool {
+        let matches = |pattern: &NamePattern| pattern.matches(name);
+        self.include.iter().any(matches) && !self.exclude.iter().any(matches)
     }
 }
 
@@ -67,6 +104,24 @@ mod tests {
                 "{pattern}"
             );
         }
+    }
+
+    #[test]
+    fn an_excluded_name_is_not_selected() {
+        let filter = |include: &[&str], exclude: &[&str]| NameFilter {
+            include: include.iter().map(|it| (*it).to_owned()).collect(),
+            exclude: exclude.iter().map(|it| (*it).to_owned()).collect(),
+        };
+        let matcher = NameMatcher::new(&filter(&["a.*", "b"], &[".*-test"])).expect("valid");
+        let selected = ["a1", "b", "b1", "a-test"].map(|name| matcher.matches(name));
+        assert_eq!(selected, [true, true, false, false]);
+        assert!(
+            !NameMatcher::new(&filter(&[], &[]))
+                .expect("valid")
+                .matches("a")
+        );
+        let error = NameMatcher::new(&filter(&["a"], &["["])).expect_err("malformed");
+        assert!(error.to_string().starts_with("\"[\" is not"), "{error}");
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! Ids for idempotent producers (KIP-98). They come from blocks that the metadata plane allocates
 //! (KIP-730). An id is never used twice, because the rest of a block is dropped at a restart.
+//!
+//! The ids of a cluster begin at a random point, so they differ from those of a cluster that it
+//! mirrors (mirroring rule 19).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,6 +10,8 @@ use std::time::Duration;
 
 use chronik_base::ids::{NodeId, ProducerId};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
+use chronik_base::io::rng::Rng;
+use chronik_core::metadata::mirror::{MirrorCommand, random_first_producer_id};
 use chronik_core::metadata::propose::{CommandError, propose};
 use chronik_core::metadata::{Command, MetadataPlane, Outcome, ProposeError};
 use futures::StreamExt as _;
@@ -36,6 +41,15 @@ pub enum ProducerIdError {
     Stopping,
 }
 
+impl From<CommandError> for ProducerIdError {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Refused(refused) => Self::Refused(refused.to_string()),
+            CommandError::NotCommitted(error) => error.into(),
+        }
+    }
+}
+
 type Reply = oneshot::Sender<Result<ProducerId, ProducerIdError>>;
 
 /// Allocates the producer ids of this node.
@@ -47,9 +61,9 @@ pub struct ProducerIds {
 impl ProducerIds {
     /// Starts without a block. The first request allocates one. The task ends when the last handle
     /// is dropped.
-    pub fn start(node: NodeId, metadata: Arc<dyn MetadataPlane>) -> Self {
+    pub fn start(node: NodeId, metadata: Arc<dyn MetadataPlane>, rng: Rng) -> Self {
         let (requests, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
-        tokio::spawn(serve(node, metadata, queue));
+        tokio::spawn(serve(node, metadata, rng, queue));
         Self { requests }
     }
 
@@ -64,11 +78,16 @@ impl ProducerIds {
     }
 }
 
-async fn serve(node: NodeId, metadata: Arc<dyn MetadataPlane>, mut queue: mpsc::Receiver<Reply>) {
+async fn serve(
+    node: NodeId,
+    metadata: Arc<dyn MetadataPlane>,
+    rng: Rng,
+    mut queue: mpsc::Receiver<Reply>,
+) {
     let mut block: Range<i64> = 0..0;
     while let Some(reply) = queue.recv().await {
-        if block.is_empty() {
-            match allocate(node, &*metadata).await {
+        if block.is_empty() || is_from_before_move(&block, &*metadata) {
+            match allocate(node, &*metadata, &rng).await {
                 Ok(new_block) => block = new_block,
                 Err(error) => {
                     if let Some(line) = ALLOCATION_FAILED.line() {
@@ -89,20 +108,45 @@ async fn serve(node: NodeId, metadata: Arc<dyn MetadataPlane>, mut queue: mpsc::
     }
 }
 
+fn is_from_before_move(block: &Range<i64>, metadata: &dyn MetadataPlane) -> bool {
+    let end = metadata.image().ambiguous_producer_ids();
+    end.is_some_and(|end| block.start < end.get())
+}
+
 async fn allocate(
+    node: NodeId,
+    metadata: &dyn MetadataPlane,
+    rng: &Rng,
+) -> Result<Range<i64>, ProducerIdError> {
+    let image = metadata.image();
+    let move_ids = |first| Command::Mirror(MirrorCommand::MoveProducerIds(first));
+    if !image.has_moved_producer_ids()
+        && !image.has_given_producer_ids()
+        && image.allows(&move_ids(random_first_producer_id(0)))
+    {
+        let first = random_first_producer_id(rng.u64());
+        first_outcome(metadata, &move_ids(first)).await?;
+    }
+    let block = allocate_block(node, metadata).await?;
+    if is_from_before_move(&block, metadata) {
+        // The ids have moved while the answer was on its way. They move only once.
+        return allocate_block(node, metadata).await;
+    }
+    Ok(block)
+}
+
+async fn allocate_block(
     node: NodeId,
     metadata: &dyn MetadataPlane,
 ) -> Result<Range<i64>, ProducerIdError> {
     let epoch = metadata.image().node(node).map(|node| node.epoch);
     let epoch =
         epoch.ok_or_else(|| ProducerIdError::Refused("the node is not registered yet".into()))?;
-    match first_outcome(metadata, &Command::AllocateProducerIds { node, epoch }).await {
-        Ok(Outcome::ProducerIds { first, count }) if count > 0 => {
+    match first_outcome(metadata, &Command::AllocateProducerIds { node, epoch }).await? {
+        Outcome::ProducerIds { first, count } if count > 0 => {
             Ok(first.get()..first.get() + i64::from(count))
         }
-        Ok(outcome) => Err(ProducerIdError::Refused(format!("{outcome:?}"))),
-        Err(CommandError::Refused(refused)) => Err(ProducerIdError::Refused(refused.to_string())),
-        Err(CommandError::NotCommitted(error)) => Err(error.into()),
+        outcome => Err(ProducerIdError::Refused(format!("{outcome:?}"))),
     }
 }
 
@@ -128,7 +172,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use chronik_core::metadata::testing::InMemoryMetadata;
-    use chronik_core::metadata::{Image, Proposal};
+    use chronik_core::metadata::{ClusterVersion, Image, Proposal};
     use tokio::sync::watch;
     use tokio::time::{Instant, sleep};
 
@@ -202,15 +246,47 @@ mod tests {
             metadata: InMemoryMetadata::new(),
             has_lost: AtomicBool::new(false),
         });
-        let ids = ProducerIds::start(NodeId::FIRST, metadata);
+        let ids = ProducerIds::start(NodeId::FIRST, metadata, Rng::seeded(0));
         let next = timeout(Duration::from_secs(5), ids.next()).await;
         next.expect("in time").expect("there is a leader");
+    }
+
+    async fn next_of(ids: &ProducerIds) -> i64 {
+        ids.next().await.expect("there is a leader").get()
+    }
+
+    #[tokio::test]
+    async fn mirror_rule_19_only_a_new_cluster_of_the_newest_version_begins_at_a_random_id() {
+        let start = |version, seed| {
+            ProducerIds::start(
+                NodeId::FIRST,
+                InMemoryMetadata::at(version),
+                Rng::seeded(seed),
+            )
+        };
+        let one = next_of(&start(ClusterVersion::NEWEST, 1)).await;
+        let other = next_of(&start(ClusterVersion::NEWEST, 2)).await;
+        assert!(one >= 1 << 40 && other >= 1 << 40 && one != other);
+        assert_eq!(next_of(&start(ClusterVersion::COORDINATORS, 1)).await, 0);
+    }
+
+    #[tokio::test]
+    async fn mirror_rule_19_a_node_drops_its_block_when_the_ids_move() {
+        let metadata = InMemoryMetadata::new();
+        let used = allocate_block(NodeId::FIRST, &*metadata).await;
+        let ids = ProducerIds::start(NodeId::FIRST, metadata.clone(), Rng::seeded(0));
+        assert_eq!(next_of(&ids).await, used.expect("allocated").end);
+        let first = random_first_producer_id(5);
+        let command = Command::Mirror(MirrorCommand::MoveProducerIds(first));
+        propose(&*metadata, command).await.expect("moved");
+        assert_eq!(next_of(&ids).await, first.get());
+        assert_eq!(next_of(&ids).await, first.get() + 1);
     }
 
     #[tokio::test(start_paused = true)]
     async fn without_a_leader_all_requests_fail_after_one_timeout() {
         let metadata = Arc::new(Leaderless(InMemoryMetadata::new()));
-        let ids = ProducerIds::start(NodeId::FIRST, metadata);
+        let ids = ProducerIds::start(NodeId::FIRST, metadata, Rng::seeded(0));
         let start = Instant::now();
         let responses = futures::future::join_all((0..5).map(|_| ids.next())).await;
         assert!(responses.iter().all(Result::is_err));

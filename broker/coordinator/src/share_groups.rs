@@ -1,6 +1,6 @@
 //! The operations on share groups that need both the group coordinator and the share coordinator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -13,7 +13,7 @@ use super::CoordinatorContext;
 use super::group::share::{
     ShareGroupDescription, ShareHeartbeatRequest, ShareHeartbeatResponse, StateChange, StateRequest,
 };
-use super::group::{GroupCoordinator, GroupError, GroupRequest, ShareGroupRequest};
+use super::group::{GroupCoordinator, GroupError, GroupRequest, MirrorRequest, ShareGroupRequest};
 use super::runtime::Reply;
 use super::share_state::{ShareCoordinator, SharePartitionKey};
 
@@ -96,6 +96,41 @@ impl ShareGroups {
             .await?;
         let deleted = change.deletions.iter().map(|it| it.topic).collect();
         self.carry_out(group, change).await.map(|()| deleted)
+    }
+
+    /// Gives a group the start offsets that it has at the source of the mirror with this id, unless it
+    /// has them already (mirroring rule 14).
+    pub async fn mirror_start_offsets(
+        &self,
+        mirror: u64,
+        group: &Arc<str>,
+        offsets: Vec<(TopicPartition, Offset)>,
+    ) -> Result<(), GroupError> {
+        let Some((first, _)) = offsets.first() else {
+            return Ok(());
+        };
+        let coordinator = &self.coordinator;
+        // Otherwise each of the calls would try to create the coordinator's topic.
+        coordinator
+            .find_coordinator(&SharePartitionKey::new(group, *first))
+            .await;
+        let changed = for_each(offsets, |(id, offset)| async move {
+            let stored = coordinator
+                .describe(&SharePartitionKey::new(group, id))
+                .await?;
+            let stored = stored.and_then(|it| it.state.start_offset);
+            Ok((stored != Some(offset)).then_some((id, Some(offset))))
+        });
+        let changed: BTreeMap<_, _> = changed.await?.into_iter().flatten().collect();
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let request = |reply| {
+            let (group, reset) = (Arc::clone(group), StateRequest::Reset(changed));
+            GroupRequest::Mirror(MirrorRequest::StartShareChange(mirror, group, reset, reply))
+        };
+        let change = self.groups.request_with_timeout(group, request).await??;
+        self.carry_out(group, change).await
     }
 
     async fn carry_out(&self, group: &Arc<str>, change: StateChange) -> Result<(), GroupError> {

@@ -20,6 +20,7 @@ use crate::common::fenced_brokers::FencedBrokers;
 use crate::common::fetch_session::FetchSessionCache;
 use crate::common::offload::OffloadPools;
 use crate::diagnostics::Diagnostics;
+use crate::forwarding::ProduceForwarder;
 use crate::share_partition::SharePartitions;
 use crate::throttling::Throttler;
 
@@ -38,6 +39,8 @@ pub struct Broker {
     /// Reads the records of tiered topics that are no longer on the disks. `None` without an object
     /// store.
     pub remote: Option<Arc<RemoteReader>>,
+    /// Takes the records for mirror topics whose mirror forwards them. Without it they are refused.
+    pub forwarder: Option<Arc<dyn ProduceForwarder>>,
     /// True while the node serves no clients, because its disk has stalled and other nodes have taken
     /// over.
     pub withdrawn: watch::Receiver<bool>,

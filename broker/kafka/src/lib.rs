@@ -8,7 +8,8 @@
 //!    [`RequestContext`], with the [`Broker`]. [`common`] has what several handlers share.
 //! 5. [`authorization`] checks the permissions of a request, and [`throttling`] applies quotas.
 //! 6. [`share_partition`] keeps track of the records that are delivered to share groups.
-//! 7. [`admin_port`] answers the requests that administrators send without a listener.
+//! 7. [`forwarding`] is the interface for records that go to the source of a mirror.
+//! 8. [`admin_port`] answers the requests that administrators send without a listener.
 //!
 //! [`metrics`] counts requests and connections, and [`diagnostics`] follows clients for the web
 //! console. No other module imports a handler from [`api`].
@@ -21,6 +22,7 @@ pub mod authorization;
 mod broker;
 pub mod common;
 pub mod diagnostics;
+pub mod forwarding;
 pub mod metrics;
 pub mod network;
 mod request_context;

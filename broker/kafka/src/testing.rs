@@ -105,6 +105,7 @@ impl TestBroker {
             partitions: Arc::clone(&node.partitions),
             logs: Arc::clone(&node.dirs),
             remote,
+            forwarder: None,
             settings,
             withdrawn: tokio::sync::watch::channel(false).1,
             audit: AuditLog::default(),

@@ -82,6 +82,11 @@ fn batch() {
 }
 
 #[test]
+fn mirrored() {
+    run_target("mirrored", targets::mirrored);
+}
+
+#[test]
 fn log_files() {
     run_target("log_files", targets::log_files);
 }

@@ -9,6 +9,7 @@
 //! - `streams` has the rules of streams groups (KIP-1071)
 //! - `classic` has the rules of the classic protocol
 //! - `modern` is the interface of all types but the classic one
+//! - `mirroring` knows which groups are active at the source of a mirror
 //! - `records` encodes the state for the log
 //!
 //! Each of these uses only the ones after it, and `timers`.
@@ -17,6 +18,7 @@ mod classic;
 mod consumer;
 mod group_offsets;
 pub mod metrics;
+mod mirroring;
 mod modern;
 mod options;
 mod records;
@@ -30,6 +32,7 @@ mod timers;
 use std::sync::Arc;
 
 use chronik_protocol::ErrorCode;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use self::classic::{
@@ -48,7 +51,7 @@ pub use self::records::{Assignment, CommittedOffset, OffsetKey};
 use self::shard::GroupCoordinatorShard;
 pub use self::shard::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
-    ShareGroupRequest, StableOffsets,
+    LocalGroup, MirrorRequest, MirroredOffsets, ShareGroupRequest, StableOffsets,
 };
 use super::high_watermarks::HighWatermarks;
 use crate::context::CoordinatorContext;
@@ -62,6 +65,7 @@ pub struct GroupCoordinator {
     pub high_watermarks: Arc<HighWatermarks>,
     /// Cancelled by [`Self::release`].
     releasing: CancellationToken,
+    new_waiters: watch::Sender<()>,
 }
 
 impl GroupCoordinator {
@@ -70,6 +74,8 @@ impl GroupCoordinator {
         let topic = options::offsets_topic(&context.settings);
         let (shard_options, rng) = (Arc::clone(&options), context.rng.clone());
         let settings = Arc::clone(&context.settings);
+        let new_waiters = watch::Sender::new(());
+        let shard_waiters = new_waiters.clone();
         let runtime = CoordinatorRuntime::start(context, topic, move |_, _| {
             let rng = rng.clone();
             GroupCoordinatorShard::new(
@@ -77,13 +83,20 @@ impl GroupCoordinator {
                 Arc::clone(&settings),
                 Box::new(move || rng.uuid()),
             )
+            .reporting_waiters_to(shard_waiters.clone())
         });
         Arc::new(Self {
             options,
             runtime,
             high_watermarks: HighWatermarks::new(context),
             releasing: CancellationToken::new(),
+            new_waiters,
         })
+    }
+
+    /// Changes when members begin to wait for the promotion of a group (mirroring rule 15).
+    pub fn new_waiters(&self) -> watch::Receiver<()> {
+        self.new_waiters.subscribe()
     }
 
     /// Ends the wait of members for each other, because the node is about to stop. From now on,

@@ -54,6 +54,7 @@ impl From<&PartitionError> for WriteError {
             PartitionError::NotEnoughReplicas
             | PartitionError::NotEnoughReplicasAfterAppend
             | PartitionError::OffsetNotAvailable
+            | PartitionError::WritesFenced
             | PartitionError::Append(AppendError::DiskFull | AppendError::VerificationExpired) => {
                 Self::Unavailable
             }
@@ -71,6 +72,7 @@ impl From<&PartitionError> for WriteError {
             PartitionError::Append(AppendError::NotInTransaction(_)) => {
                 Self::Transaction(ErrorCode::InvalidTxnState)
             }
+            PartitionError::MirrorTopic => Self::Transaction(ErrorCode::PolicyViolation),
             PartitionError::Append(_) | PartitionError::Read(_) => Self::Refused,
         }
     }

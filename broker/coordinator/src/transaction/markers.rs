@@ -24,6 +24,7 @@ use crate::runtime::{TransactionMarker, WriteError};
 
 static MARKERS_DELAYED: RateLimitedLog = RateLimitedLog::new("delayed transaction markers");
 static MARKERS_OUTDATED: RateLimitedLog = RateLimitedLog::new("outdated transaction markers");
+static MARKERS_OF_MIRRORS: RateLimitedLog = RateLimitedLog::new("markers for mirror partitions");
 
 /// The pause before markers are sent again. It doubles each time. New metadata ends it.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(5);
@@ -148,6 +149,13 @@ impl MarkerWriter {
                 ErrorCode::InvalidProducerEpoch => {
                     if let Some(line) = MARKERS_OUTDATED.line() {
                         tracing::error!(producer_id = %marker.producer.id, partition = %target.id, left_out = line.left_out(), "a partition has a newer producer epoch than a marker; the marker is skipped");
+                    }
+                }
+                // The topic has become a mirror topic. Its transactions end as they do at the
+                // source, or at its next promotion (mirroring rule 24).
+                ErrorCode::PolicyViolation => {
+                    if let Some(line) = MARKERS_OF_MIRRORS.line() {
+                        tracing::warn!(producer_id = %marker.producer.id, partition = %target.id, left_out = line.left_out(), "a partition of a transaction is a mirror partition now; the marker is skipped");
                     }
                 }
                 // A fenced coordinator also tries again, until its leadership ends.

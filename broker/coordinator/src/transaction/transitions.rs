@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_base::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use chronik_base::record::{TransactionResult, TransactionVersion};
 use chronik_core::metadata::Image;
+use chronik_core::metadata::mirror::{MirrorState, WriteFence};
 use chronik_protocol::ErrorCode;
 
 use super::metadata::{TransactionMetadata, TransactionState, TransactionTopic};
@@ -252,6 +253,9 @@ fn add_partitions(
         // The partition's leader may know a new partition before this node does.
         let topic = cx.image.partition(id).and(cx.image.topic_by_id(id.topic));
         let topic = topic.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        if !(is_ongoing && current.contains(id)) {
+            check_mirroring(cx.image, id, is_ongoing, version)?;
+        }
         let added = next
             .topics
             .entry(id.topic)
@@ -262,6 +266,34 @@ fn add_partitions(
         added.partitions.insert(id.partition);
     }
     Ok(Decision::write(next))
+}
+
+/// Checks that a partition may join a transaction (mirroring rules 12 and 20). Clients retry after
+/// COORDINATOR_NOT_AVAILABLE.
+fn check_mirroring(
+    image: &Image,
+    id: &TopicPartition,
+    is_ongoing: bool,
+    version: TransactionVersion,
+) -> Result<(), ErrorCode> {
+    let Some(marks) = image.partition(id).and_then(|it| it.mirror.as_deref()) else {
+        return Ok(());
+    };
+    if marks.is_mirror {
+        let topic = image.mirror_topic(id.topic);
+        let is_stopping = topic.is_some_and(|topic| topic.state == MirrorState::Stopping);
+        // With version 2 the leader asks. It knows better, and may have seen the promotion already.
+        return Err(if is_stopping || version == TransactionVersion::V2 {
+            ErrorCode::CoordinatorNotAvailable
+        } else {
+            ErrorCode::PolicyViolation
+        });
+    }
+    match marks.fence {
+        None => Ok(()),
+        Some(WriteFence::Draining) if is_ongoing => Ok(()),
+        Some(_) => Err(ErrorCode::CoordinatorNotAvailable),
+    }
 }
 
 fn end_v1(

@@ -16,6 +16,7 @@ use crate::RequestContext;
 use crate::authorization::Access;
 use crate::common::controller_client::{ControllerClient, RequestDeadline, respond_once_applied};
 use crate::common::errors::{ApiError, error_fields};
+use crate::common::mirrors::check_not_mirrored;
 use crate::common::topics::{MAX_NEW_PARTITIONS, check_assignment, check_partitions_may_change};
 
 /// Responds once the replicas on this node have been created.
@@ -113,6 +114,7 @@ fn plan(
             ErrorCode::UnknownTopicOrPartition,
         ))?;
     check_partitions_may_change(image, &topic.name)?;
+    check_not_mirrored(image, topic.id, "Add the partitions")?;
     let existing = topic.partitions.len() as i32;
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     if requested.count == existing {

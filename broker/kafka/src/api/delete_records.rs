@@ -92,6 +92,10 @@ fn begin(
         .check_leader(None)
         .map_err(|error| error.error_code())?;
     let config = partition.log().config();
+    // The log start of a mirror partition follows the source's (mirroring rule 9).
+    if partition.is_mirror() {
+        return Err(ErrorCode::PolicyViolation);
+    }
     if config.cleanup_policy.compact && !config.cleanup_policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }

@@ -16,6 +16,7 @@ use crate::RequestContext;
 use crate::authorization::{Access, denial};
 use crate::common::controller_client::{ControllerClient, RequestDeadline, respond_once_applied};
 use crate::common::errors::ApiError;
+use crate::common::mirrors::mirror_of;
 use crate::common::topics::check_partitions_may_change;
 
 /// First version whose clients know `TopicDeletionDisabled`.
@@ -111,9 +112,20 @@ async fn delete(
     topic: TopicId,
     deadline: &Result<RequestDeadline, ApiError>,
 ) -> Result<(), ApiError> {
-    controller
-        .propose(Command::DeleteTopic(topic), deadline.clone()?)
-        .await
+    let deletion = controller.propose(Command::DeleteTopic(topic), deadline.clone()?);
+    deletion.await.map_err(|error| {
+        let image = controller.metadata.image();
+        match mirror_of(&image, topic) {
+            Some(mirror) if error.code == ErrorCode::PolicyViolation => {
+                let message = format!(
+                    "Mirror {mirror} copies the topic. Exclude it from the mirror first: chronik \
+                     mirror alter {mirror} --exclude-topics PATTERN"
+                );
+                ApiError::new(error.code, message)
+            }
+            _ => error,
+        }
+    })
 }
 
 fn deletion_disabled(version: i16) -> ApiError {

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use chronik_base::security::acl::AclOperation;
+use chronik_config::ConfigType;
 use chronik_config::describe::{
     ConfigEntry, broker_default_entries, broker_entries, client_metrics_entries, group_entries,
     topic_entries,
@@ -22,6 +23,7 @@ use crate::authorization::Access;
 use crate::common::configs::{authorize, resource_type};
 use crate::common::controller_client::ControllerClient;
 use crate::common::errors::ApiError;
+use crate::common::mirrors::mirror_of;
 use crate::common::topics::check_name;
 
 /// The most groups and client metrics subscriptions in a request. Every name is valid for them, and
@@ -29,6 +31,10 @@ use crate::common::topics::check_name;
 const MAX_UNREGISTERED_RESOURCES: usize = 10_000;
 /// The config source of log levels, named as in Kafka.
 const DYNAMIC_BROKER_LOGGER_CONFIG: i8 = 6;
+/// The config source of a topic's own settings.
+const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+/// Only a mirror topic has this setting (KIP-1279).
+const MIRROR_NAME: &str = "mirror.name";
 /// The documentation of settings without an effect.
 const NO_EFFECT: &str = "Accepted for compatibility with Apache Kafka; has no effect in Chronik.";
 
@@ -125,12 +131,14 @@ fn configs(
     let layers = controller.settings.layers(image);
     let own = |resource: ConfigResource| move |setting: &str| image.config(&resource, setting);
     let invalid = |message: &str| ApiError::new(ErrorCode::InvalidRequest, message);
+    let mut mirror = None;
     let entries = match requested.resource_type {
         resource_type::TOPIC => {
             check_name(name)?;
-            image.topic(name).ok_or(ApiError::without_message(
+            let topic = image.topic(name).ok_or(ApiError::without_message(
                 ErrorCode::UnknownTopicOrPartition,
             ))?;
+            mirror = mirror_of(image, topic.id);
             topic_entries(&layers, own(ConfigResource::Topic(name.into())))
         }
         resource_type::BROKER if name.is_empty() => broker_default_entries(&layers),
@@ -161,14 +169,13 @@ fn configs(
         .as_deref()
         .filter(|keys| !keys.is_empty());
     let keys: Option<HashSet<&str>> = keys.map(|keys| keys.iter().map(StrBytes::as_str).collect());
-    let is_requested = |entry: &ConfigEntry| {
-        keys.as_ref()
-            .is_none_or(|keys| keys.contains(entry.definition.name))
-    };
+    let is_requested = |name: &str| keys.as_ref().is_none_or(|keys| keys.contains(name));
+    let mirror = mirror.filter(|_| is_requested(MIRROR_NAME));
     Ok(entries
         .into_iter()
-        .filter(is_requested)
+        .filter(|entry| is_requested(entry.definition.name))
         .map(|entry| builder.entry(entry))
+        .chain(mirror.map(|name| builder.mirror_name(name)))
         .collect())
 }
 
@@ -207,6 +214,21 @@ struct EntryBuilder {
 }
 
 impl EntryBuilder {
+    fn mirror_name(&self, name: &str) -> DescribeConfigsResourceResult {
+        let mut shown = message!(DescribeConfigsResourceResult {
+            name: MIRROR_NAME.into(),
+            value: Some(name.into()),
+            read_only: true,
+            config_source: DYNAMIC_TOPIC_CONFIG,
+        });
+        if self.version >= 3 {
+            shown.config_type = ConfigType::String.wire();
+            let text = "The mirror that copies this topic. It is read-only until its promotion.";
+            shown.documentation = self.documentation.then(|| text.into());
+        }
+        shown
+    }
+
     fn entry(&self, entry: ConfigEntry) -> DescribeConfigsResourceResult {
         let definition = entry.definition;
         let mut shown = message!(DescribeConfigsResourceResult {

@@ -26,6 +26,8 @@ use crate::common::time_search::TimeSearch;
 const LEADER_EPOCH_VERSION: i16 = 4;
 /// First version with the error OFFSET_NOT_AVAILABLE (KIP-207).
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
+/// The replica id with which tools ask for the end of the log, instead of the readable end.
+const DEBUGGING_REPLICA_ID: i32 = -2;
 /// So many partitions of a request are searched in the object store at once.
 const MAX_REMOTE_SEARCHES: usize = 16;
 
@@ -34,6 +36,8 @@ const MAX_REMOTE_SEARCHES: usize = 16;
 enum OffsetSpec {
     /// The end offset: one past the last record that can be read.
     Latest,
+    /// One past the last record of the log, even if that is not committed yet.
+    LogEnd,
     /// The log start offset.
     Earliest,
     /// The record with the largest timestamp (KIP-734).
@@ -102,7 +106,6 @@ impl OffsetResult {
 
 /// A partition that the request has twice is answered once, with an error.
 pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let read_committed = request.isolation_level == 1;
     let duplicates = find_duplicates(&request.topics);
     let mut answered = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -122,7 +125,7 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
                 }
                 Err(ErrorCode::InvalidRequest)
             } else {
-                match Lookup::new(context, &topic.name, partition, read_committed) {
+                match Lookup::new(context, &request, &topic.name, partition) {
                     Ok(lookup) if lookup.needs_store() => {
                         remote_searches.push((topics.len(), partitions.len(), lookup));
                         // Unless the search ends in time.
@@ -222,11 +225,14 @@ struct Lookup {
 impl Lookup {
     fn new(
         context: &RequestContext,
+        request: &ListOffsetsRequest,
         topic: &str,
         requested: &ListOffsetsPartition,
-        read_committed: bool,
     ) -> Result<Self, ErrorCode> {
-        let spec = OffsetSpec::from_timestamp(requested.timestamp, context.version)?;
+        let spec = match OffsetSpec::from_timestamp(requested.timestamp, context.version)? {
+            OffsetSpec::Latest if request.replica_id == DEBUGGING_REPLICA_ID => OffsetSpec::LogEnd,
+            spec => spec,
+        };
         let partition = find_replica_by_name(&context.broker, topic, requested.partition_index)?;
         let leader_epoch = partition
             .check_leader(Some(requested.current_leader_epoch))
@@ -235,7 +241,7 @@ impl Lookup {
             partition,
             leader_epoch,
             spec,
-            read_committed,
+            read_committed: request.isolation_level == 1,
         })
     }
 
@@ -271,8 +277,9 @@ impl Lookup {
         Ok(match self.spec {
             OffsetSpec::Latest => {
                 let end = self.readable_end(&partition.latest_offsets()?);
-                OffsetResult::at(end, Some(self.leader_epoch))
+                self.at_end(end)
             }
+            OffsetSpec::LogEnd => self.at_end(partition.offsets().log_end),
             OffsetSpec::Earliest => self.with_epoch(partition.offsets().log_start),
             OffsetSpec::EarliestLocal => self.with_epoch(partition.offsets().local_start),
             OffsetSpec::LatestTiered => remote_log()
@@ -321,9 +328,17 @@ impl Lookup {
         }
     }
 
+    /// The records of a mirror partition never have the local epoch (mirroring rule 4).
+    fn at_end(&self, end: Offset) -> OffsetResult {
+        if self.partition.is_mirror() {
+            self.with_epoch(end)
+        } else {
+            OffsetResult::at(end, Some(self.leader_epoch))
+        }
+    }
+
     fn with_epoch(&self, offset: Offset) -> OffsetResult {
-        let epoch = self.partition.log().epoch_at(offset);
-        OffsetResult::at(offset, epoch.or(Some(self.leader_epoch)))
+        OffsetResult::at(offset, self.partition.epoch_for_offset(offset))
     }
 }
 

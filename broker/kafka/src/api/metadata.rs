@@ -1,6 +1,7 @@
 //! Metadata (KIP-4, KIP-430, KIP-516): the brokers, and the topics with their partitions and
 //! leaders.
 
+use std::cell::LazyCell;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use crate::authorization::Access;
 use crate::common::controller_client::{ControllerClient, RequestDeadline};
 use crate::common::group_requests::topic;
 use crate::common::listener_view::ListenerView;
+use crate::common::mirrors::ReservedNames;
 use crate::common::topics::{check_name, create_if_missing, is_internal};
 
 static CREATE_FAILURES: RateLimitedLog = RateLimitedLog::new("topics that could not be created");
@@ -102,6 +104,7 @@ fn topics_to_create<'a>(
         return Vec::new();
     }
     let mut seen = HashSet::new();
+    let reserved = LazyCell::new(|| ReservedNames::of(image));
     let named = request
         .topics
         .iter()
@@ -113,6 +116,8 @@ fn topics_to_create<'a>(
         .filter(|name| image.topic(name).is_none() && check_name(name).is_ok())
         .filter(|name| *name == OFFSETS_TOPIC || !is_internal(name))
         .filter(|name| seen.insert(*name))
+        // Clients retry until the mirror has created the topic.
+        .filter(|name| reserved.check(name).is_ok())
         // The denials are in the response.
         .filter(|name| access.allows(AclOperation::Describe, Resource::Topic(name)))
         .filter(|name| {

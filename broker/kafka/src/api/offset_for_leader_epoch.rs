@@ -61,7 +61,7 @@ fn epoch_end_offset(
         .check_leader(Some(requested.current_leader_epoch))
         .map_err(|error| error.error_code())?;
     let epoch = LeaderEpoch::try_from(requested.leader_epoch).ok();
-    Ok(epoch.and_then(|epoch| partition.log().end_offset_for_epoch(epoch)))
+    Ok(epoch.and_then(|epoch| partition.end_offset_for_epoch(epoch)))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use chronik_config::{
     CLIENT_METRICS_DEFINITIONS, ConfigDefinition, ConfigType, dynamic_broker_definition,
     group_definition, topic_definition,
 };
+use chronik_core::metadata::mirror::is_local_setting;
 use chronik_core::metadata::{Command, ConfigChange, ConfigResource, Image};
 use chronik_protocol::ErrorCode;
 use futures::future::BoxFuture;
@@ -20,6 +21,7 @@ use futures::{FutureExt, StreamExt, stream};
 
 use super::controller_client::{ControllerClient, RequestDeadline};
 use super::errors::ApiError;
+use super::mirrors::check_not_mirrored;
 use super::topics::check_name;
 use crate::authorization::{Access, denial};
 
@@ -128,7 +130,8 @@ pub(crate) async fn alter(
         .collect();
     let updated = apply_alteration(resource, &current, alteration)?;
     check(controller, &image, resource, &current, &updated)?;
-    let changes = changes(alteration, &current, &updated);
+    let mut changes = changes(alteration, &current, &updated);
+    keep_mirrored_settings(&image, resource, &current, &mut changes)?;
     if validate_only || changes.is_empty() {
         return Ok(());
     }
@@ -141,6 +144,28 @@ pub(crate) async fn alter(
             deadline,
         )
         .await
+}
+
+/// Leaves only the changes of a mirror topic's local settings. The others follow the source's
+/// (mirroring rule 13), so a request may at most repeat their values.
+fn keep_mirrored_settings(
+    image: &Image,
+    resource: &ConfigResource,
+    current: &ConfigOverrides,
+    changes: &mut Vec<ConfigChange>,
+) -> Result<(), ApiError> {
+    let ConfigResource::Topic(name) = resource else {
+        return Ok(());
+    };
+    let Some(topic) = image.topic(name).filter(|it| image.is_mirror_topic(it.id)) else {
+        return Ok(());
+    };
+    for (name, value) in changes.extract_if(.., |(name, _)| !is_local_setting(name)) {
+        if current.get(&name) != value.as_ref() {
+            check_not_mirrored(image, topic.id, &format!("Change {name}"))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the settings after the alteration.

@@ -102,6 +102,7 @@ impl From<Refused> for ApiError {
                 let message = "Attempt to delete a user credential that does not exist";
                 return Self::new(ErrorCode::ResourceNotFound, message);
             }
+            Refused::MirrorTopic => ErrorCode::PolicyViolation,
             Refused::NoReassignment => ErrorCode::NoReassignmentInProgress,
             Refused::UnsupportedFeatureLevel | Refused::WrongUpgradeType => {
                 ErrorCode::InvalidUpdateVersion
@@ -160,7 +161,9 @@ impl ToErrorCode for PartitionError {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
             Self::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
             Self::UnknownLeaderEpoch => ErrorCode::UnknownLeaderEpoch,
-            Self::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
+            Self::MirrorTopic => ErrorCode::PolicyViolation,
+            // Every producer retries after this one.
+            Self::NotEnoughReplicas | Self::WritesFenced => ErrorCode::NotEnoughReplicas,
             Self::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
             Self::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
             Self::Append(error) => error.error_code(),

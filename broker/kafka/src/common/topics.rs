@@ -16,6 +16,7 @@ use chronik_protocol::ErrorCode;
 
 use super::controller_client::{ControllerClient, RequestDeadline};
 use super::errors::ApiError;
+use super::mirrors::ReservedNames;
 
 /// Fails for a topic that must neither be deleted nor get more partitions (rule txn-state-topic).
 pub(crate) fn check_partitions_may_change(image: &Image, name: &str) -> Result<(), ApiError> {
@@ -99,6 +100,7 @@ impl RequestedTopic {
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
         check_collision(image, &self.name)?;
+        ReservedNames::of(image).check(&self.name)?;
         let configs = self.check_configs(controller, image)?;
         let assignment = if self.assignments.is_empty() {
             self.place_replicas(controller, image)?

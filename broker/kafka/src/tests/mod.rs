@@ -7,6 +7,7 @@ mod bounds;
 mod committed_offsets;
 mod dynamic_settings;
 mod manual_handler;
+mod mirroring;
 mod ordering;
 mod quotas;
 mod share_groups;

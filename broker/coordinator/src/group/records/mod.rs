@@ -7,10 +7,12 @@
 //! - a group: `GroupMetadataKey` 2 and `GroupMetadataValue` 3
 //! - the parts of a consumer group: see [`consumer`]
 //! - the parts of a share group: see [`share`]
+//! - the role of a group for mirrors, which Kafka does not have: see [`mirror`]
 //!
 //! [`reader`] reads every version that Kafka defines.
 
 pub(crate) mod consumer;
+mod mirror;
 mod modern;
 mod reader;
 pub(crate) mod share;
@@ -24,6 +26,7 @@ use bytes::Bytes;
 use chronik_base::ids::TopicId;
 
 use self::consumer::ConsumerGroupRecord;
+pub(crate) use self::mirror::{MirrorMark, MirrorRole};
 pub use self::modern::Assignment;
 pub(crate) use self::modern::{MemberState, TargetMetadata};
 use self::share::ShareGroupRecord;
@@ -138,6 +141,10 @@ pub enum CoordinatorRecord {
         group: Arc<str>,
         record: StreamsGroupRecord,
     },
+    Mirror {
+        group: Arc<str>,
+        value: Option<MirrorMark>,
+    },
 }
 
 impl CoordinatorRecord {
@@ -171,6 +178,7 @@ impl LogRecord for CoordinatorRecord {
             Self::Consumer { group, record } => record.key(group),
             Self::Share { group, record } => record.key(group),
             Self::Streams { group, record } => record.key(group),
+            Self::Mirror { group, .. } => mirror::key(group),
         }
     }
 
@@ -185,6 +193,7 @@ impl LogRecord for CoordinatorRecord {
             Self::Consumer { record, .. } => record.value(),
             Self::Share { record, .. } => record.value(),
             Self::Streams { record, .. } => record.value(),
+            Self::Mirror { value, .. } => value.as_ref().map(MirrorMark::value),
         }
     }
 }

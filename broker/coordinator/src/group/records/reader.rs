@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::consumer::{self, ConsumerGroupRecord};
+use super::mirror::{self, MirrorMark};
 use super::share::{self, ShareGroupRecord};
 use super::streams::{self, StreamsGroupRecord};
 use super::{
@@ -49,6 +50,10 @@ pub(super) fn read_record(key: Bytes, value: Option<Bytes>) -> ReadResult<Coordi
         _ if streams::KEY_TYPES.contains(&version) => Ok(CoordinatorRecord::Streams {
             group: key.string()?,
             record: StreamsGroupRecord::read(version, &mut key, value)?,
+        }),
+        mirror::KEY_TYPE => Ok(CoordinatorRecord::Mirror {
+            group: key.string()?,
+            value: value.map(MirrorMark::read).transpose()?,
         }),
         other => Err(CoordinatorRecordError::UnknownKey(other)),
     }

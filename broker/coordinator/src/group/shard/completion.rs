@@ -141,6 +141,7 @@ impl GroupCoordinatorShard {
             for key in keys {
                 entry.offsets.remove(key);
             }
+            self.mirrored.set_mark(group, None);
         }
         // A large deletion takes several writes. If there are offsets left, an earlier write failed,
         // and they are still in the log.

@@ -23,6 +23,9 @@ impl GroupCoordinatorShard {
     ) {
         let id = &request.group;
         let is_join = request.epoch == JOIN_EPOCH;
+        if let Err(error) = self.admit_heartbeat(id, is_join, &request.member_id, now) {
+            return respond(reply, Err(error));
+        }
         if is_join
             && let Some(Some(result)) =
                 self.with_context(id, now, |group, cx| group.maybe_upgrade(cx, request))

@@ -12,6 +12,7 @@ use crate::group::classic::{
     LeaveResponse, SyncRequest, SyncResponse,
 };
 use crate::group::modern::{GroupError, GroupType};
+use crate::group::records::CoordinatorRecord;
 use crate::runtime::{CurrentTime, Reply, WriteKind, respond};
 
 impl GroupCoordinatorShard {
@@ -22,6 +23,14 @@ impl GroupCoordinatorShard {
         now: CurrentTime,
     ) {
         let id = request.group.clone();
+        let instance = request.instance_id.as_deref().unwrap_or_default();
+        let identity = [&*request.client_host, &*request.client_id, instance];
+        if let Err(error) = self.admit_join(&id, &identity, now) {
+            return respond(
+                reply,
+                JoinResponse::with_error(error.code, request.member_id),
+            );
+        }
         let has_protocol = !request.protocol_type.is_empty() && !request.protocols.is_empty();
         let is_unused = self
             .groups
@@ -140,7 +149,7 @@ impl GroupCoordinatorShard {
         self.remove_if_unused(&id);
     }
 
-    fn type_of(&self, id: &str) -> Option<GroupType> {
+    pub(super) fn type_of(&self, id: &str) -> Option<GroupType> {
         self.groups.get(id).map(|entry| entry.group.group_type())
     }
 
@@ -203,6 +212,10 @@ impl GroupCoordinatorShard {
         let keys = parts.pop().unwrap_or_default();
         let mut records: Vec<_> = keys.iter().map(|key| key.record(id, None)).collect();
         records.extend(entry.group.tombstones());
+        if self.mirrored.mark(id).is_some() {
+            let group = id.clone();
+            records.push(CoordinatorRecord::Mirror { group, value: None });
+        }
         for keys in parts {
             delete_offsets(&mut self.writes, id, keys);
         }

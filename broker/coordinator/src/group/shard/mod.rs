@@ -7,12 +7,14 @@
 //! - [`requests`]: what a shard can be asked
 //! - [`groups`], [`offsets`] and [`transactions`]: how it handles these requests
 //! - [`group`], [`modern`] and [`consumer`]: how it passes them to groups of each type
+//! - [`mirror`]: what it does for groups that a mirror includes
 //! - [`writes`] and [`completion`]: what it writes to the log, and what happens afterwards
 
 mod completion;
 mod consumer;
 mod group;
 mod groups;
+mod mirror;
 mod modern;
 mod offsets;
 mod requests;
@@ -30,9 +32,11 @@ use chronik_base::record::TransactionResult;
 use chronik_config::Settings;
 use chronik_core::metadata::{Image, TopicChange};
 use chronik_protocol::ErrorCode;
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use self::group::Group;
+pub use self::mirror::{LocalGroup, MirrorRequest, MirroredOffsets};
 pub use self::requests::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
     StableOffsets,
@@ -44,6 +48,7 @@ use super::classic::{ClassicGroup, GroupContext};
 use super::consumer::ConsumerGroup;
 use super::group_offsets::GroupOffsets;
 use super::metrics::{GroupMetrics, OffsetMetrics, OffsetMetricsQuery};
+use super::mirroring::MirroredGroups;
 use super::options::GroupOptions;
 use super::records::{CoordinatorRecord, OffsetKey};
 use super::share::ShareGroup;
@@ -66,6 +71,7 @@ pub struct GroupCoordinatorShard {
     /// The groups that have offsets in each producer's open transaction.
     open_transactions: BTreeMap<ProducerId, BTreeSet<Arc<str>>>,
     image: Arc<Image>,
+    mirrored: MirroredGroups,
     timers: GroupTimers,
     /// Writes that were not taken yet.
     writes: Vec<LogWrite>,
@@ -89,6 +95,7 @@ impl GroupCoordinatorShard {
             groups: BTreeMap::new(),
             open_transactions: BTreeMap::new(),
             image: Arc::new(Image::empty("")),
+            mirrored: MirroredGroups::default(),
             timers: GroupTimers::default(),
             writes: Vec::new(),
             new_id,
@@ -96,6 +103,12 @@ impl GroupCoordinatorShard {
             commits: 0,
             waiting_responses: 0,
         }
+    }
+
+    /// Notifies this channel when members begin to wait for the promotion of a group.
+    pub(super) fn reporting_waiters_to(mut self, new_waiters: watch::Sender<()>) -> Self {
+        self.mirrored.new_waiters = new_waiters;
+        self
     }
 
     /// Applies one record of the log while the shard is being loaded. The records must come in the
@@ -129,6 +142,7 @@ impl GroupCoordinatorShard {
             CoordinatorRecord::Streams { group, record } => {
                 self.replay_modern::<StreamsGroup>(group, record, now);
             }
+            CoordinatorRecord::Mirror { group, value } => self.mirrored.set_mark(&group, value),
         }
     }
 
@@ -270,6 +284,7 @@ impl CoordinatorShard for GroupCoordinatorShard {
     }
 
     fn on_loaded(&mut self, image: Arc<Image>, now: CurrentTime) {
+        self.mirrored.set_mirrors(&image);
         self.image = Arc::clone(&image);
         self.finish_load(now, |topic| image.topic_by_id(topic).is_some());
     }
@@ -282,6 +297,9 @@ impl CoordinatorShard for GroupCoordinatorShard {
                 TopicChange::Created(_) | TopicChange::Changed { .. } => None,
             });
         let deleted: Vec<_> = deleted.collect();
+        if !image.has_same_mirrors(&self.image) {
+            self.mirrored.set_mirrors(&image);
+        }
         self.image = image;
         if !deleted.is_empty() {
             self.on_topics_deleted(&deleted);
@@ -299,6 +317,7 @@ impl CoordinatorShard for GroupCoordinatorShard {
             GroupRequest::Heartbeat(request, reply) => self.heartbeat(&request, reply, now),
             GroupRequest::Leave(request, reply) => self.leave(request, reply, now),
             GroupRequest::Share(id, request) => self.share_request(&id, request, now),
+            GroupRequest::Mirror(request) => self.mirror_request(request, now),
             GroupRequest::ConsumerHeartbeat(request, reply) => {
                 self.consumer_heartbeat(&request, reply, now);
             }

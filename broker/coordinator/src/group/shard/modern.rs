@@ -102,10 +102,8 @@ impl GroupCoordinatorShard {
         now: CurrentTime,
         call: impl FnOnce(&mut Group, &mut ModernContext<'_>) -> T,
     ) -> Option<T> {
+        let max_write_bytes = self.max_write_bytes();
         let group = &mut self.groups.get_mut(id)?.group;
-        let log_config = self.settings.log_config(&self.image, OFFSETS_TOPIC);
-        let max_write_bytes =
-            (log_config.max_message_bytes as usize).saturating_sub(BATCH_OVERHEAD);
         let mut records = Vec::new();
         let mut cx = ModernContext {
             group: id,
@@ -121,6 +119,25 @@ impl GroupCoordinatorShard {
         };
         let result = call(group, &mut cx);
         let is_downgraded = !cx.records.is_empty() && group.maybe_downgrade(&mut cx);
+        self.write_applied(records, max_write_bytes);
+        if is_downgraded {
+            self.with_classic_group(id, now, ClassicGroup::on_loaded);
+        }
+        Some(result)
+    }
+
+    /// The maximum size of the records of one write.
+    pub(super) fn max_write_bytes(&self) -> usize {
+        let log_config = self.settings.log_config(&self.image, OFFSETS_TOPIC);
+        (log_config.max_message_bytes as usize).saturating_sub(BATCH_OVERHEAD)
+    }
+
+    /// Queues records that are applied already.
+    pub(super) fn write_applied(
+        &mut self,
+        records: Vec<CoordinatorRecord>,
+        max_write_bytes: usize,
+    ) {
         for records in split_by_size(records, max_write_bytes, CoordinatorRecord::size) {
             self.writes.push(LogWrite {
                 kind: WriteKind::Applied,
@@ -128,10 +145,6 @@ impl GroupCoordinatorShard {
                 completion: WriteCompletion::Nothing,
             });
         }
-        if is_downgraded {
-            self.with_classic_group(id, now, ClassicGroup::on_loaded);
-        }
-        Some(result)
     }
 
     /// Turns a modern group without members into an empty classic one. It keeps its offsets.

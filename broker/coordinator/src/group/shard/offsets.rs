@@ -31,6 +31,16 @@ impl GroupCoordinatorShard {
             offsets,
             supports_member_epoch,
         } = request;
+        let committer = Committer {
+            member_id: &member_id,
+            instance_id: instance_id.as_deref(),
+            epoch: generation,
+            is_transactional: transaction.is_some(),
+            supports_member_epoch,
+        };
+        if self.is_moved_member(&id, &committer) {
+            return respond(reply, Err(ErrorCode::UnknownMemberId));
+        }
         if generation >= 0 && !self.groups.contains_key(&id) {
             let error = if supports_member_epoch {
                 ErrorCode::GroupIdNotFound
@@ -41,16 +51,12 @@ impl GroupCoordinatorShard {
             return;
         }
         let group = &self.get_or_create(&id, now).group;
-        let committer = Committer {
-            member_id: &member_id,
-            instance_id: instance_id.as_deref(),
-            epoch: generation,
-            is_transactional: transaction.is_some(),
-            supports_member_epoch,
-        };
         if let Err(error) = group.validate_commit(&committer, &offsets) {
             respond(reply, Err(error));
             return;
+        }
+        if generation < 0 && !offsets.is_empty() {
+            self.promote_used(&id, now);
         }
         self.with_classic_group(&id, now, |group, cx| {
             group.renew_session_after_commit(cx, &member_id);
@@ -155,8 +161,12 @@ impl GroupCoordinatorShard {
     /// nor offsets.
     pub(super) fn expire_offsets(&mut self, now: CurrentTime) {
         let retention = self.options.offsets_retention;
+        self.expire_marks(now);
         let mut unused_groups = Vec::new();
         for (id, entry) in &self.groups {
+            if self.is_kept_by_mark(id, now) {
+                continue;
+            }
             let retained_since = |key: &OffsetKey, value: &CommittedOffset| {
                 entry.group.offset_retained_since_ms(&key.topic, value)
             };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_core::log::Verification;
 use chronik_protocol::ErrorCode;
 
+use super::mirror::MirrorRequest;
 use super::share::ShareGroupRequest;
 use crate::group::classic::{
     GroupDescription, HeartbeatRequest, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse,
@@ -78,6 +79,7 @@ pub enum GroupRequest {
     Heartbeat(HeartbeatRequest, Reply<ErrorCode>),
     Leave(LeaveRequest, Reply<LeaveResponse>),
     Share(Arc<str>, ShareGroupRequest),
+    Mirror(MirrorRequest),
     ConsumerHeartbeat(
         ConsumerHeartbeatRequest,
         Reply<Result<ConsumerHeartbeatResponse, GroupError>>,
@@ -127,6 +129,7 @@ impl GroupRequest {
             | Self::WriteMarker(_, reply) => respond(reply, Err(error)),
             Self::DeleteOffsets(_, _, reply) => respond(reply, Err(error)),
             Self::Share(_, request) => request.reject(error),
+            Self::Mirror(request) => return request.reject_write(error).map(Self::Mirror),
             Self::ConsumerHeartbeat(_, reply) => respond(reply, Err(error.into())),
             Self::ConsumerDescribe(_, reply) => respond(reply, Err(error.into())),
             Self::StreamsHeartbeat(_, reply) => respond(reply, Err(error.into())),

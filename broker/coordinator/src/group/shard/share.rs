@@ -47,6 +47,9 @@ impl GroupCoordinatorShard {
         match request {
             ShareGroupRequest::Heartbeat(request, reply) => {
                 let create = request.epoch == JOIN_EPOCH;
+                if let Err(error) = self.admit_heartbeat(id, create, &request.member_id, now) {
+                    return respond(reply, Err(error));
+                }
                 self.write_modern(id, create, now, reply, |group: &mut ShareGroup, cx| {
                     group.heartbeat(cx, &request)
                 });
@@ -59,9 +62,15 @@ impl GroupCoordinatorShard {
             ShareGroupRequest::StartStateChange(request, reply) => {
                 let create =
                     matches!(&request, StateRequest::Reset(offsets) if !offsets.is_empty());
-                self.write_modern(id, create, now, reply, |group: &mut ShareGroup, cx| {
-                    group.request_state_change(cx, request)
-                });
+                let result =
+                    self.with_modern_group(id, create, now, |group: &mut ShareGroup, cx| {
+                        group.request_state_change(cx, request)
+                    });
+                // Like a commit without membership. Otherwise a mirror would undo the change.
+                if create && result.is_ok() {
+                    self.promote_used(id, now);
+                }
+                self.respond_when_committed(reply, result);
             }
             ShareGroupRequest::FinishStateChange {
                 change,

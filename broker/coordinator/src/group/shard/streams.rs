@@ -7,7 +7,7 @@ use crate::group::modern::GroupError;
 use crate::group::streams::{
     StreamsGroup, StreamsGroupDescription, StreamsHeartbeat, StreamsHeartbeatResult,
 };
-use crate::runtime::{CurrentTime, Reply};
+use crate::runtime::{CurrentTime, Reply, respond};
 
 impl GroupCoordinatorShard {
     pub(super) fn streams_heartbeat(
@@ -17,6 +17,9 @@ impl GroupCoordinatorShard {
         now: CurrentTime,
     ) {
         let (id, create) = (&request.group_id, request.is_join());
+        if let Err(error) = self.admit_heartbeat(id, create, &request.member_id, now) {
+            return respond(reply, Err(error));
+        }
         self.write_modern(id, create, now, reply, |group: &mut StreamsGroup, cx| {
             group.heartbeat(cx, request)
         });

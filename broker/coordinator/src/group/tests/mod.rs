@@ -2,6 +2,7 @@
 
 mod classic;
 mod consumer;
+mod mirroring;
 mod model;
 mod offsets;
 mod runtime;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset};
-use chronik_core::log::{LogOffsets, ReadError};
+use chronik_core::log::LogOffsets;
 use chronik_core::stream::{DataWaiter, Partition, PartitionError, ReadRequest};
 use chronik_protocol::fetch::{FetchPartition, FetchedPartitions, PartitionData};
 use chronik_protocol::response_memory::{MAX_READ_BYTES, ResponseMemory, ResponseReservation};
@@ -343,18 +343,8 @@ fn check_partition(
         return Err(PartitionError::NotLeader);
     }
     if let Ok(last_epoch) = LeaderEpoch::try_from(fetch.last_fetched_epoch) {
-        let (epoch, epoch_end) =
-            partition
-                .log()
-                .end_offset_for_epoch(last_epoch)
-                .ok_or(ReadError::OutOfRange {
-                    offset: fetch.fetch_offset,
-                    start: offsets.log_start,
-                    end: offsets.high_watermark,
-                })?;
-        if epoch < last_epoch || epoch_end.get() < fetch.fetch_offset {
-            data.diverging_epoch = Some((epoch.get(), epoch_end.get()));
-        }
+        let diverging = partition.diverging_epoch(last_epoch, fetch.fetch_offset)?;
+        data.diverging_epoch = diverging.map(|(epoch, end)| (epoch.get(), end.get()));
     }
     Ok((data, offsets, end))
 }

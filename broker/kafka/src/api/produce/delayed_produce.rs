@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::time::{Instant, Sleep};
 
+use super::mirror::PendingForward;
 use super::response::{PartitionOutcome, build_response};
 use crate::RequestContext;
 use crate::request_handler::ApiResponse;
@@ -85,8 +86,16 @@ pub(super) struct AppendedRequest {
     pub(super) topics: SmallVec<[(TopicRef, usize); 1]>,
     pub(super) outcomes: SmallVec<[PartitionOutcome; 1]>,
     pub(super) acks: Arc<AckCountdown>,
+    /// The batches for mirror partitions that have no result yet.
+    pub(super) forwards: Vec<PendingForward>,
     /// How long to wait for acknowledgements. `None` if the client wants no response (acks=0).
     pub(super) timeout: Option<Duration>,
+}
+
+impl AppendedRequest {
+    fn is_done(&self) -> bool {
+        self.acks.is_done() && self.forwards.is_empty()
+    }
 }
 
 /// The response of a Produce request. It is ready once every partition has been acknowledged or has
@@ -119,15 +128,19 @@ impl Future for DelayedProduce {
         let this = &mut *self;
         let request = this
             .request
-            .as_ref()
+            .as_mut()
             .expect("the future is not polled after the response");
-        if request.timeout.is_some() && !request.acks.is_done() {
+        if request.timeout.is_some() && !request.is_done() {
+            let outcomes = &mut request.outcomes;
+            request
+                .forwards
+                .retain_mut(|forward| forward.poll(outcomes, task).is_pending());
             request.acks.waker.register(task.waker());
             let timer = this
                 .timer
                 .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(this.deadline)));
             // An acknowledgement before the waker was registered woke nothing, so check again.
-            if !request.acks.is_done() && timer.as_mut().poll(task).is_pending() {
+            if !request.is_done() && timer.as_mut().poll(task).is_pending() {
                 return Poll::Pending;
             }
         }

@@ -6,6 +6,7 @@
 
 mod batch;
 mod delayed_produce;
+mod mirror;
 mod response;
 mod transaction;
 
@@ -26,6 +27,7 @@ use smallvec::SmallVec;
 
 pub use self::delayed_produce::DelayedProduce;
 use self::delayed_produce::{AckCountdown, AppendedRequest};
+use self::mirror::PendingForward;
 use self::response::{PartitionOutcome, failed_check_response, rejected_response};
 use crate::RequestContext;
 use crate::common::errors::ToErrorCode;
@@ -108,6 +110,7 @@ struct RequestAppender {
     checked: VecDeque<Result<PartitionBatch, PartitionResponse>>,
     outcomes: SmallVec<[PartitionOutcome; 1]>,
     countdown: Arc<AckCountdown>,
+    forwards: Vec<PendingForward>,
 }
 
 /// A batch that has passed the checks of the request.
@@ -119,6 +122,13 @@ struct PartitionBatch {
     origin: AppendOrigin,
     /// Whether appending the batch would block the network thread for too long.
     is_slow: bool,
+}
+
+impl PartitionBatch {
+    /// A follower answers as that of any other partition does.
+    fn is_for_mirror(&self) -> bool {
+        self.partition.is_mirror() && self.partition.led_epoch().is_some()
+    }
 }
 
 impl RequestAppender {
@@ -161,14 +171,16 @@ impl RequestAppender {
             topic: (0, first_topic),
             outcomes: SmallVec::new(),
             countdown: AckCountdown::new(),
+            forwards: Vec::new(),
         }
     }
 
-    /// Returns the next batch to append. Partitions that fail the checks are skipped, and get their
-    /// outcome here.
+    /// Returns the next batch to append. Partitions that fail the checks and mirror partitions are
+    /// skipped, and get their outcome here.
     fn next_batch(&mut self) -> Option<PartitionBatch> {
         loop {
             match self.checked.pop_front().or_else(|| self.check_next())? {
+                Ok(batch) if batch.is_for_mirror() => self.forward_or_refuse(batch),
                 Ok(batch) => return Some(batch),
                 Err(response) => self.outcomes.push(PartitionOutcome::Rejected(response)),
             }
@@ -340,6 +352,7 @@ impl RequestAppender {
             topics: self.topics,
             outcomes: self.outcomes,
             acks: self.countdown,
+            forwards: self.forwards,
             timeout: (self.acks != Some(Acks::None)).then_some(timeout),
         })
     }

@@ -13,10 +13,15 @@ use crate::common::errors::ToErrorCode;
 use crate::common::replica_lookup::current_leader;
 use crate::request_handler::ApiResponse;
 
+pub(super) const WRITES_FENCED: &str = "Writes to the topic are fenced, because it is being promoted in \
+    another cluster. Produce there, or lift the fence: chronik mirror unfence --topic NAME";
+
 /// The outcome of appending the records of one partition.
 pub(super) enum PartitionOutcome {
     /// Nothing was appended.
     Rejected(PartitionResponse),
+    /// The records were passed on to the source of a mirror. This is a timeout until they are back.
+    Forwarded(PartitionResponse),
     /// The records are in the log. Unless acks=0, the next slot of the countdown has their
     /// acknowledgement.
     Appended {
@@ -48,7 +53,9 @@ pub(super) fn build_response(
         .outcomes
         .into_iter()
         .map(|outcome| match outcome {
-            PartitionOutcome::Rejected(response) => response,
+            PartitionOutcome::Rejected(response) | PartitionOutcome::Forwarded(response) => {
+                response
+            }
             PartitionOutcome::Appended {
                 index,
                 partition,
@@ -135,8 +142,18 @@ pub(super) fn rejected_response(
     log_start_offset: i64,
 ) -> PartitionResponse {
     let mut response = PartitionResponse::without_offsets(index, error.error_code());
-    let PartitionError::Append(error) = error else {
-        return response;
+    let error = match error {
+        PartitionError::Append(error) => error,
+        PartitionError::WritesFenced => {
+            response.error_message = Some(WRITES_FENCED.to_owned());
+            return response;
+        }
+        // It has become one since the check. The next attempt is refused or forwarded.
+        PartitionError::MirrorTopic => {
+            response.error = ErrorCode::NotEnoughReplicas;
+            return response;
+        }
+        _ => return response,
     };
     match error {
         AppendError::InvalidRecord { message, records }

@@ -6,7 +6,7 @@ use chronik_core::log::AppendOrigin;
 use chronik_protocol::ErrorCode;
 use chronik_protocol::produce::PartitionResponse;
 
-use super::response::rejected_response;
+use super::response::{WRITES_FENCED, rejected_response};
 use super::{DelayedProduce, PartitionBatch, RequestAppender, count_request};
 use crate::common::transaction_requests::{PartitionVerifier, transaction_version};
 
@@ -36,10 +36,10 @@ impl RequestAppender {
         transactional_id: &str,
         verifier: &mut Option<PartitionVerifier>,
     ) -> Result<PartitionBatch, PartitionResponse> {
-        // The log rejects a malformed batch.
+        // The log rejects a malformed batch, and a mirror partition any transaction.
         let Some(header) = BatchHeader::read(&batch.records)
             .ok()
-            .filter(BatchHeader::is_transactional)
+            .filter(|header| header.is_transactional() && !batch.is_for_mirror())
         else {
             return Ok(batch);
         };
@@ -99,6 +99,9 @@ impl RequestAppender {
 fn reject(batch: &PartitionBatch, error: ErrorCode, api_version: i16) -> PartitionResponse {
     count_request(&batch.partition, true);
     let (error, message) = match error {
+        ErrorCode::CoordinatorNotAvailable if batch.partition.write_fence().is_some() => {
+            (ErrorCode::NotEnoughReplicas, Some(WRITES_FENCED))
+        }
         ErrorCode::CoordinatorNotAvailable => (
             ErrorCode::NotEnoughReplicas,
             Some("The transaction coordinator is not available."),

@@ -1,5 +1,7 @@
 //! Tests of a shard, with a clock that the test moves, and a `Vec` as its log.
 
+mod mirroring;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;

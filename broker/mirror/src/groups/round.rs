@@ -1,0 +1,332 @@
+//! Copies the groups of one mirror once, for the shards of this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_base::ids::{NodeId, Offset, PartitionIndex, TopicPartition};
+use chronik_coordinator::OFFSETS_TOPIC;
+use chronik_coordinator::group::{
+    GroupRequest, LocalGroup, MirrorRequest, MirroredOffsets, OffsetKey,
+};
+use chronik_coordinator::internal_topic::partition_for;
+use chronik_coordinator::name_pattern::NameMatcher;
+use chronik_core::metadata::Image;
+use chronik_core::metadata::mirror::{Mirror, MirrorPhase};
+use futures::future::join_all;
+use futures::{StreamExt as _, stream};
+use tokio::time::timeout;
+
+use super::GroupSync;
+use super::error::GroupSyncError;
+use super::plan::{GroupPlan, Obstacle, SourceGroup, SourceIds, Topics, plan_group};
+use super::source::{GroupReader, ListedGroup};
+use super::status::{GroupStatus, Report};
+use crate::source::source_text;
+
+/// So many groups are read before their offsets are stored.
+const GROUPS_PER_STEP: usize = 256;
+const MAX_CONCURRENT_GROUPS: usize = 32;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The groups that the source lists, and those whose members wait.
+    All,
+    /// Also those that it has listed before. A list misses groups while their coordinator moves.
+    Final,
+    /// The groups whose members wait.
+    Waiting,
+}
+
+/// A group whose offsets follow the source's.
+type Candidate = (Arc<str>, Option<ListedGroup>);
+
+pub(super) struct Round<'a> {
+    sync: &'a GroupSync,
+    mirror: &'a Mirror,
+    topics: NameMatcher,
+    local: BTreeMap<Arc<str>, LocalGroup>,
+}
+
+/// Never fails: what went wrong is in the report.
+pub(super) async fn run(sync: &GroupSync, mirror: &Mirror, scope: Scope) -> Report {
+    let mut report = Report::default();
+    if let Err(error) = try_run(sync, mirror, scope, &mut report).await {
+        report.error = Some(error);
+    }
+    report
+}
+
+async fn try_run(
+    sync: &GroupSync,
+    mirror: &Mirror,
+    scope: Scope,
+    report: &mut Report,
+) -> Result<(), GroupSyncError> {
+    if mirror.spec.groups.include.is_empty() {
+        report.shards = led_shards(&sync.context.metadata.image(), sync.context.node);
+        return Ok(());
+    }
+    let included = NameMatcher::new(&mirror.spec.groups)?;
+    let mut round = Round {
+        sync,
+        mirror,
+        topics: NameMatcher::new(&mirror.spec.topics)?,
+        local: BTreeMap::new(),
+    };
+    round.read_local(report).await?;
+    let is_waiting = |id: &str| round.is_waiting(id);
+    if mirror.phase != MirrorPhase::Running
+        || report.shards.is_empty()
+        || (scope == Scope::Waiting && !round.local.keys().any(|id| is_waiting(id)))
+    {
+        return Ok(());
+    }
+    let source = sync.context.sources.of(mirror).await?;
+    let reader = GroupReader {
+        client: source.client(),
+        timeout: sync.options.request_timeout,
+    };
+    let (shard_count, shards) = (report.shard_count, report.shards.clone());
+    let is_wanted = |id: &str| match scope {
+        Scope::Waiting => is_waiting(id),
+        Scope::All | Scope::Final => {
+            let shard = PartitionIndex::new(partition_for(id, shard_count) as i32);
+            !id.is_empty() && shards.contains(&shard) && included.matches(id)
+        }
+    };
+    let listing = reader.list(is_wanted).await?;
+    report.error = listing.error;
+    let known = round.local.keys();
+    let known = known.filter(|id| scope == Scope::Final || is_waiting(id));
+    let ids: BTreeSet<_> = listing.groups.keys().chain(known).collect();
+    let mut candidates: Vec<Candidate> = Vec::new();
+    for id in ids {
+        let local = round.local.get(id).copied().unwrap_or_default();
+        if !local.is_promoted && !local.has_members {
+            candidates.push((Arc::clone(id), listing.groups.get(id).copied()));
+        }
+    }
+    for step in candidates.chunks(GROUPS_PER_STEP) {
+        round.copy(reader, step, report).await?;
+    }
+    Ok(())
+}
+
+/// The partitions of `__consumer_offsets` that a node leads.
+fn led_shards(image: &Image, node: NodeId) -> BTreeSet<PartitionIndex> {
+    let topic = image.topic(OFFSETS_TOPIC);
+    let partitions = topic.iter().flat_map(|topic| topic.partitions.iter());
+    let led = (0..)
+        .zip(partitions)
+        .filter(|(_, it)| it.leader == Some(node));
+    led.map(|(index, _)| PartitionIndex::new(index)).collect()
+}
+
+fn describe(key: &OffsetKey, obstacle: Obstacle) -> String {
+    format!("{}-{}: {obstacle}", key.topic, key.partition)
+}
+
+impl Round<'_> {
+    fn is_waiting(&self, id: &str) -> bool {
+        let local = self.local.get(id);
+        local.is_some_and(|it| it.waiting_members > 0 && !it.is_promoted && !it.has_members)
+    }
+
+    /// Asks the shards of this node for their groups. Those that are being loaded are left out.
+    async fn read_local(&mut self, report: &mut Report) -> Result<(), GroupSyncError> {
+        let GroupSync {
+            context, groups, ..
+        } = self.sync;
+        if context.metadata.image().topic(OFFSETS_TOPIC).is_none() {
+            // The lookup creates the topic, and logs its errors.
+            let lookup = groups.runtime.find_coordinator("");
+            let found = timeout(self.sync.options.request_timeout, lookup).await;
+            found.ok().flatten().ok_or(GroupSyncError::NoOffsetsTopic)?;
+        }
+        let image = context.metadata.image();
+        let topic = image.topic(OFFSETS_TOPIC);
+        report.shard_count = topic
+            .ok_or(GroupSyncError::NoOffsetsTopic)?
+            .partitions
+            .len();
+        for index in led_shards(&image, context.node) {
+            let list = |reply| GroupRequest::Mirror(MirrorRequest::List(self.mirror.id, reply));
+            if let Ok(shard) = groups.runtime.shard(index)
+                && let Ok(local) = shard.request(list).await
+            {
+                report.shards.insert(index);
+                self.local.extend(local);
+            }
+        }
+        let statuses = self.local.iter();
+        let statuses = statuses.map(|(id, local)| (Arc::clone(id), GroupStatus::unread(*local)));
+        report.groups = statuses.collect();
+        Ok(())
+    }
+
+    fn topics<'b>(&'b self, image: &'b Image, source_ids: &'b SourceIds) -> Topics<'b> {
+        Topics {
+            image,
+            mirror: &self.mirror.name,
+            matcher: &self.topics,
+            source_ids,
+        }
+    }
+
+    async fn copy(
+        &self,
+        reader: GroupReader<'_>,
+        candidates: &[Candidate],
+        report: &mut Report,
+    ) -> Result<(), GroupSyncError> {
+        let context = &self.sync.context;
+        let reads = candidates.iter();
+        let reads = reads.map(|(id, listed)| reader.read(id, *listed, self.is_waiting(id)));
+        let reads = stream::iter(reads.collect::<Vec<_>>());
+        let groups: Vec<_> = reads.buffered(MAX_CONCURRENT_GROUPS).collect().await;
+        let keys: BTreeSet<_> = (groups.iter().flatten())
+            .flat_map(|group| group.offsets.keys())
+            .collect();
+
+        let image = context.metadata.image();
+        let mut names: Vec<_> = keys.iter().map(|key| &*key.topic).collect();
+        names.dedup();
+        names.retain(|name| self.topics(&image, &SourceIds::new()).includes(name));
+        let source_ids = reader.topic_ids(&names).await?;
+        let topics = self.topics(&image, &source_ids);
+        let mirrored: Vec<_> = (keys.iter())
+            .filter_map(|key| topics.target(key).ok().flatten())
+            .filter(|target| target.promoted_at.is_none())
+            .map(|target| target.id)
+            .collect();
+        let high_watermarks = self.high_watermarks(&image, mirrored).await;
+
+        let image = context.metadata.image();
+        let topics = self.topics(&image, &source_ids);
+        let mut stores = Vec::new();
+        for ((id, _), group) in candidates.iter().zip(groups) {
+            match group {
+                Ok(group) => {
+                    let (is_waiting, now_ms) = (self.is_waiting(id), context.clock.wall_ms());
+                    let plan = plan_group(&group, is_waiting, topics, &high_watermarks, now_ms);
+                    stores.push(self.store(id, group, plan, topics));
+                }
+                Err(error) => report.add(id, self.failed(id, &error)),
+            }
+        }
+        let stores = stream::iter(stores).buffered(MAX_CONCURRENT_GROUPS);
+        for (id, status) in stores.collect::<Vec<_>>().await {
+            report.add(&id, status);
+        }
+        Ok(())
+    }
+
+    /// Partitions whose leader does not answer are left out.
+    async fn high_watermarks(
+        &self,
+        image: &Image,
+        partitions: Vec<TopicPartition>,
+    ) -> BTreeMap<TopicPartition, i64> {
+        let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
+        for id in partitions {
+            if let Some(leader) = image.partition(&id).and_then(|it| it.leader) {
+                by_leader.entry(leader).or_default().push(id);
+            }
+        }
+        let mut requests = Vec::new();
+        for (leader, ids) in &by_leader {
+            requests.push(self.ask_leader(*leader, ids));
+        }
+        let mut found = BTreeMap::new();
+        for (offsets, ids) in join_all(requests).await.into_iter().zip(by_leader.values()) {
+            let offsets = ids.iter().zip(offsets);
+            found.extend(offsets.filter_map(|(id, it)| Some((*id, it.filter(|it| *it >= 0)?))));
+        }
+        found
+    }
+
+    async fn ask_leader(&self, leader: NodeId, ids: &[TopicPartition]) -> Vec<Option<i64>> {
+        let context = &self.sync.context;
+        if leader == context.node {
+            let own = |id| {
+                let offsets = context.partitions.get(id)?.latest_offsets().ok()?;
+                Some(offsets.high_watermark.get())
+            };
+            return ids.iter().map(own).collect();
+        }
+        let request = self.sync.groups.high_watermarks.ask(leader, ids);
+        let response = timeout(self.sync.options.request_timeout, request).await;
+        // The status of each group names the partition.
+        response.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    fn failed(&self, id: &str, error: &GroupSyncError) -> GroupStatus {
+        let reason = source_text(&error.to_string());
+        GroupStatus {
+            delays_promotion: Some(reason.clone()),
+            reason: Some(reason),
+            ..GroupStatus::unread(self.local.get(id).copied().unwrap_or_default())
+        }
+    }
+
+    async fn store(
+        &self,
+        id: &Arc<str>,
+        group: SourceGroup,
+        plan: GroupPlan,
+        topics: Topics<'_>,
+    ) -> (Arc<str>, GroupStatus) {
+        let mut obstacles = plan.obstacles.iter();
+        let mut status = GroupStatus {
+            local: self.local.get(id).copied().unwrap_or_default(),
+            is_read: true,
+            is_active_at_source: group.is_active,
+            reason: plan.obstacles.first().map(|(key, it)| describe(key, *it)),
+            delays_promotion: obstacles
+                .find(|(key, _)| topics.is_stopping(&key.topic))
+                .map(|(key, it)| describe(key, *it)),
+        };
+        let promotes = plan.promotes;
+        match self.write(id, group.is_share, plan).await {
+            Ok(()) if promotes => {
+                tracing::info!(mirror = %self.mirror.name, group = ?id, "promoted a group whose members wait");
+                status.set_promoted();
+            }
+            Ok(()) => {}
+            Err(error) => status = self.failed(id, &error),
+        }
+        (Arc::clone(id), status)
+    }
+
+    async fn write(
+        &self,
+        id: &Arc<str>,
+        is_share: bool,
+        plan: GroupPlan,
+    ) -> Result<(), GroupSyncError> {
+        let mut request = MirroredOffsets {
+            mirror: self.mirror.id,
+            group: Arc::clone(id),
+            offsets: plan.offsets,
+            promotes: plan.promotes,
+        };
+        if is_share {
+            let offsets = request.offsets.drain(..).filter_map(|(key, value)| {
+                let (topic, partition) = (value.topic_id?, PartitionIndex::new(key.partition));
+                Some((
+                    TopicPartition { topic, partition },
+                    Offset::new(value.offset),
+                ))
+            });
+            let offsets = offsets.collect();
+            let share_groups = &self.sync.share_groups;
+            Box::pin(share_groups.mirror_start_offsets(self.mirror.id, id, offsets)).await?;
+        }
+        if request.offsets.is_empty() && !request.promotes {
+            return Ok(());
+        }
+        let store = |reply| GroupRequest::Mirror(MirrorRequest::Store(request, reply));
+        let stored = self.sync.groups.request_with_timeout(id, store).await;
+        Ok(stored.map_err(GroupSyncError::Coordinator)??)
+    }
+}

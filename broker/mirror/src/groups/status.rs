@@ -1,0 +1,138 @@
+//! What the rounds have found out about the groups of a mirror.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_base::ids::PartitionIndex;
+use chronik_coordinator::group::LocalGroup;
+
+use super::error::GroupSyncError;
+use crate::proto;
+use crate::source::source_text;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct GroupStatus {
+    pub(super) local: LocalGroup,
+    /// Whether the round has read the group at the source.
+    pub(super) is_read: bool,
+    pub(super) is_active_at_source: bool,
+    /// Why its offsets are not those of the source.
+    pub(super) reason: Option<String>,
+    /// Like `reason`, if it may concern a topic that is being promoted.
+    pub(super) delays_promotion: Option<String>,
+}
+
+/// The result of a round.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Report {
+    /// The shards that it has covered.
+    pub(super) shards: BTreeSet<PartitionIndex>,
+    /// The number of partitions of `__consumer_offsets`.
+    pub(super) shard_count: usize,
+    pub(super) groups: BTreeMap<Arc<str>, GroupStatus>,
+    /// Why groups may be missing.
+    pub(super) error: Option<GroupSyncError>,
+}
+
+impl GroupStatus {
+    pub(super) fn unread(local: LocalGroup) -> Self {
+        Self {
+            local,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn set_promoted(&mut self) {
+        *self = Self::unread(LocalGroup {
+            is_promoted: true,
+            ..LocalGroup::default()
+        });
+    }
+
+    fn reason(&self, is_paused: bool, error: Option<&GroupSyncError>) -> String {
+        let text = if self.local.is_promoted {
+            ""
+        } else if self.local.has_members {
+            "it has members here from before the mirror began; it is mirrored once they have left"
+        } else if is_paused {
+            "the mirror is paused"
+        } else if let Some(reason) = &self.reason {
+            reason.as_str()
+        } else if !self.is_read {
+            let missing = || "the source does not list it".to_owned();
+            return error.map_or_else(missing, ToString::to_string);
+        } else if self.is_active_at_source && self.local.waiting_members > 0 {
+            "its members here wait until those at the source have left"
+        } else {
+            ""
+        };
+        text.to_owned()
+    }
+}
+
+impl Report {
+    pub(super) fn add(&mut self, group: &Arc<str>, status: GroupStatus) {
+        self.groups.insert(Arc::clone(group), status);
+    }
+
+    pub(super) fn has_waiting_members(&self) -> bool {
+        let mut groups = self.groups.values();
+        groups.any(|it| it.local.waiting_members > 0 && !it.local.is_promoted)
+    }
+
+    /// Adds the result of a round that has read only the groups whose members wait.
+    pub(super) fn update(&mut self, partial: Self) {
+        for status in self.groups.values_mut() {
+            status.local.waiting_members = 0;
+        }
+        for (group, new) in partial.groups {
+            let was_wanted = new.is_read || new.local.waiting_members > 0;
+            match self.groups.get_mut(&group) {
+                Some(old) if !was_wanted => old.local = new.local,
+                _ => self.add(&group, new),
+            }
+        }
+        if partial.error.is_some() {
+            self.error = partial.error;
+        }
+    }
+
+    /// Fails unless the offsets are good enough for the promotion of topics (mirroring rule 21).
+    pub(super) fn check_complete(&self) -> Result<(), GroupSyncError> {
+        if let Some(error) = &self.error {
+            return Err(error.clone());
+        }
+        let mut groups = self.groups.iter();
+        let delayed = groups.find_map(|(id, it)| Some((id, it.delays_promotion.as_ref()?)));
+        delayed.map_or(Ok(()), |(group, reason)| {
+            Err(GroupSyncError::Group {
+                group: source_text(group),
+                reason: reason.clone(),
+            })
+        })
+    }
+
+    pub(super) fn describe(&self, is_paused: bool) -> Vec<proto::MirrorGroup> {
+        let groups = self.groups.iter().map(|(id, status)| {
+            let LocalGroup {
+                is_promoted,
+                has_members,
+                waiting_members,
+            } = status.local;
+            let state = if is_promoted {
+                proto::GroupState::Promoted
+            } else {
+                proto::GroupState::Mirroring
+            };
+            proto::MirrorGroup {
+                name: id.to_string(),
+                state: state.into(),
+                in_sync: status.is_read && status.reason.is_none() && !is_promoted && !has_members,
+                active_at_source: status.is_active_at_source,
+                waiting_members: waiting_members as u32,
+                reason: status.reason(is_paused, self.error.as_ref()),
+            }
+        });
+        groups.collect()
+    }
+}
