@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench bench-balance wire-diff fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
+.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -38,7 +38,7 @@ screenshots: ## pictures of every page of the web console, into target/screensho
 	tests/console/run screenshots target/screenshots
 
 # Its own profile: the runtime's draws can be seeded only by what Tokio calls unstable.
-sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long; STORE=1: with object storage and a restore
+sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long; STORE=1: with object storage and a restore; MIRRORS=1: with two clusters that mirror each other
 	RUSTFLAGS="--cfg tokio_unstable" SEED=$(SEED) SEEDS=$(SEEDS) $(CARGO) test -j$(JOBS) --profile sim \
 		-p chronik-broker --lib sim::tests::by_hand -- --ignored --nocapture
 
@@ -64,6 +64,10 @@ bench-balance: ## how long the planner of rebalances takes, up to 100 nodes and 
 wire-diff: ## send the same requests to Apache Kafka and Chronik, and compare the responses; needs Go, a JDK and Maven
 	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
 	tests/wire-diff/run
+
+mirror-test: ## mirror Apache Kafka 2.1 to 4.4, and move real clients; needs Go, a JDK, Maven and Python
+	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
+	tests/mirror/run
 
 docs: ## regenerate the reference pages
 	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) --workspace --lib docs_

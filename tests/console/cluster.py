@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 DEADLINE_SECONDS = 60
 NODES = range(3)
 PORTS = ["kafka", "open", "wal_receiver", "grpc", "http", "console"]
+PORT_OFFSETS = itertools.count()
 PASSWORD = "a password for tests"
 
 T = TypeVar("T")
@@ -32,21 +33,21 @@ def wait_until(what: str, condition: Callable[[], T]) -> T:
     return result
 
 
-def reserve_port(index: int) -> socket.socket:
+def reserve_port() -> socket.socket:
     """Returns a bound socket. It keeps the system from giving its port away, but a node can listen on it."""
     first = os.environ.get("FIRST_PORT")
     reservation = socket.socket()
     reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reservation.bind(("127.0.0.1", int(first) + index if first else 0))
+    reservation.bind(("127.0.0.1", int(first) + next(PORT_OFFSETS) if first else 0))
     return reservation
 
 
 class Cluster:
     """The console logs in as the listener KAFKA does. On the listener OPEN, everybody is a super user."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.reservations = {key: reserve_port(index) for index, key in enumerate(itertools.product(NODES, PORTS))}
+    def __init__(self, folder: Path, name: str = "console-tests") -> None:
+        self.folder, self.name = folder, name
+        self.reservations = {key: reserve_port() for key in itertools.product(NODES, PORTS)}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> "Cluster":
@@ -77,7 +78,8 @@ class Cluster:
     def start(self, node: int) -> None:
         settings = {f"{name}_addr": self.address(name, node) for name in PORTS[2:]} | {
             "node_id": node,
-            "cluster_id": "console-tests",
+            "cluster_id": self.name,
+            "chronik.mirror.config.dir": self.folder,
             "initial_voters": ",".join(f"{it}@{self.address('grpc', it)}" for it in NODES),
             "data_dir": self.folder / f"data-{node}",
             "listeners": f"KAFKA://{self.address('kafka', node)},OPEN://{self.address('open', node)}",

@@ -20,6 +20,7 @@ LISTS = {
     "groups": "/groups",
     "replication": "/replication",
     "events": "/events",
+    "mirrors": "/mirrors",
     "clients": "/clients",
     "refusals": "/refusals",
     "transactions": "/transactions",

@@ -59,6 +59,7 @@ def test_markup_stays_text_and_pages_are_accessible(
     ]
     others = [
         *map(cluster.url, ["/topics", "/topic/create", "/acl/create", "/quota/set", "/transactions/hanging"]),
+        cluster.url("/mirrors"),
         *(cluster.url(path, topic="marked") for path in ["/topic/settings", "/record/produce"]),
         cluster.url("/replication", q="marked"),
         cluster.url("/group/reset", group=MARKUP),

@@ -14,9 +14,9 @@ use tokio::sync::Semaphore;
 
 use crate::backend::{About, Backend, Caller, QueryError};
 use crate::facts::{
-    Answer, Backups, Client, Cluster, Event, Forbidden, Gathered, GroupLag, History, MissingNode,
-    NodeStatus, PartitionSelection, PartitionStatus, Position, Query, Refusal, Span, Subject,
-    TopicStatus, merge_events, merge_refusals,
+    Answer, Backups, Client, Cluster, Event, Forbidden, Gathered, GroupLag, History, Mirror,
+    MissingNode, NodeStatus, PartitionSelection, PartitionStatus, Position, Query, Refusal, Span,
+    Subject, TopicStatus, merge_events, merge_refusals,
 };
 
 /// A node that is silent for this long is named as missing, and the rest is shown.
@@ -98,6 +98,17 @@ impl Viewer {
         match answer.await {
             Ok(Answer::Backups(backups)) => Ok(backups),
             _ => Err(Forbidden(AclOperation::Describe)),
+        }
+    }
+
+    /// The mirrors of other clusters, or why they can't be described now.
+    pub async fn mirrors(&self) -> Result<Result<Vec<Mirror>, String>, Forbidden> {
+        let answer = self
+            .backend
+            .ask(self.about.node, &self.caller, &Query::Mirrors);
+        match answer.await {
+            Ok(Answer::Mirrors(mirrors)) => Ok(mirrors),
+            _ => Err(Forbidden(AclOperation::Alter)),
         }
     }
 

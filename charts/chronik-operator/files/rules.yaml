@@ -165,3 +165,68 @@ groups:
           description: >-
             It takes no backups, and tiered topics grow on the disks, until somebody acts. Another cluster uses the prefix
             or was restored from it, or its objects are gone. `chronik cluster status` says which.
+      - alert: ChronikMirrorFailed
+        expr: max by (namespace, chronik_cluster, mirror) (chronik_mirror_topics{state="failed"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The mirror {{ $labels.mirror }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
+            has {{ $value }} failed topics
+          description: >-
+            They keep their records, and get no new ones until somebody acts. `chronik mirror describe` says why.
+      - alert: ChronikMirrorNotCopying
+        expr: >-
+          max by (namespace, chronik_cluster, mirror) (chronik_mirror_source_unavailable) > 0
+          or max by (namespace, chronik_cluster, mirror) (chronik_mirror_retrying_partitions) > 0
+          or max by (namespace, chronik_cluster, mirror) (chronik_mirror_offsets_failing) > 0
+          or max by (namespace, chronik_cluster, mirror) (chronik_mirror_errors) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The mirror {{ $labels.mirror }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
+            can't copy all that it includes
+          description: >-
+            The source is down or refuses the login, a right is missing, or a name is taken. `chronik mirror describe` has
+            the errors.
+      - alert: ChronikMirrorBehind
+        expr: max by (namespace, chronik_cluster, mirror) (chronik_mirror_lag_seconds) > 300
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The mirror {{ $labels.mirror }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
+            is {{ $value | humanizeDuration }} behind its source
+          description: >-
+            A failover would lose that much. This is normal during the first copy. Otherwise check
+            chronik.mirror.throttled.rate, the source's quotas, and the network.
+      - alert: ChronikMirrorNearRetention
+        expr: max by (namespace, chronik_cluster, mirror) (chronik_mirror_near_retention_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The mirror {{ $labels.mirror }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
+            is behind by more than half of a retention
+          description: >-
+            The source may delete records before they are copied. Lengthen its retention until the mirror has caught up.
+      - alert: ChronikMirrorMissedRecords
+        expr: max by (namespace, chronik_cluster, mirror) (delta(chronik_mirror_missed_offsets[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The mirror {{ $labels.mirror }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
+            has missed records
+          description: >-
+            The source deleted them before they were copied. `chronik mirror describe --partitions` says where.
+      - alert: ChronikMirrorLateWrites
+        expr: max by (namespace, chronik_cluster, mirror) (chronik_mirror_late_records) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The mirror {{ $labels.mirror }} of {{ $labels.namespace }}/{{ $labels.chronik_cluster }}
+            lacks {{ $value }} records that were written to its source after the promotion
+          description: >-
+            A producer still uses the old cluster, and no consumer here gets its records. `chronik mirror describe` names
+            the topics.

@@ -285,6 +285,8 @@ fn every_metric_is_documented_and_every_documented_metric_exists() {
         .filter(|row| !row.starts_with("chronik_replication_"))
         // Only a node with an object store has these. See object_storage/backups.rs.
         .filter(|row| !row.starts_with("chronik_backup_") && !row.starts_with("chronik_remote_"))
+        // Only a cluster with a mirror has these. See the tests of the alerts in tests/k8s.
+        .filter(|row| !row.starts_with("chronik_mirror_"))
         // Only listeners with TLS or SASL have these. See listeners.rs and sasl.rs.
         .filter(|row| !row.contains("| `listener`"))
         .filter_map(|row| {

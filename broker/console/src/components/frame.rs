@@ -14,12 +14,13 @@ pub(crate) enum Section {
     Records,
     Groups,
     Replication,
+    Mirrors,
     Clients,
     Transactions,
     Access,
 }
 
-pub(crate) const SECTIONS: [(Section, &str, &str, Icon); 8] = [
+pub(crate) const SECTIONS: [(Section, &str, &str, Icon); 9] = [
     (Section::Overview, "Overview", "/", Icon::Overview),
     (Section::Topics, "Topics", "/topics", Icon::Topics),
     (
@@ -35,6 +36,7 @@ pub(crate) const SECTIONS: [(Section, &str, &str, Icon); 8] = [
         "/replication",
         Icon::Replication,
     ),
+    (Section::Mirrors, "Mirrors", "/mirrors", Icon::Mirrors),
     (Section::Clients, "Clients", "/clients", Icon::Clients),
     (
         Section::Transactions,

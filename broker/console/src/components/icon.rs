@@ -9,6 +9,7 @@ pub(crate) enum Icon {
     Records,
     Groups,
     Replication,
+    Mirrors,
     Clients,
     Transactions,
     Access,
@@ -41,6 +42,7 @@ impl Icon {
             Self::Replication => {
                 "M7 5.5h5.5A1.5 1.5 0 0 1 14 7v5.5a1.5 1.5 0 0 1-1.5 1.5H7a1.5 1.5 0 0 1-1.5-1.5V7A1.5 1.5 0 0 1 7 5.5M10.5 3c0-.6-.5-1-1.5-1H3.5A1.5 1.5 0 0 0 2 3.5V9c0 1 .4 1.5 1 1.5"
             }
+            Self::Mirrors => "M8 1.5v13M5.5 4.5 1.5 11.5h4zM10.5 4.5l4 7h-4z",
             Self::Clients => "M6 1.5v3M10 1.5v3M3.5 4.5h9V7a4.5 4.5 0 0 1-9 0zM8 11.5v3",
             Self::Transactions => "M2.5 5h11M11 2.5 13.5 5 11 7.5M13.5 11h-11M5 8.5 2.5 11 5 13.5",
             Self::Access => {

@@ -10,6 +10,7 @@ mod cluster;
 mod events;
 mod groups;
 mod history;
+mod mirrors;
 mod topics;
 
 use chronik_base::security::acl::AclOperation;
@@ -23,6 +24,7 @@ pub use self::cluster::{
 pub use self::events::{Event, EventKind, LeaderChange, Severity};
 pub use self::groups::{GroupLag, PartitionLag, Position, TopicLag};
 pub use self::history::{History, Point, Sample, Series, Span, Subject};
+pub use self::mirrors::{Mirror, MirrorGroup, MirrorState, MirrorTopic, MirrorTopicState};
 pub use self::topics::{Follower, PartitionSelection, PartitionStatus, TopicStatus, Traffic};
 pub(crate) use self::{clients::merge_refusals, events::merge_events};
 
@@ -50,12 +52,14 @@ pub enum Query {
     Refusals,
     /// Of the whole cluster, so one node is asked.
     Backups,
+    /// Likewise.
+    Mirrors,
 }
 
 impl Query {
     /// The operation on the cluster that the query needs. Besides, answers leave out the topics and
-    /// groups that the caller may not describe. Clients and refusals are complete, because ALTER on
-    /// the cluster can grant itself every right.
+    /// groups that the caller may not describe. Clients, refusals and mirrors are complete, because
+    /// ALTER on the cluster can grant itself every right.
     pub fn cluster_operation(&self) -> Option<AclOperation> {
         match self {
             Self::Cluster | Self::Node | Self::Partitions(_) | Self::Events(_) | Self::Backups => {
@@ -64,7 +68,7 @@ impl Query {
             Self::History(subjects, _) if subjects.contains(&Subject::Nodes) => {
                 Some(AclOperation::Describe)
             }
-            Self::Clients(_) | Self::Refusals => Some(AclOperation::Alter),
+            Self::Clients(_) | Self::Refusals | Self::Mirrors => Some(AclOperation::Alter),
             Self::Topics(_) | Self::GroupLags(_) | Self::LagAges(_) | Self::History(..) => None,
         }
     }
@@ -86,6 +90,8 @@ pub enum Answer {
     Refusals(Vec<Refusal>),
     /// `None` without an object store.
     Backups(Option<Backups>),
+    /// Or why they can't be described now.
+    Mirrors(Result<Vec<Mirror>, String>),
 }
 
 /// The caller lacks an operation on the cluster.

@@ -12,6 +12,7 @@ pub(crate) mod groups;
 mod health;
 pub(crate) mod jump;
 pub(crate) mod login;
+pub(crate) mod mirrors;
 pub(crate) mod overview;
 mod plan;
 pub(crate) mod produce;

@@ -5,11 +5,12 @@ use axum::http::Method;
 
 use super::Route;
 use crate::components::frame::Section::{
-    Access, Clients, Groups, Overview, Records, Replication, Topics, Transactions,
+    Access, Clients, Groups, Mirrors, Overview, Records, Replication, Topics, Transactions,
 };
 use crate::pages::{
-    acls, clients, events, group, group_actions, groups, jump, overview, produce, quotas, record,
-    records, replication, topic, topic_actions, topic_settings, topics, transactions, users,
+    acls, clients, events, group, group_actions, groups, jump, mirrors, overview, produce, quotas,
+    record, records, replication, topic, topic_actions, topic_settings, topics, transactions,
+    users,
 };
 
 pub static ROUTES: &[Route] = &[
@@ -50,6 +51,8 @@ pub static ROUTES: &[Route] = &[
     Route::view::<replication::Elect>(Replication, "/replication/elect"),
     Route::action::<replication::Elect>(Replication, "/replication/elect"),
     Route::view::<events::Events>(Replication, "/events"),
+    Route::view::<mirrors::Topics>(Mirrors, "/mirrors"),
+    Route::view::<mirrors::Groups>(Mirrors, "/mirrors/groups"),
     Route::view::<clients::Clients>(Clients, "/clients"),
     Route::view::<clients::Refusals>(Clients, "/refusals"),
     Route::view::<transactions::Open>(Transactions, "/transactions"),

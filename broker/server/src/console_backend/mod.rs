@@ -38,6 +38,7 @@ use chronik_kafka::diagnostics::Diagnostics;
 use chronik_kafka::metrics::ListenerMetrics;
 use chronik_kafka::network::in_process::InProcessListener;
 use chronik_kafka::{Broker, WebAuthenticator, WebLogin, WebLoginError};
+use chronik_mirror::Mirroring;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -61,6 +62,7 @@ pub(crate) struct BackendOptions {
     pub(crate) broker: Arc<Broker>,
     pub(crate) raft: Arc<RaftNode>,
     pub(crate) admin: AdminService,
+    pub(crate) mirroring: Arc<Mirroring>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) listener: ListenerId,
     /// `None` if the listener has no SASL.
@@ -75,6 +77,7 @@ pub(crate) struct NodeBackend {
     broker: Arc<Broker>,
     raft: Arc<RaftNode>,
     admin: AdminService,
+    mirroring: Arc<Mirroring>,
     diagnostics: Arc<Diagnostics>,
     listener: ListenerId,
     authenticator: Option<WebAuthenticator>,
@@ -98,6 +101,7 @@ impl NodeBackend {
             broker,
             raft,
             admin,
+            mirroring,
             network,
             listener,
             authenticator,
@@ -129,6 +133,7 @@ impl NodeBackend {
             broker,
             raft,
             admin,
+            mirroring,
             diagnostics,
             listener,
             authenticator,

@@ -1,8 +1,9 @@
 //! Every query of the alert rules and of the dashboard finds series in the metrics of running
-//! brokers. [`operator`] has the tests of the operator's alerts, and [`backups`] those of the
-//! thresholds for the object store.
+//! brokers. [`operator`] has the tests of the operator's alerts, [`backups`] those of the
+//! thresholds for the object store, and [`mirrors`] those for mirrors.
 
 mod backups;
+mod mirrors;
 mod operator;
 mod promql;
 
@@ -139,9 +140,14 @@ fn every_query_finds_series_in_the_metrics_of_running_brokers() {
             node.metrics().contains("\nchronik_kafka_connections 0\n")
         });
     }
-    let before = scrape(cluster.nodes());
+    let (_source, mirror, _files) = mirrors::start_mirror();
+    let mirrored = scrape([&mirror].into_iter()).into_iter();
+    let mirrored: Scrape = mirrored
+        .filter(|it| it.name.starts_with("chronik_mirror_"))
+        .collect();
+    let before = [scrape(cluster.nodes()), mirrored.clone()].concat();
     use_cluster(&cluster, "second");
-    let mut now = scrape(cluster.nodes());
+    let mut now = [scrape(cluster.nodes()), mirrored].concat();
     // Only a listener with TLS has this metric.
     let files = SecurityFiles::new();
     let secured = files.secure(NodeBuilder::default()).start();

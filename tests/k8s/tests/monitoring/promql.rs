@@ -166,6 +166,10 @@ impl QueryEngine {
                 };
                 Ok(Value::Vector(left.into_iter().filter(has_match).collect()))
             }
+            ("or", Value::Vector(mut right)) => {
+                right.retain(|(labels, _)| left.iter().all(|(other, _)| other != labels));
+                Ok(Value::Vector([left, right].concat()))
+            }
             ("/", Value::Vector(right)) => {
                 let divided = left.into_iter().filter_map(|(labels, value)| {
                     let (_, by) = right.iter().find(|(other, _)| *other == labels)?;

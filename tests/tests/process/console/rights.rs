@@ -60,6 +60,8 @@ GET /replication - DescribeQuorum
 GET /replication/elect -
 POST /replication/elect - ElectLeaders
 GET /events - DescribeQuorum
+GET /mirrors - ElectLeaders
+GET /mirrors/groups - ElectLeaders
 GET /clients - ElectLeaders
 GET /refusals - ElectLeaders
 GET /transactions -

@@ -3,6 +3,7 @@
 mod backups;
 mod clients;
 mod cluster;
+mod mirrors;
 mod partitions;
 
 use chronik_base::security::authorizer::Resource;
@@ -44,6 +45,7 @@ impl NodeBackend {
             Query::Clients(topic) => Answer::Clients(self.clients(topic.as_deref())),
             Query::Refusals => Answer::Refusals(self.refusals()),
             Query::Backups => Answer::Backups(self.backups(rights).await),
+            Query::Mirrors => Answer::Mirrors(self.mirrors().await),
         })
     }
 

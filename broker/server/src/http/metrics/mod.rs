@@ -6,6 +6,7 @@ mod data_dirs;
 mod encode;
 mod format;
 mod groups;
+mod mirrors;
 mod object_storage;
 mod pools;
 mod process;
@@ -75,6 +76,10 @@ impl NodeMetrics {
         if let Some(storage) = planes.object_storage.clone() {
             registry.register_collector(Box::new(object_storage::ObjectStorageCollector(storage)));
         }
+        registry.register_collector(Box::new(mirrors::MirrorsCollector {
+            mirroring: planes.mirroring.clone(),
+            metadata: broker.metadata.clone(),
+        }));
         let transactions = TransactionsCollector::default();
         registry.register_collector(Box::new(transactions.clone()));
         registry.register_collector(Box::new(pools::PoolsCollector::new(broker)));
