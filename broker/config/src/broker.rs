@@ -1,4 +1,5 @@
-//! The definitions of broker settings. Names, types and defaults are Kafka's.
+//! The definitions of broker settings. Names, types and defaults are Kafka's, except for those that
+//! begin with `chronik.`.
 
 use std::sync::LazyLock;
 
@@ -29,6 +30,8 @@ settings! {
             "Id of this broker. The same as `node_id`.";
         broker_rack: Option<String> = String "broker.rack", None, Any, ReadOnly,
             "Rack (availability zone) of this broker. Replicas of a partition are spread over racks.";
+        chronik_mirror_throttled_rate: Option<i64> = Long "chronik.mirror.throttled.rate", None, AtLeast(1), ClusterWide,
+            "Rate at which each node copies from the sources of [mirrors](../operate/mirroring.md), in bytes per second. Kafka has no such setting.";
         compression_gzip_level: i32 = Int "compression.gzip.level", Some("-1"), GzipLevel, ClusterWide,
             "Compression level for gzip: 1 to 9, or -1 for the default level.";
         compression_lz4_level: i32 = Int "compression.lz4.level", Some("9"), Between(1, 17), ClusterWide,

@@ -147,6 +147,11 @@ impl ConfigDefinition {
         matches!(self.kind, ConfigType::Password)
     }
 
+    /// Whether only Chronik has this setting.
+    pub(crate) fn is_own(&self) -> bool {
+        self.name.starts_with("chronik.")
+    }
+
     /// Returns whether the setting does anything in Chronik. Settings without an effect are
     /// accepted, so that configurations and tools made for Kafka work.
     pub const fn has_effect(&self) -> bool {

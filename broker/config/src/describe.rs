@@ -98,8 +98,10 @@ pub fn broker_entries(layers: &ConfigLayers) -> Vec<ConfigEntry> {
         .iter()
         .map(entry)
         .filter(|it| it.source != ConfigSource::Default);
+    // Like the quotas, Chronik's own settings are listed only when they are set.
     broker_definitions()
         .iter()
+        .filter(|it| !it.is_own() || layers.is_set(it.name))
         .map(entry)
         .chain(quotas)
         .collect()

@@ -116,6 +116,8 @@ pub struct NodeConfig {
     pub response_memory_bytes: Option<usize>,
     /// `None` if the node has no object store.
     pub remote: Option<RemoteConfig>,
+    /// The directory with a file `NAME.properties` for each mirror. It need not exist.
+    pub mirror_config_dir: Option<PathBuf>,
     /// The values of Kafka's broker settings that were given, by name. They are valid.
     pub broker: BTreeMap<&'static str, String>,
     /// The given settings and variables that have no effect on this node.
@@ -420,6 +422,13 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "",
         documentation: "Memory that the node [sizes its pools](../operate/sizing.md) for, in bytes, if that is less than \
                         the memory of the machine and the limits of its cgroups.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.mirror.config.dir",
+        default: "/etc/chronik/mirrors",
+        documentation: "Directory with a file `NAME.properties` for each [mirror](../operate/mirroring.md), which has the \
+                        address and the credentials of its source. Changed files are reloaded. An empty value means none.",
         synonyms: &[],
     },
     NodeSetting {

@@ -173,7 +173,7 @@ mod tests {
         ];
         let mut ours = Vec::new();
         for (resource, definitions) in tables {
-            for it in definitions {
+            for it in definitions.iter().filter(|it| !it.is_own()) {
                 let update = if it.update_mode == UpdateMode::ReadOnly {
                     "read-only"
                 } else {

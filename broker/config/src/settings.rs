@@ -82,6 +82,12 @@ impl Settings {
             .log_manager_options(&self.pool_sizes(image))
     }
 
+    /// Returns how many bytes per second this node may copy for mirrors. `None` means no limit.
+    pub fn mirror_throttled_rate(&self, image: &Image) -> Option<u64> {
+        let rate = self.broker(image).chronik_mirror_throttled_rate;
+        rate.map(i64::unsigned_abs)
+    }
+
     /// Returns the effective settings of a topic.
     pub fn topic(&self, image: &Image, topic: &str) -> TopicConfig {
         topic_config(&self.layers(image), image, topic)
@@ -169,8 +175,50 @@ impl TopicSettings for Settings {
 
 #[cfg(test)]
 mod tests {
+    use chronik_core::metadata::Command;
+    use chronik_core::metadata::testing::Cluster;
+
     use super::*;
+    use crate::describe::broker_entries;
     use crate::load;
+
+    #[test]
+    fn mirror_rule_11_the_rate_is_unlimited_unless_it_is_set_at_the_start_or_later() {
+        const NAME: &str = "chronik.mirror.throttled.rate";
+        let settings = |rate: Option<&str>| {
+            let variable = rate.map(|it| ("CHRONIK_MIRROR_THROTTLED_RATE".into(), it.into()));
+            load(None, variable, []).map(Settings::new)
+        };
+        let is_listed = |settings: &Settings, image: &Image| {
+            let entries = broker_entries(&settings.layers(image));
+            entries.iter().any(|it| it.definition.name == NAME)
+        };
+        let mut cluster = Cluster::of(1);
+        let (plain, limited) = (settings(None).unwrap(), settings(Some("70")).unwrap());
+        assert_eq!(plain.mirror_throttled_rate(&cluster.image()), None);
+        assert_eq!(limited.mirror_throttled_rate(&cluster.image()), Some(70));
+        assert!(!is_listed(&plain, &cluster.image()));
+        assert!(settings(Some("0")).is_err());
+        cluster.done(Command::SetConfigs {
+            resource: ConfigResource::BrokerDefault,
+            changes: vec![(NAME.to_owned(), Some("9".to_owned()))],
+        });
+        assert_eq!(limited.mirror_throttled_rate(&cluster.image()), Some(9));
+        assert!(is_listed(&plain, &cluster.image()));
+    }
+
+    #[test]
+    fn mirror_rule_18_the_directory_has_a_default_and_can_be_turned_off() {
+        for (given, directory) in [
+            (None, Some("/etc/chronik/mirrors")),
+            (Some("/run/mirrors"), Some("/run/mirrors")),
+            (Some(""), None),
+        ] {
+            let variable = given.map(|it| ("CHRONIK_MIRROR_CONFIG_DIR".into(), it.into()));
+            let config = load(None, variable, []).expect("valid");
+            assert_eq!(config.mirror_config_dir, directory.map(Into::into));
+        }
+    }
 
     #[test]
     fn the_logs_of_all_topics_have_the_nodes_limit_for_decompressed_batches() {

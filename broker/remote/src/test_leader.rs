@@ -17,7 +17,7 @@ use chronik_core::log::{AppendOrigin, LogConfig, Verification};
 use chronik_core::metadata::testing::{InMemoryMetadata, claim_commands, node};
 use chronik_core::metadata::{Command, MetadataPlane, RemoteLog, Timeline};
 use chronik_core::stream::testing::{NODE, TestNode, broker_epoch};
-use chronik_core::stream::{Partition, ReadRequest, ReplicaManager};
+use chronik_core::stream::{Partition, ReadRequest, ReplicaManager, finish_mirror_resets};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -133,6 +133,10 @@ impl TestLeader {
         let (uploader, recovery) = (Arc::new(uploader), Arc::new(recovery));
         let mut tasks = JoinSet::new();
         tasks.spawn(apply_images(node.plane.clone(), node.partitions.clone()));
+        tasks.spawn(finish_mirror_resets(
+            node.partitions.clone(),
+            node.plane.clone(),
+        ));
         let parts = (uploader.clone(), recovery.clone());
         tasks.spawn(async move {
             tokio::join!(

@@ -179,12 +179,14 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use chronik_base::logging::testing::CapturedLog;
+    use chronik_base::security::acl::testing::acl;
     use chronik_base::security::quota::{EntityName, QuotaEntity};
     use chronik_base::security::scram::{MockSaltKey, ScramCredential, ScramMechanism};
     use futures::FutureExt;
     use serde_json::json;
 
     use super::*;
+    use crate::metadata::testing::mirror::{change_mirror, create_mirror};
     use crate::metadata::testing::{InMemoryMetadata, LeaderlessMetadata};
 
     fn alice() -> Requester {
@@ -236,6 +238,43 @@ mod tests {
             }),
         ];
         assert_eq!(log.audit_fields(), expected);
+    }
+
+    #[tokio::test]
+    async fn mirror_rule_17_only_what_a_mirror_has_changed_is_logged() {
+        let (log, metadata) = (CapturedLog::json(), InMemoryMetadata::new());
+        let [own, foreign] = ["ann", "bob"].map(|it| acl(&format!("ALLOW {it} * READ TOPIC t")));
+        let (delete, create) = (Vec::new(), vec![foreign.clone()]);
+        for command in [
+            Command::AlterAcls { delete, create },
+            create_mirror("m", ""),
+        ] {
+            propose(&*metadata, command).await.unwrap();
+        }
+        let Command::AlterClientQuotas(quotas) = quota() else {
+            unreachable!()
+        };
+        let both = vec![foreign, own.clone()];
+        let changes = [(both.clone(), vec![], quotas), (vec![], both, vec![])];
+        for (create_acls, delete_acls, quotas) in changes {
+            let change = MirrorChange::SyncSecurity {
+                create_acls,
+                delete_acls,
+                quotas,
+            };
+            let command = change_mirror(&metadata.image(), "m", change);
+            propose_audited(&*metadata, &alice(), command)
+                .await
+                .unwrap();
+        }
+        let lines = log.audit_fields();
+        let messages: Vec<_> = lines.iter().map(|line| &line["message"]).collect();
+        assert_eq!(
+            messages,
+            ["created an ACL", "set a quota", "deleted an ACL"]
+        );
+        assert_eq!(lines[0]["acl"], own.to_string());
+        assert_eq!(lines[2]["acl"], own.to_string());
     }
 
     #[tokio::test(start_paused = true)]

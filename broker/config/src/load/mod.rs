@@ -307,6 +307,9 @@ fn build_config(
             "chronik.response.memory.bytes",
             parse::response_memory,
         )?,
+        mirror_config_dir: setting(&settings, "chronik.mirror.config.dir", |text| {
+            Ok((!text.is_empty()).then(|| PathBuf::from(text)))
+        })?,
         broker: broker_settings(&settings)?,
     };
     config.warnings = remote::check(&config)?;

@@ -7,6 +7,8 @@
 
 mod download;
 #[cfg(test)]
+mod mirror_tests;
+#[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;

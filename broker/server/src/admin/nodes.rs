@@ -221,6 +221,17 @@ pub fn client(
     identity: ClaimedIdentity,
     timeout: Duration,
 ) -> Result<AdminServiceClient, Status> {
+    let channel = channel(network, address, expected, timeout)?;
+    Ok(AdminClient::with_interceptor(channel, identity))
+}
+
+/// The connection of such a client, for any service on the gRPC port.
+pub fn channel(
+    network: Arc<dyn Network>,
+    address: &str,
+    expected: Option<Expected>,
+    timeout: Duration,
+) -> Result<Channel, Status> {
     // The scheme is always http, because `network` adds TLS if it is configured.
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|why| {
         Status::invalid_argument(format!("{address} is not a valid address: {why}"))
@@ -239,9 +250,8 @@ pub fn client(
             Ok::<_, std::io::Error>(TokioIo::new(stream))
         }
     });
-    let channel = endpoint
+    Ok(endpoint
         .connect_timeout(timeout)
         .timeout(timeout)
-        .connect_with_connector_lazy(connector);
-    Ok(AdminClient::with_interceptor(channel, identity))
+        .connect_with_connector_lazy(connector))
 }

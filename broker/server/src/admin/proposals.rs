@@ -35,7 +35,7 @@ impl AdminService {
     }
 
     /// Like `propose`, but returns a refusal to the caller, who may handle it.
-    pub(super) async fn try_propose(
+    pub(crate) async fn try_propose(
         &self,
         attempt: &str,
         operator_epoch: Option<u64>,
@@ -101,7 +101,7 @@ impl AdminService {
 
     /// An image that is as new as the cluster's was at the call, for a request that proposes only
     /// what differs from it. It checks the lease, because there may be nothing to propose.
-    pub(super) async fn latest_image(
+    pub(crate) async fn latest_image(
         &self,
         attempt: &str,
         operator_epoch: Option<u64>,

@@ -33,7 +33,7 @@ pub(super) fn invalid(attempt: &str, why: impl Display) -> Status {
 }
 
 /// Explains why a command was refused.
-pub(super) fn refusal(attempt: &str, why: Refused) -> Status {
+pub(crate) fn refusal(attempt: &str, why: Refused) -> Status {
     let (code, advice) = match why {
         Refused::UnknownTopic | Refused::UnknownPartition => {
             (Code::NotFound, "see: chronik topic list")
@@ -94,6 +94,27 @@ pub(super) fn refusal(attempt: &str, why: Refused) -> Status {
             Code::FailedPrecondition,
             "upgrade every node first; the version can't be lowered",
         ),
+        Refused::MirrorTopic => (
+            Code::FailedPrecondition,
+            "the request waits for promotion; see: chronik mirror list",
+        ),
+        Refused::UnknownMirror => (Code::NotFound, "see: chronik mirror list"),
+        Refused::MirrorExists => (Code::AlreadyExists, "alter it, or choose another name"),
+        Refused::InvalidMirror(why) => return invalid(attempt, why),
+        Refused::MirrorSourceChanged => (
+            Code::FailedPrecondition,
+            "fail them over or delete them, or choose another name",
+        ),
+        Refused::MirrorNotRunning => (
+            Code::FailedPrecondition,
+            "resume it, or create it again; see: chronik mirror list",
+        ),
+        Refused::MirrorTopicPaused => (Code::FailedPrecondition, "resume it first"),
+        Refused::TooManyMirrors => (Code::FailedPrecondition, "delete one that has ended"),
+        Refused::PromotionRunning => (Code::Aborted, "repeat the request when it has ended"),
+        Refused::ResetPending | Refused::LeaderRecovering => {
+            (Code::Unavailable, "repeat the request")
+        }
         other => return Status::failed_precondition(format!("{attempt}: {other}")),
     };
     Status::new(code, format!("{attempt}: {why}; {advice}"))

@@ -8,6 +8,7 @@ use chronik_base::ids::{NodeId, PartitionIndex, TopicId};
 use chronik_base::io::blocking;
 use chronik_config::Settings;
 use chronik_config::check::{ConfigOverrides, check_topic};
+use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, place_in};
 use chronik_core::metadata::topic_names::{
     CLUSTER_METADATA, check_collision, check_name, is_internal,
@@ -40,6 +41,7 @@ impl AdminService {
             attempt: attempt.clone(),
             request,
         };
+        check_not_mirrored(&attempt, &planner.image, &name)?;
         let created = planner.image.topic(&name).is_none();
         let commands = blocking(move || planner.commands()).await?;
         let changed = !commands.is_empty();
@@ -86,6 +88,7 @@ impl AdminService {
         let Some(topic) = topic.filter(|topic| id.is_none_or(|id| id == topic.id)) else {
             return Ok(DeleteTopicResponse { deleted: false });
         };
+        check_not_mirrored(&attempt, &image, &request.topic)?;
         if !self.options.settings.broker(&image).delete_topic_enable {
             return Err(Status::failed_precondition(format!(
                 "{attempt}: delete.topic.enable is false"
@@ -112,6 +115,25 @@ fn check_topic_name(attempt: &str, name: &str) -> Result<(), Status> {
         ));
     }
     check_name(name).map_err(|why| invalid(attempt, why))
+}
+
+/// Mirroring rule 12: a mirror manages its topics until their promotion, and reserves the names of those
+/// that it has yet to create.
+fn check_not_mirrored(attempt: &str, image: &Image, name: &str) -> Result<(), Status> {
+    let mirror = if let Some(topic) = image.topic(name) {
+        let record = image.mirror_topic(topic.id).filter(|it| !it.is_stopped());
+        record.map(|record| &record.mirror)
+    } else {
+        let includes = |filter| NameMatcher::new(filter).is_ok_and(|it| it.matches(name));
+        let mut active = image.mirrors().filter(|mirror| mirror.is_active());
+        let mirror = active.find(|mirror| includes(&mirror.spec.topics));
+        mirror.map(|mirror| &mirror.name)
+    };
+    mirror.map_or(Ok(()), |mirror| {
+        Err(Status::failed_precondition(format!(
+            "{attempt}: mirror {mirror} includes this topic, so the request waits for promotion; see: chronik mirror describe {mirror}"
+        )))
+    })
 }
 
 fn parse_topic_id(text: &str) -> Option<TopicId> {

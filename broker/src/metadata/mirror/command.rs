@@ -131,6 +131,8 @@ pub enum MirrorChange {
         promotion: u64,
         obstacles: Vec<String>,
     },
+    /// Notes that the source no longer has the ACLs that fenced these topics, unless they are `Stopping`.
+    ForgetAclFences(Vec<TopicId>),
     /// Stops topics in any state. `None` stops all, and ends the mirror.
     FailOver {
         topics: Option<Vec<TopicId>>,

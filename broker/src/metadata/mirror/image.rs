@@ -23,7 +23,7 @@ pub(in crate::metadata) struct Mirrors {
 
 impl Mirrors {
     /// The mirrors of a restored cluster. They are paused, because the original may have promoted their
-    /// topics since the backup, or may still be running.
+    /// topics since the backup, or may still be running. So its fences at the source are left alone too.
     pub(in crate::metadata) fn restored(&self) -> Self {
         let mut restored = self.clone();
         for (name, mirror) in &self.by_name {
@@ -32,6 +32,7 @@ impl Mirrors {
                 mirror.phase = MirrorPhase::Paused;
             }
             mirror.end_promotion(PromotionState::Cancelled);
+            mirror.acl_fences = Arc::default();
             restored.by_name.insert(Arc::clone(name), Arc::new(mirror));
         }
         for (&id, topic) in &self.topics {

@@ -44,10 +44,11 @@ pub enum WriteFence {
 }
 
 impl LogReset {
-    /// No record from this offset on stays.
-    pub fn offset(self) -> Offset {
+    /// The offset below which records stay.
+    fn kept_end(self) -> Offset {
         match self {
-            Self::TruncateTo(offset) | Self::RestartAt(offset) => offset,
+            Self::TruncateTo(end) => end,
+            Self::RestartAt(_) => Offset::FIRST,
         }
     }
 }
@@ -88,8 +89,8 @@ impl PartitionRegistration {
         let marks = self.mirror.get_or_insert_default();
         let followers = self.replicas.iter().filter(|&&it| Some(it) != self.leader);
         let stale = followers.map(|&replica| {
-            let earlier = marks.stale_from(replica).unwrap_or(reset.offset());
-            (replica, earlier.min(reset.offset()))
+            let earlier = marks.stale_from(replica).unwrap_or(reset.kept_end());
+            (replica, earlier.min(reset.kept_end()))
         });
         marks.stale_replicas = stale.collect();
         marks.reset = Some(reset);

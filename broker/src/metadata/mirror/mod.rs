@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_base::ids::{LeaderEpoch, ProducerId};
+use chronik_base::ids::{LeaderEpoch, ProducerId, TopicId};
 use chronik_base::security::acl::AclBinding;
 use chronik_base::security::quota::{QuotaEntity, QuotaKey};
 
@@ -80,6 +80,9 @@ pub struct Mirror {
     /// The ACLs and quotas that the mirror has created, and so may remove (rule 17).
     pub acls: Arc<BTreeSet<AclBinding>>,
     pub quotas: Arc<BTreeSet<(QuotaEntity, QuotaKey)>>,
+    /// The topics for which an ACL may deny writes at the source. One that is not `Stopping` was not
+    /// promoted, and its ACL has to be removed (rule 20).
+    pub acl_fences: Arc<BTreeSet<TopicId>>,
     /// The running promotion, or else the last one.
     pub promotion: Option<Promotion>,
 }

@@ -29,7 +29,8 @@ pub enum MirrorState {
     /// An ordinary topic again.
     Stopped {
         at_ms: i64,
-        /// Where each partition ended at its promotion. `None` after a failover.
+        /// Where each partition ended at its promotion. `None` after a failover. Empty once the
+        /// mirror was begun again, because the source may have other records at these offsets by then.
         ends: Option<Arc<[Offset]>>,
     },
 }

@@ -3,6 +3,7 @@
 mod addresses;
 mod directories;
 mod large_topics;
+mod mirror;
 mod operations;
 mod partitions;
 mod properties;

@@ -1,6 +1,8 @@
 //! Creating, changing and deleting topics.
 
 use chronik_core::metadata::ConfigResource;
+use chronik_core::metadata::mirror::MirrorChange;
+use chronik_core::metadata::testing::mirror::{change_mirror, create_mirror, new_mirror_topic};
 use tonic::{Code, Request, Status};
 
 use super::super::proto::admin_server::Admin;
@@ -237,4 +239,32 @@ async fn a_topic_with_surplus_partitions_can_get_its_other_changes() {
     let configs: Vec<_> = image.configs(&resource).collect();
     assert_eq!(configs, [("retention.ms", "5")]);
     assert!(!apply(&cluster, request).await.unwrap().changed);
+}
+
+#[tokio::test]
+async fn mirror_rule_17_requests_about_a_topic_of_a_mirror_wait_for_promotion() {
+    let cluster = Cluster::of(1).await;
+    let change = |change| cluster.apply(change_mirror(&cluster.image(), "old", change));
+    cluster.apply(create_mirror("old", "t|later")).await;
+    let topics = vec![new_mirror_topic("t", 1, &[&[0]])];
+    change(MirrorChange::CreateTopics(topics)).await;
+    // A paused topic can be deleted by a person, but not because a resource is gone.
+    change(MirrorChange::SetPaused(true)).await;
+    for status in [
+        apply(&cluster, named("t")).await.unwrap_err(),
+        apply(&cluster, named("later")).await.unwrap_err(),
+        delete(&cluster, "t", None, None).await.unwrap_err(),
+    ] {
+        let message = status.message();
+        assert_eq!(status.code(), Code::FailedPrecondition, "{message}");
+        assert!(message.contains("mirror old") && message.contains("waits for promotion"));
+    }
+    assert!(apply(&cluster, named("other")).await.unwrap().created);
+    assert!(!delete(&cluster, "later", None, None).await.unwrap());
+
+    let (topics, at_ms) = (None, 0);
+    change(MirrorChange::FailOver { topics, at_ms }).await;
+    assert!(apply(&cluster, topic(2, 1, &[])).await.unwrap().changed);
+    assert!(apply(&cluster, named("later")).await.unwrap().created);
+    assert!(delete(&cluster, "t", None, None).await.unwrap());
 }

@@ -46,6 +46,7 @@ pub(super) fn change_to(change: &MirrorChange) -> Change {
         MirrorChange::AdoptTopics(ids) => Change::AdoptTopics(list(ids)),
         MirrorChange::PauseTopics(ids) => Change::PauseTopics(list(ids)),
         MirrorChange::ResumeTopics(ids) => Change::ResumeTopics(list(ids)),
+        MirrorChange::ForgetAclFences(ids) => Change::ForgetAclFences(list(ids)),
         MirrorChange::FailTopics(failures) => {
             let topics = failures.iter().map(|&(id, failure)| proto::FailedTopic {
                 topic: topic_id_to(id),
@@ -125,6 +126,7 @@ pub(super) fn change_from(message: Change) -> Result<MirrorChange, DecodeError> 
         Change::AdoptTopics(ids) => MirrorChange::AdoptTopics(list(ids)?),
         Change::PauseTopics(ids) => MirrorChange::PauseTopics(list(ids)?),
         Change::ResumeTopics(ids) => MirrorChange::ResumeTopics(list(ids)?),
+        Change::ForgetAclFences(ids) => MirrorChange::ForgetAclFences(list(ids)?),
         Change::FailTopics(message) => MirrorChange::FailTopics(each_from(message.topics, |it| {
             Ok((topic_id_from(&it.topic)?, topic_failure_from(it.failure)?))
         })?),

@@ -6,7 +6,7 @@ use chronik_base::ids::{ProducerId, TopicId};
 
 use super::{
     fence_from, fence_to, numbers_from, partition_failure_from, partition_failure_to, reset_from,
-    reset_to, spec_from, spec_to, topic_failure_from, topic_failure_to,
+    reset_to, spec_from, spec_to, topic_failure_from, topic_failure_to, topic_ids_from,
 };
 use crate::metadata::codec::command::each_from;
 use crate::metadata::codec::security::{acl_from, acl_to, quota_from, quota_to};
@@ -67,6 +67,7 @@ fn mirror_to(mirror: &Mirror) -> proto::Mirror {
         phase: phase.into(),
         acls: mirror.acls.iter().map(acl_to).collect(),
         quotas: quotas.map(|it| quota_to(&it.0, it.1, None)).collect(),
+        acl_fences: mirror.acl_fences.iter().copied().map(topic_id_to).collect(),
         promotion: mirror.promotion.as_ref().map(promotion_to),
     }
 }
@@ -91,6 +92,7 @@ fn mirror_from(message: proto::Mirror) -> Result<Mirror, DecodeError> {
         phase,
         acls: Arc::new(acls.collect()),
         quotas: Arc::new(quotas.map(|quota| (quota.entity, quota.key)).collect()),
+        acl_fences: Arc::new(topic_ids_from(&message.acl_fences)?.into_iter().collect()),
         promotion: message.promotion.map(promotion_from).transpose()?,
     })
 }

@@ -119,8 +119,17 @@ impl State {
                 promotion,
                 obstacles,
             } => self.abort_promotion(mirror, promotion, obstacles)?,
+            MirrorChange::ForgetAclFences(topics) => {
+                for id in topics {
+                    let state = self.image.mirror_topic(id).map(|topic| &topic.state);
+                    if state != Some(&MirrorState::Stopping) {
+                        self.forget_acl_fence(&mirror.name, id);
+                    }
+                }
+            }
             MirrorChange::FailOver { topics, at_ms } => self.fail_over(mirror, topics, at_ms)?,
         }
+        self.note_acl_fences(&mirror.name);
         self.remove_mirror_if_unused(&mirror.name);
         Ok(Outcome::Done)
     }
@@ -152,8 +161,9 @@ impl State {
         }
         // The rights that an ended mirror has left are in use here, whatever the source does with its own.
         let continued = before.filter(|before| before.phase == MirrorPhase::Deleted);
-        let rights = continued.map(|it| (Arc::clone(&it.acls), Arc::clone(&it.quotas)));
-        let (acls, quotas) = rights.unwrap_or_default();
+        let continued = continued.map(Arc::unwrap_or_clone);
+        let rights = continued.map(|it| (it.acls, it.quotas, it.acl_fences));
+        let (acls, quotas, acl_fences) = rights.unwrap_or_default();
         let mirror = Mirror {
             name: name.into(),
             id: self.image.mirrors.next_id(),
@@ -162,11 +172,18 @@ impl State {
             phase: MirrorPhase::Running,
             acls,
             quotas,
+            acl_fences,
             promotion: None,
         };
         let mirrors = &mut self.image.mirrors.by_name;
         mirrors.insert(Arc::clone(&mirror.name), Arc::new(mirror));
-        self.replace_states(name, &MirrorState::Paused, &MirrorState::Mirroring);
+        for id in self.topics_in(name, |_| true) {
+            let mirrors = &mut self.image.mirrors;
+            mirrors.change_topic(id, |topic| match &mut topic.state {
+                MirrorState::Stopped { ends, .. } => *ends = ends.take().map(|_| Arc::default()),
+                state => *state = MirrorState::Mirroring,
+            });
+        }
         Ok(())
     }
 
@@ -186,7 +203,7 @@ impl State {
         self.image.next_producer_id = first.max(next);
     }
 
-    /// A promotion has to end first, because it may have to remove its fence at the source.
+    /// A promotion has to end first, because only a running mirror verifies it or lifts its fence.
     fn halt_mirror(&mut self, mirror: &Mirror, phase: MirrorPhase) -> Result<(), Refused> {
         if mirror.running_promotion().is_some() {
             return Err(Refused::PromotionRunning);
@@ -252,6 +269,7 @@ fn is_allowed_in_phase(change: &MirrorChange, mirror: &Mirror) -> bool {
         MirrorChange::Delete
         | MirrorChange::CompletePromotion { .. }
         | MirrorChange::AbortPromotion { .. }
+        | MirrorChange::ForgetAclFences(_)
         | MirrorChange::FailOver { .. } => true,
     }
 }

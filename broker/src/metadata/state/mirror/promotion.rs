@@ -1,5 +1,7 @@
 //! Promotions and failovers, which make mirror topics ordinary ones (rules 21 and 22).
 
+use std::sync::Arc;
+
 use chronik_base::ids::{LeaderEpoch, Offset, TopicId};
 
 use crate::metadata::mirror::{
@@ -71,7 +73,7 @@ impl State {
         }
         for topic in topics {
             let ends = Some(topic.partitions.iter().map(|&(_, end)| end).collect());
-            self.take_over(topic.topic, MirrorState::Stopped { at_ms, ends })?;
+            self.take_over(mirror, topic.topic, MirrorState::Stopped { at_ms, ends })?;
         }
         let notes = bounded(notes);
         self.end_promotion(mirror, PromotionState::Promoted { notes });
@@ -132,7 +134,7 @@ impl State {
             let record = self.image.mirror_topic(id);
             if !record.is_some_and(|it| it.mirror == mirror.name && it.is_stopped()) {
                 self.topic_of(mirror, id)?;
-                self.take_over(id, MirrorState::Stopped { at_ms, ends: None })?;
+                self.take_over(mirror, id, MirrorState::Stopped { at_ms, ends: None })?;
             }
         }
         let stopping = self.topics_in(&mirror.name, |state| *state == MirrorState::Stopping);
@@ -146,13 +148,39 @@ impl State {
         Ok(())
     }
 
+    /// Rule 20: notes each topic of a promotion that fences with an ACL, before that ACL is created.
+    pub(super) fn note_acl_fences(&mut self, name: &str) {
+        let promotion = self
+            .image
+            .mirror(name)
+            .and_then(|it| it.running_promotion());
+        if promotion.is_some_and(|it| it.fences_with_acl) {
+            let stopping = self.topics_in(name, |state| *state == MirrorState::Stopping);
+            self.image.mirrors.change(name, |mirror| {
+                Arc::make_mut(&mut mirror.acl_fences).extend(stopping);
+            });
+        }
+    }
+
+    pub(super) fn forget_acl_fence(&mut self, name: &str, id: TopicId) {
+        self.image.mirrors.change(name, |mirror| {
+            Arc::make_mut(&mut mirror.acl_fences).remove(&id);
+        });
+    }
+
     fn end_promotion(&mut self, mirror: &Mirror, result: PromotionState) {
         let mirrors = &mut self.image.mirrors;
         mirrors.change(&mirror.name, |mirror| mirror.end_promotion(result));
     }
 
     /// Rule 22. A pending reset stays, so the leader drops those records before it takes new ones.
-    fn take_over(&mut self, id: TopicId, stopped: MirrorState) -> Result<(), Refused> {
+    fn take_over(
+        &mut self,
+        mirror: &Mirror,
+        id: TopicId,
+        stopped: MirrorState,
+    ) -> Result<(), Refused> {
+        self.forget_acl_fence(&mirror.name, id);
         let clears_producers_below = self.image.ambiguous_producer_ids();
         self.image.mirrors.change_topic(id, |topic| {
             (topic.state, topic.failure) = (stopped, None);

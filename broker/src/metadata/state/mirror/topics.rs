@@ -56,6 +56,7 @@ impl State {
 
     pub(in crate::metadata::state) fn forget_mirror_topic(&mut self, id: TopicId) {
         if let Some(topic) = self.image.mirrors.topics.remove(&id) {
+            self.forget_acl_fence(&topic.mirror, id);
             self.remove_mirror_if_unused(&topic.mirror);
         }
     }
