@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::metadata::testing::{NO_UPLOAD_EPOCH_CHECK, WIPED_ELECTABLE};
+use crate::metadata::testing::{COLLIDING_PRODUCER_IDS, NO_UPLOAD_EPOCH_CHECK, WIPED_ELECTABLE};
 use crate::metadata::{Outcome, Proposal, ProposeError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +56,14 @@ pub enum PlantedBug {
     GroupOffsetsLast,
     /// Compaction includes records above the remote end.
     CompactionAboveRemoteEnd,
+    /// The leader of a mirror partition begins its own epoch in the log.
+    MirrorBeginsEpoch,
+    /// A cluster with a mirror goes on giving out the producer ids that the source gives out too.
+    CollidingProducerIds,
+    /// A coordinator stores the source's offsets for a group that is promoted.
+    OffsetsOfActiveGroup,
+    /// A forwarded batch is acknowledged when the source has it, before it has come back.
+    ForwardAckedEarly,
 }
 
 impl PlantedBug {
@@ -90,6 +98,13 @@ impl PlantedBug {
         Self::GroupOffsetsLast,
         Self::CompactionAboveRemoteEnd,
     ];
+
+    pub const OF_MIRRORS: [Self; 4] = [
+        Self::MirrorBeginsEpoch,
+        Self::CollidingProducerIds,
+        Self::OffsetsOfActiveGroup,
+        Self::ForwardAckedEarly,
+    ];
 }
 
 thread_local! {
@@ -108,6 +123,7 @@ pub fn plant(bug: Option<PlantedBug>) {
     // The metadata plane must not use this module, so it has switches of its own.
     WIPED_ELECTABLE.set(bug == Some(PlantedBug::WipedElectable));
     NO_UPLOAD_EPOCH_CHECK.set(bug == Some(PlantedBug::UploadWithoutEpochCheck));
+    COLLIDING_PRODUCER_IDS.set(bug == Some(PlantedBug::CollidingProducerIds));
 }
 
 /// Makes this thread lose replies to proposals. `timeout` is called for each proposal. If it returns

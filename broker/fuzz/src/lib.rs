@@ -18,8 +18,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::disk::sim::SimDisk;
 use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::record::batch::BatchHeader;
 use chronik_base::record::records::Records;
 use chronik_base::record::{Compression, CompressionLevels, TimestampType};
 use chronik_core::log::checkpoint;
@@ -27,7 +29,7 @@ use chronik_core::log::local_start_file::LocalStartFile;
 use chronik_core::log::producer_state::ProducerStateManager;
 use chronik_core::log::segment::index::{SegmentIndex, read_all};
 use chronik_core::log::segment::scan::BatchScanner;
-use chronik_core::log::validation::{ValidationRules, validate};
+use chronik_core::log::validation::{MirrorRules, ValidationRules, check_mirrored, validate};
 use chronik_core::log::{
     AppendOrigin, CleanupPolicy, LogConfig, Offloadable, TieringConfig, TopicCompression,
 };
@@ -99,6 +101,54 @@ pub fn batch(data: &[u8]) {
                 .check_crc(&batch.bytes)
                 .expect("a batch that was accepted has a valid checksum");
         }
+    }
+}
+
+/// The records of a partition in the Fetch response of a mirror's source. The lowest bit of the first
+/// byte chooses whether they are used unchanged, or split into batches with valid lengths and checksums.
+/// Its other bits are the end of the mirror's log.
+pub fn mirrored(data: &[u8]) {
+    let Some((&choice, data)) = data.split_first() else {
+        return;
+    };
+    let fixed = |piece: &[u8]| {
+        let mut batch = piece.to_vec();
+        fix_batch(&mut batch);
+        batch
+    };
+    let records: Bytes = if choice & 1 == 0 {
+        Bytes::copy_from_slice(data)
+    } else {
+        split(data).flat_map(fixed).collect()
+    };
+    let rules = MirrorRules {
+        config: &log_config(TopicCompression::Producer, TimestampType::CreateTime, false),
+        log_end: Offset::new((choice >> 1).into()),
+        last_epoch: LeaderEpoch::new(2),
+        leader_epoch: LeaderEpoch::new(1000),
+    };
+    let (mut end, mut epoch) = (rules.log_end, rules.last_epoch);
+    for run in check_mirrored(&records, &rules).0 {
+        let mut rest = &run.data[..];
+        for (index, header) in run.headers.iter().enumerate() {
+            let stored = BatchHeader::read_stored(rest);
+            assert_eq!(
+                stored,
+                Ok(*header),
+                "recovery and followers accept the batch"
+            );
+            assert!(
+                header.base() >= end
+                    && (epoch..=rules.leader_epoch).contains(&header.stored_epoch())
+            );
+            assert!(
+                index == 0 || (header.base(), header.stored_epoch()) == (end, epoch),
+                "a run has no gap, and one epoch"
+            );
+            (end, epoch) = (header.end(), header.stored_epoch());
+            rest = &rest[header.size()..];
+        }
+        assert!(rest.is_empty() && !run.headers.is_empty());
     }
 }
 

@@ -1,5 +1,7 @@
 //! Seed inputs: one of every kind, so that mutations of them pass the first checks.
 
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::record::batch::set_offset_and_epoch;
 use chronik_base::record::{BatchBuilder, Compression};
 use chronik_kafka::api_spec::APIS;
 
@@ -17,6 +19,7 @@ pub fn seeds() -> Vec<Seed> {
     requests()
         .into_iter()
         .chain(batches())
+        .chain(mirrored())
         .chain(files())
         .chain(link_frames())
         .chain(super::backup::seeds())
@@ -83,11 +86,36 @@ fn batches() -> Vec<Seed> {
     seeds
 }
 
+/// Batches of a source with a gap, a falling epoch and a higher one, for logs that end before, within
+/// and after the first.
+fn mirrored() -> Vec<Seed> {
+    let batches = [(0, 3), (2, 3), (9, 1), (11, 4)].map(|(base, epoch)| {
+        let builder = BatchBuilder::new(Compression::None).record(5, None, Some(b"value"));
+        let mut batch = builder.record(6, None, None).build_vec();
+        set_offset_and_epoch(&mut batch, Offset::new(base), LeaderEpoch::new(epoch));
+        batch
+    });
+    let pieces = batches
+        .iter()
+        .flat_map(|it| [&[it.len() as u8][..], it].concat());
+    let (whole, pieces) = (batches.concat(), pieces.collect::<Vec<u8>>());
+    let seed = |choice: u8| Seed {
+        target: "mirrored",
+        name: format!("choice-{choice}"),
+        bytes: [
+            &[choice][..],
+            if choice & 1 == 0 { &whole } else { &pieces },
+        ]
+        .concat(),
+    };
+    (0..6).map(seed).collect()
+}
+
 /// A frame of each type with and without a payload. After its type, each has enough bytes for the
 /// type with the most fields.
 fn link_frames() -> Vec<Seed> {
     let mut seeds = Vec::new();
-    for frame_type in 0..14_u8 {
+    for frame_type in 0..15_u8 {
         for (name, payload) in [("bare", &[][..]), ("loaded", &[3, 1, 2, 3])] {
             let header = [&[frame_type, 0, 0, 0][..], &[1, 0, 0, 0].repeat(16)].concat();
             let bytes = [&[1, header.len() as u8][..], &header, payload].concat();

@@ -10,13 +10,14 @@
 //! - `shutdown`, `dir_status`, `context`: the signal that ends background work, whether a data
 //!   directory works, and what all its logs share
 //! - `codec`: the encoding of checkpoints and producer snapshots
+//! - `empty_batch`: batches that fill gaps
 //! - `leader_epochs`, `checkpoint`, `local_start_file`: what the next start needs to know of a log
 //! - `checkpoint_policy`: when checkpoints and producer snapshots are written
 //! - `segment`: a file of batches and its sparse index
 //! - `producer_state`: idempotent and transactional producers
 //! - `state`: a log in memory, and the rules for its offsets and segments
 //! - `recovery`: opening a log after a shutdown or a crash
-//! - `validation`: the checks of produced batches
+//! - `validation`: the checks of produced and of mirrored batches
 //! - `partition_log`: [`Log`] itself: appends, reads, truncation, retention
 //! - `compaction`: `cleanup.policy=compact`
 //! - `manager`: all logs of a data directory, and their background work
@@ -31,6 +32,7 @@ mod config;
 mod context;
 mod dir_status;
 mod dirs;
+mod empty_batch;
 mod error;
 mod files;
 mod leader_epochs;
@@ -56,15 +58,16 @@ pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
 pub use dirs::{
     Assignments, CopyStep, DiskSpace, FutureReplica, LogCopy, LogDir, LogDirs, MoveError,
 };
+pub use empty_batch::trim_empty_batch;
 pub use error::{AppendError, LogError, ReadError};
 pub use files::LOCAL_START_FILE;
 pub use leader_epochs::{EpochEntry, LeaderEpochCache};
 pub use manager::LogManager;
-pub use partition_log::{LocalStart, Log, LogPin, find_record, trim_empty_batch};
+pub use partition_log::{LocalStart, Log, LogPin, MirrorAppend, find_record};
 pub use state::PurgeState;
 pub use types::{
     AppendObserver, AppendOrigin, FetchIsolation, LogAppendInfo, LogAppendRequest, LogListener,
     LogOffsets, LogReadRequest, Offloadable, OpenTransaction, ProducerState, ReadBatches,
     RemoteBounds, SegmentSummary, TimestampOffset, Verification, VerificationGuard,
 };
-pub use validation::MAX_CONCURRENT_DECOMPRESSED_BYTES;
+pub use validation::{MAX_CONCURRENT_DECOMPRESSED_BYTES, MirrorStop};

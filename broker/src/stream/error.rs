@@ -23,6 +23,12 @@ pub enum PartitionError {
     /// A new leader does not know the high watermark yet.
     #[error("the latest offset is not known yet")]
     OffsetNotAvailable,
+    /// The log copies that of another cluster, and takes no other records.
+    #[error("the topic mirrors one of another cluster, and cannot be changed until it is promoted")]
+    MirrorTopic,
+    /// Mirroring rule 20. Nothing was appended.
+    #[error("writes to the topic are fenced, because it is moving to another cluster")]
+    WritesFenced,
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error(transparent)]

@@ -36,13 +36,17 @@ use chronik_base::ids::{LeaderEpoch, PartitionIndex};
 pub use error::PartitionError;
 pub use isr_maintenance::maintain_isrs;
 pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
-pub use partition::{Acks, AppendReceipt, AppendRequest, LogRecovery, Partition, ReadRequest};
+pub use partition::{
+    Acks, AppendReceipt, AppendRequest, LogRecovery, MirrorPosition, Partition, ReadRequest,
+};
 pub use replica_manager::{
-    ReplicaManager, move_replicas, report_directories, resign_offline_replicas, skip_recoveries,
+    ReplicaManager, finish_mirror_resets, move_replicas, report_directories,
+    resign_offline_replicas, skip_recoveries,
 };
 pub use waiters::{AckWaiter, DataWaiter};
 
 use crate::log::LogConfig;
+pub use crate::log::{MirrorAppend, MirrorStop};
 use crate::metadata::Image;
 
 /// Follows the leaderships of this node, in their order. Implemented by coordinators.

@@ -32,6 +32,8 @@ pub struct FollowerState {
     pub local_start: Offset,
     /// One past the last record that the follower has on disk.
     pub flushed_end: Offset,
+    /// Only if the partition is or was a mirror, whose epochs don't show where two logs differ.
+    pub high_watermark: Option<Offset>,
     /// Whether the follower, if it keeps none of its records, wants to begin at the remote end
     /// (KIP-1023).
     pub starts_at_remote_end: bool,

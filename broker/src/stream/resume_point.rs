@@ -129,6 +129,7 @@ mod tests {
             epochs: entries(epochs),
             local_start: Offset::FIRST,
             flushed_end: Offset::new(end),
+            high_watermark: None,
             starts_at_remote_end: false,
         }
     }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicId};
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::sim::{Operation, SimDisk};
 use chronik_base::io::disk::{Disk as _, OpenMode};
+use chronik_base::record::batch::set_offset_and_epoch;
 use chronik_base::record::{BatchBuilder, Compression};
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -16,8 +17,8 @@ use tokio::sync::watch;
 
 use super::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
 use super::{
-    AckWaiter, Acks, AppendReceipt, AppendRequest, DataWaiter, Partition, PartitionError,
-    ReadRequest, ReplicaManager, TopicSettings,
+    AckWaiter, Acks, AppendReceipt, AppendRequest, DataWaiter, MirrorAppend, Partition,
+    PartitionError, ReadRequest, ReplicaManager, TopicSettings,
 };
 use crate::log::{
     AppendOrigin, LogConfig, LogDirs, LogManager, LogManagerOptions, Offloadable, ReadBatches,
@@ -244,6 +245,7 @@ pub fn registration(epoch: i32, replicas: &[i32], isr: &[i32]) -> PartitionRegis
         last_leader: None,
         lost_leader: None,
         recovery: None,
+        mirror: None,
         reassignment: None,
     }
 }
@@ -273,6 +275,27 @@ pub fn value_batch(values: impl IntoIterator<Item = String>) -> Bytes {
             batch.record(1000, None, Some(value.as_bytes()))
         })
         .build()
+}
+
+/// A batch as a leader has stored it, at this offset and in this epoch.
+pub fn stored_batch(batch: &[u8], base: i64, epoch: i32) -> Bytes {
+    let mut bytes = batch.to_vec();
+    set_offset_and_epoch(&mut bytes, Offset::new(base), LeaderEpoch::new(epoch));
+    bytes.into()
+}
+
+/// Appends a source's batches at the end of a mirror partition.
+pub fn append_mirrored(
+    partition: &Partition,
+    batches: &[Bytes],
+) -> Result<MirrorAppend, PartitionError> {
+    let position = partition.mirror_position()?;
+    partition.append_mirrored(
+        position.leader_epoch,
+        position.log_end,
+        batches.concat().into(),
+        Admission::unbounded(),
+    )
 }
 
 /// A batch of records with these timestamps, ms.

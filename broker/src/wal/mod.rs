@@ -193,12 +193,16 @@ pub struct Append {
 #[derive(Debug)]
 pub struct Admission {
     _permit: Option<OwnedSemaphorePermit>,
+    _mirror_permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Admission {
     /// Takes no room in the queue. For appends whose size is limited in another way, and for tests.
     pub const fn unbounded() -> Self {
-        Self { _permit: None }
+        Self {
+            _permit: None,
+            _mirror_permit: None,
+        }
     }
 }
 
@@ -322,6 +326,11 @@ impl GroupCommitWal {
     /// waits until the queue is empty.
     pub async fn admit(&self, bytes: usize) -> Admission {
         self.context.admission_control.admit(bytes).await
+    }
+
+    /// Like `admit`, for mirrors. They leave half of the queue to other appends.
+    pub async fn admit_mirrored(&self, bytes: usize) -> Admission {
+        self.context.admission_control.admit_mirrored(bytes).await
     }
 
     /// Whether appends are refused because the disk is full or its free space is below

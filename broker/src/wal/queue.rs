@@ -240,6 +240,8 @@ impl OperationQueue {
 pub(super) struct AdmissionControl {
     permits: Arc<Semaphore>,
     limit: u32,
+    /// Half as many permits, which mirrors need besides (mirroring rule 11).
+    mirror_permits: Arc<Semaphore>,
 }
 
 impl AdmissionControl {
@@ -248,6 +250,7 @@ impl AdmissionControl {
         Self {
             permits: Arc::new(Semaphore::new(limit as usize)),
             limit,
+            mirror_permits: Arc::new(Semaphore::new(limit.div_ceil(2) as usize)),
         }
     }
 
@@ -257,6 +260,20 @@ impl AdmissionControl {
         let permit = self.permits.clone().acquire_many_owned(bytes).await;
         Admission {
             _permit: Some(permit.expect("the semaphore is never closed")),
+            _mirror_permit: None,
+        }
+    }
+
+    /// Like `admit`, but all such appends together count for at most half of the queue.
+    pub(super) async fn admit_mirrored(&self, bytes: usize) -> Admission {
+        let bytes = u32::try_from(bytes)
+            .unwrap_or(u32::MAX)
+            .min(self.limit.div_ceil(2));
+        let permit = self.mirror_permits.clone().acquire_many_owned(bytes).await;
+        let permit = permit.expect("the semaphore is never closed");
+        Admission {
+            _mirror_permit: Some(permit),
+            ..self.admit(bytes as usize).await
         }
     }
 

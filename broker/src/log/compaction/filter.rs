@@ -11,6 +11,7 @@
 //! - Records of aborted transactions are removed at once.
 //! - A tombstone or a marker gets its horizon, and is removed, only if the offset map covers its
 //!   whole batch. Otherwise the records that it deletes or ends may still be there.
+//! - The record that clears the state of producers is always kept, because their batches may be.
 //! - Offsets never change.
 //! - The last batch is kept, even without records, because otherwise nothing may tell where the log
 //!   ends.
@@ -28,6 +29,7 @@ use chronik_base::record::{CompressionLevels, TimestampType};
 use super::offset_map::OffsetMap;
 use super::producers::ProducerHistory;
 use crate::log::config::LogConfig;
+use crate::log::producer_state::ProducerReset;
 use crate::log::segment::scan::ScannedBatch;
 
 /// By how many bytes a record can grow with another base timestamp.
@@ -136,7 +138,10 @@ impl<'a> BatchFilter<'a> {
 
     fn filter_marker(&mut self, batch: &ScannedBatch<'_>) -> FilteredBatch {
         let header = &batch.header;
-        if self.open_transactions.remove(&header.producer_id) || !self.covers(header) {
+        if self.open_transactions.remove(&header.producer_id)
+            || !self.covers(header)
+            || ProducerReset::from_batch(header, batch.bytes).is_some()
+        {
             return FilteredBatch::Unchanged;
         }
         match header.delete_horizon_ms() {

@@ -3,13 +3,14 @@
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use chronik_base::record::batch::{self, NO_TIMESTAMP};
+use chronik_base::record::batch::{self, BatchHeader, NO_TIMESTAMP};
+use parking_lot::MutexGuard;
 
 use super::Log;
 use crate::log::broker_topic_stats::TopicCounter;
 use crate::log::error::AppendError;
 use crate::log::producer_state::BatchCheck;
-use crate::log::state::{AppendSize, AppendState, LogState, PlacedBatch};
+use crate::log::state::{AppendSize, AppendState, LogState, PlacedBatch, WalWrite};
 use crate::log::types::{
     AppendOrigin, LogAppendInfo, LogAppendRequest, Offloadable, VerificationGuard,
 };
@@ -91,14 +92,8 @@ impl Log {
             mut batches,
             log_append_time_ms,
         } = valid;
-        if self.is_offline() || self.context.wal.is_full() {
-            return Err(AppendError::DiskFull);
-        }
-        let mut state = self.state.lock();
-        self.check_appendable(&mut state, epoch)?;
-        if state.observer().is_some_and(|it| !it.allows_append()) {
-            return Err(AppendError::DiskFull);
-        }
+        let mut state = self.lock_as_leader(epoch)?;
+        self.write_takeover(&mut state, epoch);
         if let Some(duplicate) = find_duplicate(&state, &batches, rules.origin)? {
             return Ok(duplicate);
         }
@@ -118,19 +113,87 @@ impl Log {
             PlacedBatch {
                 header: valid.header,
                 marker: valid.marker,
+                reset: None,
             }
         });
         let write = state.append(placed, rules.config.index_interval_bytes, rules.now_ms);
+        let data = concatenate(batches);
+        self.count_appended(data.len(), state.log_end().since(base));
+        self.queue_as_leader(&state, base, &write, data, admission);
+        Ok(LogAppendInfo {
+            base_offset: base,
+            end_offset: state.log_end(),
+            log_append_time_ms,
+            duplicate: false,
+        })
+    }
+
+    /// Locks the state, if the log accepts appends of the leader of this epoch.
+    pub(super) fn lock_as_leader(
+        &self,
+        epoch: LeaderEpoch,
+    ) -> Result<MutexGuard<'_, LogState>, AppendError> {
+        if self.is_offline() || self.context.wal.is_full() {
+            return Err(AppendError::DiskFull);
+        }
+        let mut state = self.state.lock();
+        self.check_appendable(&mut state, epoch)?;
+        if state.observer().is_some_and(|it| !it.allows_append()) {
+            return Err(AppendError::DiskFull);
+        }
+        Ok(state)
+    }
+
+    /// Appends batches of one leader epoch that have their offsets already, and continue the log.
+    /// `data` has them back to back.
+    pub(super) fn append_placed(
+        &self,
+        state: &mut LogState,
+        headers: &[BatchHeader],
+        data: Bytes,
+        admission: Admission,
+    ) {
+        let (config, base) = (self.config.load(), state.log_end());
+        let timestamps = headers.iter().map(|header| header.max_timestamp);
+        let size = AppendSize {
+            bytes: data.len(),
+            end: headers.last().map_or(base, BatchHeader::end),
+            max_timestamp: timestamps.max().unwrap_or(NO_TIMESTAMP),
+        };
+        self.roll_if_needed(state, size, &config);
+        let mut rest = &data[..];
+        let placed = headers.iter().map(|header| {
+            let (batch, later) = rest.split_at(header.size());
+            rest = later;
+            PlacedBatch::read(*header, batch)
+        });
+        let now_ms = self.context.clock.wall_ms();
+        let write = state.append(placed, config.index_interval_bytes, now_ms);
+        self.queue_as_leader(state, base, &write, data, admission);
+    }
+
+    /// Counts records for the topic's metrics and for balancing.
+    pub(super) fn count_appended(&self, bytes: usize, records: u64) {
+        let metrics = self.topic_metrics();
+        metrics.add(TopicCounter::BytesIn, bytes as u64);
+        self.client_bytes.add_in(bytes as u64);
+        metrics.add(TopicCounter::MessagesIn, records);
+    }
+
+    /// Hands the batches that were just appended at `base` to the followers and to the WAL.
+    fn queue_as_leader(
+        &self,
+        state: &LogState,
+        base: Offset,
+        write: &WalWrite,
+        data: Bytes,
+        admission: Admission,
+    ) {
         // Consumers read from the leader.
         write.file.keep_cached();
-        let data = concatenate(batches);
         if let Some(observer) = state.observer() {
             observer.appended(base, data.clone());
         }
-        let metrics = self.topic_metrics();
-        metrics.add(TopicCounter::BytesIn, data.len() as u64);
-        self.client_bytes.add_in(data.len() as u64);
-        metrics.add(TopicCounter::MessagesIn, state.log_end().since(base));
         self.context.wal.append(
             &write.file,
             Append {
@@ -140,12 +203,6 @@ impl Log {
                 admission,
             },
         );
-        Ok(LogAppendInfo {
-            base_offset: base,
-            end_offset: state.log_end(),
-            log_append_time_ms,
-            duplicate: false,
-        })
     }
 
     /// Checks whether the log accepts appends of this leader epoch. After a full disk it may accept

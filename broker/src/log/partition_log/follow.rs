@@ -6,20 +6,14 @@
 
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset};
-use chronik_base::record::batch::{
-    BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, NO_TIMESTAMP, sequence_after,
-};
+use chronik_base::record::batch::{BatchHeader, NO_TIMESTAMP};
 
 use super::Log;
 use crate::log::context::LogCounters;
+use crate::log::empty_batch::{MAX_GAP, empty_batches};
 use crate::log::error::AppendError;
-use crate::log::segment::scan::ScannedBatch;
 use crate::log::state::{AppendSize, LogState, PlacedBatch};
 use crate::wal::{Admission, Append};
-
-/// Maximal number of empty batches for one gap. Each spans up to 2³¹ offsets, so this is enough for
-/// a hundred days of a million records a second, all of them removed by compaction.
-const MAX_EMPTY_BATCHES: u64 = 1 << 12;
 
 impl Log {
     /// Appends one batch of the leader, unchanged. The log must end at `previous`; between
@@ -39,12 +33,6 @@ impl Log {
         if header.base() < previous {
             return Err(self.corrupt("the batch overlaps the one before it"));
         }
-        let marker = ScannedBatch {
-            position: 0,
-            header,
-            bytes: &batch,
-        }
-        .transaction_marker();
         if self.is_offline() || self.context.wal.is_full() {
             return Err(AppendError::DiskFull);
         }
@@ -60,7 +48,7 @@ impl Log {
         self.fill_gap(&mut state, header.base(), epoch, header.max_timestamp)?;
         let counters = &self.context.counters;
         LogCounters::add(&counters.replication_bytes_in, batch.len() as u64);
-        self.append_stored(&mut state, PlacedBatch { header, marker }, batch, admission);
+        self.append_stored(&mut state, header, batch, admission);
         Ok(state.log_end())
     }
 
@@ -80,7 +68,7 @@ impl Log {
         }
     }
 
-    fn corrupt(&self, what: &str) -> AppendError {
+    pub(super) fn corrupt(&self, what: &str) -> AppendError {
         AppendError::Corrupt(format!("{what}, in {}", self.name))
     }
 
@@ -92,18 +80,12 @@ impl Log {
         timestamp: i64,
     ) -> Result<(), AppendError> {
         let missing = to.since(state.log_end());
-        if missing > MAX_EMPTY_BATCHES * i32::MAX as u64 {
+        if missing > MAX_GAP {
             return Err(self.corrupt(&format!("{missing} offsets are missing before {to}")));
         }
-        while state.log_end() < to {
-            let span = to.since(state.log_end()).min(i32::MAX as u64);
-            let (header, bytes) = empty_batch(state.log_end(), span, epoch, timestamp);
-            let batch = PlacedBatch {
-                header,
-                marker: None,
-            };
+        for (header, bytes) in empty_batches(state.log_end()..to, epoch, timestamp) {
             // The batches are so small that they may exceed the limit of the WAL's queue.
-            self.append_stored(state, batch, bytes, Admission::unbounded());
+            self.append_stored(state, header, bytes, Admission::unbounded());
         }
         Ok(())
     }
@@ -111,12 +93,11 @@ impl Log {
     fn append_stored(
         &self,
         state: &mut LogState,
-        batch: PlacedBatch,
+        header: BatchHeader,
         data: Bytes,
         admission: Admission,
     ) {
         let config = self.config.load();
-        let header = batch.header;
         let size = AppendSize {
             bytes: data.len(),
             end: header.end(),
@@ -124,7 +105,12 @@ impl Log {
         };
         self.roll_if_needed(state, size, &config);
         let now_ms = self.context.clock.wall_ms();
+        let batch = PlacedBatch::read(header, &data);
         let write = state.append(std::iter::once(batch), config.index_interval_bytes, now_ms);
+        if header.has_gaps() {
+            // The leader may have purged a tombstone or a marker among the missing records.
+            state.purge_mut().record_purge(header.end());
+        }
         self.context.wal.append(
             &write.file,
             Append {
@@ -135,54 +121,4 @@ impl Log {
             },
         );
     }
-}
-
-/// Returns the part of an empty batch from the offset `from` on. `None` if the batch has records,
-/// or if `from` is not within it.
-///
-/// The leader calls this before it sends a batch to a follower whose log ends within it. Needed because an
-/// empty batch may span more offsets in one log than in another, where
-/// compaction has kept a record among them.
-pub fn trim_empty_batch(batch: &[u8], from: Offset) -> Option<Bytes> {
-    let mut header = BatchHeader::read_stored(batch).ok()?;
-    if header.count != 0 || from <= header.base() || from >= header.end() {
-        return None;
-    }
-    let skipped = i32::try_from(from.since(header.base()))
-        .expect("less than the batch's span, because the offset is within it");
-    header.base_offset = from.get();
-    header.last_offset_delta -= skipped;
-    if header.base_sequence >= 0 {
-        header.base_sequence = sequence_after(header.base_sequence, skipped);
-    }
-    let mut bytes = batch.to_vec();
-    header.write(&mut bytes);
-    Some(bytes.into())
-}
-
-/// A batch without records, like those that compaction leaves (KIP-98).
-fn empty_batch(
-    base: Offset,
-    span: u64,
-    epoch: LeaderEpoch,
-    timestamp: i64,
-) -> (BatchHeader, Bytes) {
-    let header = BatchHeader {
-        base_offset: base.get(),
-        length: (HEADER_BYTES - LENGTH_OVERHEAD) as i32,
-        leader_epoch: epoch.get(),
-        crc: 0,
-        attributes: 0,
-        last_offset_delta: (span - 1) as i32,
-        base_timestamp: timestamp,
-        max_timestamp: timestamp,
-        producer_id: -1,
-        producer_epoch: -1,
-        base_sequence: -1,
-        count: 0,
-    };
-    let mut bytes = vec![0; HEADER_BYTES];
-    header.write(&mut bytes);
-    let header = BatchHeader::read(&bytes).expect("a whole header because it was just written");
-    (header, bytes.into())
 }

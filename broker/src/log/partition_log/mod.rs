@@ -11,12 +11,14 @@ mod follow;
 mod local_retention;
 mod lookup;
 mod metadata_file;
+mod mirror;
 mod read;
 mod read_ahead;
 mod region;
 mod remote;
 mod restart;
 mod retention;
+mod takeover;
 mod truncate;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -27,9 +29,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
-pub use follow::trim_empty_batch;
 pub use lookup::find_record;
 pub(crate) use metadata_file::PartitionMetadataFile;
+pub use mirror::MirrorAppend;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 pub use remote::LogPin;
 pub use restart::LocalStart;
@@ -207,6 +209,14 @@ impl Log {
         self.state.lock().offsets()
     }
 
+    /// The offsets, and the leader epoch of the last batch at the same moment.
+    pub(crate) fn offsets_and_last_epoch(&self) -> (LogOffsets, Option<LeaderEpoch>) {
+        let state = self.state.lock();
+        let offsets = state.offsets();
+        let last = Offset::try_from(offsets.log_end.get() - 1).ok();
+        (offsets, last.and_then(|last| state.epochs().epoch_at(last)))
+    }
+
     /// Moves the high watermark forward, but not past the last durable record.
     pub fn advance_high_watermark(&self, to: Offset) {
         self.state.lock().advance_high_watermark(to);
@@ -277,6 +287,13 @@ impl Log {
     /// The state of the partition's producers, by producer id.
     pub fn producers(&self) -> Vec<ProducerState> {
         self.state.lock().producers().describe()
+    }
+
+    /// Whether a transaction is open, or its marker is not committed yet.
+    pub(crate) fn has_unstable_transaction(&self) -> bool {
+        let state = self.state.lock();
+        let first = state.producers().first_unstable(state.high_watermark());
+        first.is_some()
     }
 
     /// Whether a transaction is open that has got no batch for longer than `limit`. The time is

@@ -5,8 +5,10 @@
 mod check;
 mod local_start;
 mod replay;
+mod reset;
 mod snapshot_file;
 mod snapshots;
+mod takeover;
 mod verification;
 
 use std::collections::{BTreeMap, HashMap};
@@ -17,6 +19,7 @@ use chronik_base::record::batch::{BatchHeader, sequence_after};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
 pub use local_start::MAX_SENT_PRODUCER_BYTES;
 pub(super) use replay::{replay_batches, replay_producer_state};
+pub(crate) use reset::ProducerReset;
 use smallvec::SmallVec;
 pub(super) use snapshots::load_snapshot;
 pub(crate) use snapshots::{ProducerSnapshots, SnapshotCoverage};

@@ -5,12 +5,29 @@ use std::path::Path;
 
 use chronik_base::ids::Offset;
 
-use super::{ProducerStateManager, load_snapshot};
+use super::{ProducerReset, ProducerStateManager, load_snapshot};
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::segment::index::IndexTarget;
+use crate::log::segment::scan::ScannedBatch;
 use crate::log::segment::transaction_index::AbortedTransaction;
 use crate::log::segment::{DEFAULT_INDEX_INTERVAL_BYTES, ReadSource, Segment};
+
+impl ProducerStateManager {
+    /// Applies a batch from the disk. Returns the transaction that it aborts.
+    pub(in crate::log) fn replay(
+        &mut self,
+        batch: &ScannedBatch<'_>,
+    ) -> Option<AbortedTransaction> {
+        let (header, marker) = (&batch.header, batch.transaction_marker());
+        let aborted = self.aborted_by(header, marker);
+        self.apply(header, marker);
+        if let Some(reset) = ProducerReset::from_batch(header, batch.bytes) {
+            self.reset(reset, header.base());
+        }
+        aborted
+    }
+}
 
 /// Returns the producer state at `end`, and the offset from which on batches were read for it.
 ///
@@ -71,12 +88,10 @@ pub(in crate::log) fn replay_batches(
             if batch.header.end() > end {
                 break;
             }
-            if batch.header.base() >= from {
-                let marker = batch.transaction_marker();
-                if let Some(aborted) = producers.aborted_by(&batch.header, marker) {
-                    on_abort(aborted);
-                }
-                producers.apply(&batch.header, marker);
+            if batch.header.base() >= from
+                && let Some(aborted) = producers.replay(&batch)
+            {
+                on_abort(aborted);
             }
             // The next batch may still be on its way to the file.
             if batch.header.end() == end {

@@ -52,7 +52,7 @@ impl Recovery<'_> {
                 self.last_gap_end = header.end();
             }
             self.epochs.assign(header.stored_epoch(), header.base());
-            self.replay_batch(segment, header, batch.transaction_marker());
+            self.replay_batch(segment, &batch);
         }
         segment.set_all_flushed();
         let is_torn = u64::from(segment.size()) < length;

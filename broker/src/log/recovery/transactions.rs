@@ -1,8 +1,7 @@
 //! Recovery of the segments' indexes of aborted transactions.
 
 use chronik_base::ids::Offset;
-use chronik_base::record::batch::BatchHeader;
-use chronik_base::record::{EndTransactionMarker, TransactionResult};
+use chronik_base::record::TransactionResult;
 
 use super::Recovery;
 use crate::log::checkpoint::TransactionIndexCheckpoint;
@@ -10,6 +9,7 @@ use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::producer_state::{replay_batches, replay_producer_state};
 use crate::log::segment::Segment;
+use crate::log::segment::scan::ScannedBatch;
 use crate::log::segment::transaction_index::TransactionIndex;
 
 impl Recovery<'_> {
@@ -33,22 +33,19 @@ impl Recovery<'_> {
     }
 
     /// Adds a batch that is not in the checkpoint to the producer state and to its segment's index.
-    pub(super) fn replay_batch(
-        &mut self,
-        segment: &mut Segment,
-        header: &BatchHeader,
-        marker: Option<EndTransactionMarker>,
-    ) {
-        if header.base() >= self.recovery_point && !self.has_lost_producers {
+    pub(super) fn replay_batch(&mut self, segment: &mut Segment, batch: &ScannedBatch<'_>) {
+        if batch.header.base() >= self.recovery_point && !self.has_lost_producers {
             if self.is_snapshot_behind() {
                 // Earlier batches come first, in `replay_after_snapshot`.
                 return;
             }
-            if let Some(aborted) = self.producers.aborted_by(header, marker) {
+            if let Some(aborted) = self.producers.replay(batch) {
                 segment.aborted_mut().push(aborted);
             }
-            self.producers.apply(header, marker);
-        } else if marker.is_some_and(|marker| marker.result == TransactionResult::Abort) {
+        } else if batch
+            .transaction_marker()
+            .is_some_and(|marker| marker.result == TransactionResult::Abort)
+        {
             // Only the producer state at this offset tells where the transaction began.
             self.lost_transaction_indexes.insert(segment.base());
         }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use chronik_base::ids::Offset;
 use chronik_base::record::EndTransactionMarker;
-use chronik_base::record::batch::BatchHeader;
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 
 use super::{AppendState, LogState};
-use crate::log::producer_state::ProducerUndo;
+use crate::log::producer_state::{ProducerReset, ProducerUndo};
 use crate::wal::WalFile;
 
 /// An empty queue of pending appends gives memory back if it has more room than this.
@@ -37,6 +37,18 @@ pub(super) struct PendingAppend {
 pub(crate) struct PlacedBatch {
     pub header: BatchHeader,
     pub marker: Option<EndTransactionMarker>,
+    pub reset: Option<ProducerReset>,
+}
+
+impl PlacedBatch {
+    /// Reads the control record of a whole batch, if it has one.
+    pub(crate) fn read(header: BatchHeader, batch: &[u8]) -> Self {
+        Self {
+            header,
+            marker: EndTransactionMarker::from_batch(&header, &batch[HEADER_BYTES..]),
+            reset: ProducerReset::from_batch(&header, batch),
+        }
+    }
 }
 
 /// Where the WAL has to write an append.
@@ -95,13 +107,18 @@ impl LogState {
         let max_timestamp_before = active.max_timestamp();
         let appended_ms_before = active.appended_ms();
         let mut producer_undos = Vec::new();
-        for PlacedBatch { header, marker } in batches {
+        for PlacedBatch {
+            header,
+            marker,
+            reset,
+        } in batches
+        {
             self.epochs.assign(header.stored_epoch(), base);
             active.grow_and_index(&header, index_interval_bytes);
             self.log_end = header.end();
-            if header.has_gaps() {
-                // The leader may have purged a tombstone or a marker among the missing records.
-                self.purge.record_purge(header.end());
+            if let Some(reset) = reset {
+                producer_undos.extend(self.producers.reset(reset, header.base()));
+                self.producers_version += 1;
             }
             if let Some(aborted) = self.producers.aborted_by(&header, marker) {
                 active.aborted_mut().push(aborted);
@@ -209,6 +226,7 @@ impl LogState {
             .flat_map(|pending| pending.producer_undos.into_iter().rev());
         self.producers.undo(newest_first, new_end);
         self.producers_version += 1;
+        self.set_takeover_written(false);
         if !self.is_closed() {
             self.append_state = AppendState::Refused;
         }

@@ -10,15 +10,17 @@ mod base_producers;
 mod maintenance;
 mod purge;
 mod segments;
+mod takeover;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use appends::PendingAppend;
-pub(crate) use appends::{AppendSize, PlacedBatch};
+pub(crate) use appends::{AppendSize, PlacedBatch, WalWrite};
 use chronik_base::ids::{LeaderEpoch, Offset};
 pub(crate) use maintenance::MaintenanceState;
 pub use purge::PurgeState;
+pub(crate) use takeover::LogTakeover;
 
 use super::leader_epochs::LeaderEpochCache;
 use super::producer_state::{ProducerStateManager, VerificationGuards};
@@ -48,6 +50,9 @@ pub(crate) struct LogState {
     remote: Option<RemoteBounds>,
     /// From the log start on.
     epochs: LeaderEpochCache,
+    /// The epoch of the record before the log start, if it is known. Only in memory.
+    epoch_before_start: Option<LeaderEpoch>,
+    takeover: Option<Box<LogTakeover>>,
     producers: ProducerStateManager,
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
@@ -105,6 +110,8 @@ impl LogState {
             flushed_end: recovered.log_end,
             high_watermark: recovered.high_watermark,
             epochs: recovered.epochs,
+            epoch_before_start: None,
+            takeover: None,
             producers: recovered.producers,
             producers_version: recovered.producers_version,
             base_producers: Vec::new(),
@@ -259,6 +266,19 @@ impl LogState {
         self.guards.expire_all();
     }
 
+    /// The lowest epoch that the next batch may have: the newest one, also if its records are deleted.
+    /// `None` if it is not known.
+    pub(crate) fn last_epoch(&self) -> Option<LeaderEpoch> {
+        let newest = self.epochs.newest().map(|newest| newest.epoch);
+        let first = (self.log_end == Offset::FIRST).then_some(LeaderEpoch::FIRST);
+        newest.or(self.epoch_before_start).or(first)
+    }
+
+    /// Records that no replica keeps any batch before the log start.
+    pub(crate) fn accept_any_epoch(&mut self) {
+        self.epoch_before_start = Some(LeaderEpoch::FIRST);
+    }
+
     /// Removes epochs that have no records.
     pub(crate) fn forget_empty_epochs(&mut self) {
         self.epochs.truncate_from_end(self.log_end);
@@ -283,6 +303,7 @@ impl LogState {
             );
             self.log_start = to;
             self.local_start = self.local_start.max(to);
+            self.epoch_before_start = self.epochs.epoch_at(Offset::new(to.get() - 1));
             self.epochs.truncate_from_start(to);
             // A snapshot from before the first segment cannot be used, so a new one is needed.
             self.producers_version += 1;

@@ -153,6 +153,7 @@ impl LogState {
         self.producers = producers;
         self.producers_version += 1;
         self.epochs = epochs;
+        self.epoch_before_start = None;
         self.purge.truncate(Offset::FIRST);
         self.log_start = log_start;
         self.local_start = start;

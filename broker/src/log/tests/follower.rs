@@ -12,21 +12,21 @@ use super::*;
 use crate::log::{LogError, files, trim_empty_batch};
 
 /// A batch as a leader stores it.
-fn stored(batch: &[u8], base: i64, epoch: i32) -> Bytes {
+pub(super) fn stored(batch: &[u8], base: i64, epoch: i32) -> Bytes {
     let mut bytes = BytesMut::from(batch);
     batch::set_offset_and_epoch(&mut bytes, offset(base), LeaderEpoch::new(epoch));
     bytes.freeze()
 }
 
-fn follow(log: &Log, previous: i64, batch: Bytes) -> Result<Offset, AppendError> {
+pub(super) fn follow(log: &Log, previous: i64, batch: Bytes) -> Result<Offset, AppendError> {
     log.append_as_follower(offset(previous), batch, Admission::unbounded())
 }
 
-fn flush(node: &Node) {
+pub(super) fn flush(node: &Node) {
     node.wal.sync_all().expect("synced");
 }
 
-fn epochs(log: &Log) -> Vec<(i32, i64)> {
+pub(super) fn epochs(log: &Log) -> Vec<(i32, i64)> {
     let epochs = log.epochs_below(log.offsets().log_end);
     epochs
         .entries()

@@ -3,6 +3,7 @@
 //!
 //! This runs before the log's lock is taken. Only offsets and sequence numbers need the lock.
 
+mod mirrored;
 mod records;
 
 use std::cell::RefCell;
@@ -13,6 +14,7 @@ use chronik_base::record::batch::{
 };
 use chronik_base::record::compression::{DecompressError, decompress};
 use chronik_base::record::{Compression, EndTransactionMarker, TimestampType};
+pub use mirrored::{BatchRun, MirrorRules, MirrorStop, check_mirrored};
 use parking_lot::Mutex;
 use records::{RecordSummary, check_records, rebuild_batch};
 

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::Partition;
+use super::takeover::check_marks;
 use crate::log::{
     AppendError, AppendOrigin, LogAppendInfo, LogAppendRequest, Offloadable, VerificationGuard,
 };
@@ -79,14 +80,18 @@ impl Partition {
     fn append_in_epoch(
         &self,
         required: Option<LeaderEpoch>,
-        request: AppendRequest,
+        mut request: AppendRequest,
     ) -> Result<Offloadable<AppendReceipt>, PartitionError> {
         let _gate = self.append_gate.read();
+        let mut may_only_join = false;
         let (epoch, lost_appends) = {
             let state = self.state.lock();
             let epoch = state.led_epoch().ok_or(PartitionError::NotLeader)?;
             if required.is_some_and(|required| required != epoch) {
                 return Err(PartitionError::FencedLeaderEpoch);
+            }
+            if let Some(mirror) = &state.mirror {
+                may_only_join = check_marks(&mirror.marks, &mut request)?;
             }
             let has_minimum = state
                 .leader()
@@ -117,6 +122,9 @@ impl Partition {
                 lost_appends,
             })),
             Ok(Offloadable::NeedsOffload(records)) => Ok(Offloadable::NeedsOffload(records)),
+            Err(AppendError::NotInTransaction(_)) if may_only_join => {
+                Err(PartitionError::WritesFenced)
+            }
             Err(error) => {
                 if error == AppendError::DiskFull {
                     self.on_disk_full(&mut self.state.lock());

@@ -17,6 +17,9 @@ impl Partition {
         if self.led_epoch().is_none() {
             return Err(PartitionError::NotLeader);
         }
+        if self.is_mirror() {
+            return Err(PartitionError::MirrorTopic);
+        }
         let log_start = self.log.delete_records(to)?;
         drop(gate);
         self.send_leader_offsets(&self.state.lock());

@@ -39,6 +39,10 @@ impl Partition {
         if let Some(follower) = state.follower_mut() {
             follower.streaming = None;
         }
+        let has_source_epochs = state
+            .mirror
+            .as_ref()
+            .is_some_and(|it| it.has_source_epochs());
         drop(state);
         let offsets = self.log.offsets();
         let epochs = self
@@ -50,6 +54,7 @@ impl Partition {
             epochs,
             local_start: offsets.local_start,
             flushed_end: offsets.flushed_end,
+            high_watermark: has_source_epochs.then_some(offsets.high_watermark),
             // With a remote end, the cluster version is high enough for this.
             starts_at_remote_end: self.tiered_end().is_some()
                 && self.log.config().tiering.starts_at_remote_end,
@@ -98,6 +103,9 @@ impl Partition {
             let offsets = self.log.offsets();
             state.flushed_end = offsets.flushed_end;
             state.high_watermark = offsets.high_watermark;
+            if let Some(mirror) = state.mirror.as_mut().filter(|it| it.has_source_epochs()) {
+                mirror.leader_epochs.clone_from(&resume_point.epochs);
+            }
             let streaming = StreamingSession {
                 id,
                 acks,
@@ -162,7 +170,12 @@ impl Partition {
             }
         }
         self.log.truncate_to(truncate_to.max(before.local_start))?;
-        if before.log_end >= start_at && self.log.offsets().log_end < start_at {
+        let (is_mirror, is_stale) = {
+            let state = self.state.lock();
+            (state.is_mirror(), state.is_stale(self.node))
+        };
+        // After a reset the leader may have records in the hole. The next session begins before it.
+        if before.log_end >= start_at && self.log.offsets().log_end < start_at && !is_stale {
             // Compaction has removed the records just below `start_at`. An empty batch fills the
             // hole.
             let newest = self
@@ -170,7 +183,15 @@ impl Partition {
                 .epochs_below(start_at)
                 .newest()
                 .map(|newest| newest.epoch);
-            let epoch = newest.unwrap_or_else(|| epoch_before(resume_point, id));
+            // The source of a mirror has lower epochs than its sessions.
+            let fallback = if is_mirror {
+                LeaderEpoch::FIRST
+            } else {
+                id.epoch
+            };
+            let epoch = newest
+                .or_else(|| epoch_before(resume_point))
+                .unwrap_or(fallback);
             self.log.fill_to(start_at, epoch)?;
         }
         Ok(())
@@ -222,8 +243,13 @@ impl Partition {
                 got: batch.previous,
             })
         } else {
-            self.log
-                .append_as_follower(next, batch.bytes, admission)
+            let filled = if batch.base > next {
+                self.fill_with_leader_epochs(next, batch.base)
+            } else {
+                Ok(next)
+            };
+            filled
+                .and_then(|end| self.log.append_as_follower(end, batch.bytes, admission))
                 .map_err(|error| FollowerLogError::from(error).reject_reason())
         };
         if let Ok(end) = appended {
@@ -281,8 +307,8 @@ impl Partition {
 
 /// The epoch for an empty batch that ends at `start_at`, in a log without older epochs. It must not
 /// be newer than that of any record which the leader sends later: so it is the epoch of the
-/// leader's last record before `start_at`, or else of its first, or else the session's own.
-fn epoch_before(resume_point: &ResumePoint, id: SessionId) -> LeaderEpoch {
+/// leader's last record before `start_at`, or else of its first.
+fn epoch_before(resume_point: &ResumePoint) -> Option<LeaderEpoch> {
     let before = resume_point
         .epochs
         .iter()
@@ -290,7 +316,7 @@ fn epoch_before(resume_point: &ResumePoint, id: SessionId) -> LeaderEpoch {
         .find(|entry| entry.start < resume_point.start_at);
     before
         .or(resume_point.epochs.first())
-        .map_or(id.epoch, |entry| entry.epoch)
+        .map(|entry| entry.epoch)
 }
 
 /// Why a follower's log could not be changed.

@@ -46,6 +46,8 @@ impl Partition {
     ) -> Result<ResumePoint, NotLeading> {
         let mut state = self.state.lock();
         let high_watermark = state.high_watermark;
+        let log_start = self.log.offsets().log_start;
+        let mirror_limit = state.mirror_limit(follower, follower_state, log_start);
         let leader = state.leader_for(epoch, follower)?;
         if !leader
             .subscribers
@@ -72,6 +74,13 @@ impl Partition {
             end: offsets.log_end,
         };
         let is_eligible = leader.isr.is_member(follower) || leader.elr.contains(&follower);
+        let limited = mirror_limit
+            .filter(|_| !is_eligible)
+            .map(|limit| FollowerState {
+                flushed_end: follower_state.flushed_end.min(limit),
+                ..follower_state.clone()
+            });
+        let follower_state = limited.as_ref().unwrap_or(follower_state);
         let mut point = resume_point(&leader_log, follower_state, is_eligible);
         let new_start = leader_log.start_for(follower_state);
         if !self.begin_purge_hold(leader, follower, &point, new_start) {
@@ -237,9 +246,13 @@ impl Partition {
     ) {
         let (due, has_start_moved) = {
             let mut state = self.state.lock();
+            let has_marks = state.mirror.is_some();
             let Ok(leader) = state.leader_for(epoch, follower) else {
                 return;
             };
+            if has_marks && !leader.resumed_followers.contains(&follower) {
+                leader.resumed_followers.push(follower);
+            }
             // A follower has no more than it was sent, or could read from the leader's disk. It may
             // be ahead of the leader's own flush. That must count in full, because the follower will
             // not acknowledge it again.
@@ -346,6 +359,12 @@ impl Partition {
     /// the log start without a notification.
     pub(in crate::stream) fn tick(&self, now: Duration, lag_max: Duration) {
         let mut state = self.state.lock();
+        if state.mirror.is_some() {
+            drop(state);
+            let _gate = self.append_gate.read();
+            self.finish_takeover();
+            state = self.state.lock();
+        }
         if state
             .leader()
             .is_none_or(|leader| leader.subscribers.is_none())

@@ -4,7 +4,7 @@
 //!
 //! 1. `session` is held while this replica processes a frame of its leader, also while it truncates
 //!    its log. This node also takes it to become the leader, so it never leads while it applies an
-//!    earlier leader's frame. A recovery holds it while it changes the log.
+//!    earlier leader's frame. A recovery or a reset holds it while it changes the log.
 //! 2. `append_gate` is held shared from the check that this node leads until the append is queued,
 //!    and exclusively while the role changes. So no append can follow the end of its epoch.
 //! 3. `state` is held for moments only, among others by a commit round.
@@ -14,9 +14,13 @@
 
 mod append;
 mod delete_records;
+mod epochs;
 mod follower;
 mod high_watermark;
 mod leader;
+mod mirror;
+mod mirror_reset;
+mod mirror_state;
 mod purge_holds;
 mod read;
 mod recovery;
@@ -24,7 +28,9 @@ mod registration;
 mod remote;
 mod state;
 mod suspension;
+mod takeover;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
@@ -32,6 +38,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 pub use self::append::{Acks, AppendReceipt, AppendRequest};
+pub use self::mirror::MirrorPosition;
 pub use self::read::ReadRequest;
 pub use self::recovery::LogRecovery;
 use self::state::{ReplicaState, Role};
@@ -49,6 +56,8 @@ pub struct Partition {
     session: Mutex<FollowerSession>,
     append_gate: RwLock<()>,
     state: Mutex<ReplicaState>,
+    /// A copy of what `state` says, because each Produce request asks.
+    is_mirror: AtomicBool,
     /// Wakes the replication links and the ISR maintenance.
     signals: Arc<ReplicaSignals>,
     /// Notified when the low watermark may have changed: the lowest log start of all alive replicas.
@@ -71,6 +80,7 @@ impl Partition {
             session: Mutex::default(),
             append_gate: RwLock::default(),
             state: Mutex::new(ReplicaState::new(&log.offsets())),
+            is_mirror: AtomicBool::new(false),
             signals,
             low_watermark_moves: Notify::new(),
             log,
@@ -129,12 +139,17 @@ impl Partition {
     pub fn check_replica(&self, client_epoch: Option<i32>) -> Result<LeaderEpoch, PartitionError> {
         let state = self.state.lock();
         let epoch = state.check_epoch(client_epoch)?;
-        if state.is_closed || state.is_recovering {
+        // A reset is the exception to that (mirroring rule 8).
+        let is_reset =
+            state.due_reset().is_some() || (state.leader().is_none() && state.is_stale(self.node));
+        if state.is_closed || state.is_recovering || is_reset {
             return Err(PartitionError::NotLeader);
         }
         Ok(epoch)
     }
 }
 
+#[cfg(test)]
+mod mirror_tests;
 #[cfg(test)]
 mod tests;

@@ -137,6 +137,7 @@ mod tests {
                 epoch: LeaderEpoch::new(0),
                 start: Offset::FIRST,
             }],
+            high_watermark: None,
             starts_at_remote_end: false,
             local_start: Offset::FIRST,
             flushed_end: Offset::new(end),

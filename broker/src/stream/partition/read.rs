@@ -49,8 +49,11 @@ impl Partition {
     /// the records are not in memory.
     ///
     /// As in Kafka, a read between the high watermark and the log end returns no records, and one
-    /// beyond the log end is an error.
+    /// beyond the log end is an error. A mirror may still get such records (mirroring rule 16).
     pub fn read(&self, request: &ReadRequest) -> Result<ReadBatches, PartitionError> {
+        if request.from > request.offsets.log_end.get() && self.is_mirror() {
+            return Ok(ReadBatches::default());
+        }
         let Some((from, upto)) = request.readable_range()? else {
             return Ok(ReadBatches::default());
         };

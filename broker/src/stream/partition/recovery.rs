@@ -80,8 +80,10 @@ impl LogRecovery {
     /// Whether the recovery needs anything from the store.
     pub fn needs_manifest(&self) -> bool {
         let log = self.partition.log();
-        self.remote.manifest.is_some()
-            && (self.needs_restart() || !log.transactions_open_below(self.remote.end).is_empty())
+        let needs_markers = || {
+            !self.partition.is_mirror() && !log.transactions_open_below(self.remote.end).is_empty()
+        };
+        self.remote.manifest.is_some() && (self.needs_restart() || needs_markers())
     }
 
     /// Drops the log. That of a tiered topic begins again at the remote end, with the epochs and the
@@ -139,6 +141,9 @@ impl LogRecovery {
     pub async fn finish(self, open: &[OpenTransaction]) -> Result<(), PartitionError> {
         let (remote, epoch, downloaded_end) = (self.remote, self.epoch, self.end);
         let open = open.to_vec();
+        // The source of a mirror sends the markers itself, and has lower epochs (mirroring rule 4).
+        let is_mirror = self.partition.is_mirror();
+        let fallback = if is_mirror { LeaderEpoch::FIRST } else { epoch };
         let finish = move |log: &Log| {
             // No batch counts as durable before this file.
             log.write_metadata_file()?;
@@ -146,10 +151,12 @@ impl LogRecovery {
                 // Before the gap is filled, which would hide the loss of batches.
                 flush_to(log, end)?;
                 // Compaction may have removed the last batches.
-                log.fill_to(remote.end, remote.last_epoch.unwrap_or(epoch))?;
+                log.fill_to(remote.end, remote.last_epoch.unwrap_or(fallback))?;
             }
             flush_to(log, log.offsets().log_end.max(remote.next_offset()))?;
-            flush_to(log, log.end_transactions_below(remote.end, &open, epoch)?)?;
+            if !is_mirror {
+                flush_to(log, log.end_transactions_below(remote.end, &open, epoch)?)?;
+            }
             // These records are committed, also while the ISR is too small to commit more.
             log.advance_high_watermark(remote.next_offset());
             Ok(())

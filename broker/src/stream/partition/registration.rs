@@ -1,6 +1,7 @@
 //! How a replica applies changes of the metadata: its role, the ISR, its topic's settings.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use chronik_base::ids::LeaderEpoch;
 
@@ -58,11 +59,17 @@ impl Partition {
             state.epoch.is_none_or(|known| known <= epoch),
             "leader epochs never decrease"
         );
+        let was_mirror = self
+            .is_mirror
+            .swap(registration.is_mirror(), Ordering::AcqRel);
+        state.set_mirror_marks(registration.mirror.as_deref(), leads);
+        // A reset comes first, because a recovery would compare the records that it drops.
+        let leads = leads && state.due_reset().is_none();
         state.is_recovering = leads && registration.recovery.is_some();
         let leads = leads && !state.is_recovering;
         let is_elected = leads && state.led_epoch() != Some(epoch);
         if is_elected {
-            self.begin_leading(&mut state, registration, minimum_isr, &mut due);
+            self.begin_leading(&mut state, registration, minimum_isr, was_mirror, &mut due);
         } else if leads {
             self.update_isr(&mut state, registration, minimum_isr);
         } else {
@@ -70,6 +77,9 @@ impl Partition {
         }
         due.append(self.advance_leader(&mut state));
         drop(state);
+        if is_elected && registration.mirror.is_some() {
+            self.finish_takeover();
+        }
         drop(gate);
         drop(session);
         due.notify();
@@ -82,18 +92,27 @@ impl Partition {
         state: &mut ReplicaState,
         registration: &PartitionRegistration,
         minimum_isr: usize,
+        was_mirror: bool,
         due: &mut DueWaiters,
     ) {
         let epoch = registration.leader_epoch;
         let mut isr_planner = IsrPlanner::new(self.node, &registration.replicas);
+        let is_mirror = state.is_mirror();
+        // The epoch of a mirror is raised in steps of any size (mirroring rule 5).
+        let continues = was_mirror == is_mirror
+            && (is_mirror || state.epoch.is_some_and(|led| led.next() == epoch));
+        let mut resumed_followers = Vec::new();
         let leads_since = match self.end_role(state, due) {
             // No other node has led in between, so the log is still the same, and the waiters stay.
             // Such an epoch follows a reassignment, or a sealed epoch.
-            Role::Leader(leader) if state.epoch.is_some_and(|led| led.next() == epoch) => {
+            Role::Leader(leader) if continues => {
                 if leader.is_sealed() {
                     // The disk still counts as full, and followers that lag get no more time.
                     isr_planner = leader.isr_planner;
                     isr_planner.commit(&registration.replicas);
+                } else if state.flushed_end == self.log.offsets().log_end {
+                    // The disk cannot refuse anything that they were sent.
+                    resumed_followers = leader.resumed_followers;
                 }
                 leader.leads_since
             }
@@ -103,7 +122,16 @@ impl Partition {
                 epoch
             }
         };
-        self.log.begin_epoch(epoch);
+        if is_mirror {
+            // The log's epochs are the source's (mirroring rule 4).
+            self.log.forget_empty_epochs();
+        } else {
+            self.log.begin_epoch(epoch);
+            if let Some(takeover) = registration.mirror.as_ref().and_then(|it| it.takeover) {
+                self.log
+                    .require_takeover(takeover.epoch, takeover.clears_producers_below);
+            }
+        }
         let offsets = self.log.offsets();
         let mut isr = Isr::new(&registration.replicas, &registration.isr, minimum_isr);
         isr.flushed(self.node, offsets.flushed_end);
@@ -119,6 +147,7 @@ impl Partition {
             isr_planner,
             subscribers: self.stream_appends(registration),
             batch_at_log_start: None,
+            resumed_followers,
         }));
     }
 
@@ -163,7 +192,7 @@ impl Partition {
         self.release_purge_holds();
         state.epoch = Some(registration.leader_epoch);
         // The registration may name this node, but for an earlier start of its process, or before
-        // its recovery. Then there is no leader to follow.
+        // its recovery or reset. Then there is no leader to follow.
         if let Some(leader) = registration.leader.filter(|leader| *leader != self.node) {
             state.role = Role::Follower(FollowerRole { leader, streaming });
         }
@@ -213,6 +242,9 @@ impl Partition {
             fail_waiters(&mut state, &mut due);
             state.is_closed = true;
             state.is_recovering = false;
+            if let Some(mirror) = &mut state.mirror {
+                mirror.due_reset = None;
+            }
             role
         };
         drop(gate);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartition};
 
+use super::mirror_state::MirrorState;
 use crate::log::LogOffsets;
 use crate::stream::PartitionError;
 use crate::stream::append_subscribers::AppendSubscribers;
@@ -35,6 +36,8 @@ pub(super) struct ReplicaState {
     /// Appends with acks=all. Empty unless this node leads.
     pub(super) awaiting_commit: AckQueue,
     pub(super) readers: DataQueue,
+    /// `None` unless the registration has the marks of mirroring.
+    pub(super) mirror: Option<Box<MirrorState>>,
 }
 
 pub(super) enum Role {
@@ -61,6 +64,9 @@ pub(super) struct LeaderRole {
     /// Base offset of the batch that contains the log start. The next session starts here, because
     /// a follower needs whole batches. Set when a session failed for this reason.
     pub(super) batch_at_log_start: Option<Offset>,
+    /// The followers that have truncated their logs for this leader, and so have only its batches.
+    /// Empty unless the registration has the marks of mirroring.
+    pub(super) resumed_followers: Vec<NodeId>,
 }
 
 /// State of a replica that follows another node.
@@ -94,6 +100,7 @@ impl ReplicaState {
             awaiting_flush: AckQueue::default(),
             awaiting_commit: AckQueue::default(),
             readers: DataQueue::default(),
+            mirror: None,
         }
     }
 

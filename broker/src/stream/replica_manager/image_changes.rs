@@ -19,7 +19,7 @@ pub(super) struct ImageChanges<'a> {
     pub(super) replicas: ReplicaMap,
     pub(super) events: Vec<LeadershipEvent>,
     /// Whether a partition got other replicas, which may be followers of this node, or a recovery
-    /// began or ended.
+    /// or a reset began or ended.
     pub(super) followers_changed: bool,
 }
 
@@ -327,9 +327,10 @@ impl<'a> ImageChanges<'a> {
         let leads = self.leads(registration) && !is_ended;
         // First, so that a new leader never has an older remote end than its epoch.
         partition.set_remote_bounds(self.image.remote_log(&id).map(remote_bounds));
-        let recovery_epoch = partition.recovery_epoch();
+        let awaited = || (partition.recovery_epoch(), partition.reset_epoch());
+        let awaited_before = awaited();
         let new_epoch = partition.register(registration, leads, min_insync);
-        self.followers_changed |= partition.recovery_epoch() != recovery_epoch;
+        self.followers_changed |= awaited() != awaited_before;
         if partition.is_closed() {
             return self.note_suspension(partition, led_epoch);
         }

@@ -5,6 +5,7 @@
 
 mod directories;
 mod image_changes;
+mod mirror_resets;
 mod moves;
 mod offline;
 mod remote;
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 
 pub use self::directories::report_directories;
 use self::image_changes::ImageChanges;
+pub use self::mirror_resets::finish_mirror_resets;
 pub use self::moves::move_replicas;
 pub use self::offline::resign_offline_replicas;
 pub use self::remote::skip_recoveries;

@@ -4,6 +4,7 @@
 
 mod early_send;
 mod link;
+mod mirror;
 mod node;
 mod random;
 mod recovery;

@@ -168,6 +168,15 @@ impl Member {
         }
     }
 
+    /// Compacts the logs that are due.
+    pub(super) fn compact(&self) {
+        self.apply_retention();
+        if let Some(Running { logs, stepper, .. }) = &self.running {
+            while_stepping(stepper, || logs.compact_due())
+                .expect("the simulated disk has not failed");
+        }
+    }
+
     pub(super) fn set_full(&mut self, is_full: bool) {
         self.is_full = is_full;
         self.disk.set_capacity(is_full.then(|| self.disk.used()));

@@ -35,6 +35,7 @@ fn one_of_each() -> Vec<Frame> {
         epochs: vec![epoch_at(1, 0), epoch_at(3, 7)],
         local_start: Offset::new(2),
         flushed_end: Offset::new(10),
+        high_watermark: None,
         starts_at_remote_end: false,
     };
     let resume_point = ResumePoint {
@@ -85,10 +86,18 @@ fn one_of_each() -> Vec<Frame> {
             session(2, 5),
             FollowerState {
                 starts_at_remote_end: true,
-                ..state
+                ..state.clone()
             },
         ),
         with_remote_prefix(3, Bytes::from_static(b"producers")),
+        Frame::FollowerState(
+            session(2, 5),
+            FollowerState {
+                high_watermark: Some(Offset::new(8)),
+                starts_at_remote_end: true,
+                ..state
+            },
+        ),
     ]
 }
 
@@ -304,6 +313,7 @@ fn long_reasons_and_histories_are_shortened() {
         epochs,
         local_start: Offset::FIRST,
         flushed_end: Offset::new(1 << 20),
+        high_watermark: None,
         starts_at_remote_end: false,
     };
     let Ok(Some(Frame::FollowerState(_, decoded))) = decode(

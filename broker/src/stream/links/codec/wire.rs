@@ -73,6 +73,13 @@ enum WireFrame {
     TieredFollowerState(WireSession, WireFollowerState),
     /// With a remote prefix that has this log start.
     TieredResumePoint(WireSession, WireResumePoint, i64),
+    /// Only sent for a partition that is or was a mirror, and so from cluster version 4 on.
+    MirrorFollowerState {
+        session: WireSession,
+        state: WireFollowerState,
+        starts_at_remote_end: bool,
+        high_watermark: i64,
+    },
 }
 
 #[derive(Encode, Decode)]
@@ -170,12 +177,18 @@ impl From<&Frame> for WireFrame {
             Frame::HelloAck(identity) => Self::HelloAck((*identity).into()),
             Frame::HelloRefused(reason) => Self::HelloRefused(shortened(reason)),
             Frame::OpenSession(session) => Self::OpenSession((*session).into()),
-            Frame::FollowerState(session, state) if state.starts_at_remote_end => {
-                Self::TieredFollowerState((*session).into(), state.into())
-            }
-            Frame::FollowerState(session, state) => {
-                Self::FollowerState((*session).into(), state.into())
-            }
+            Frame::FollowerState(session, state) => match state.high_watermark {
+                Some(high_watermark) => Self::MirrorFollowerState {
+                    session: (*session).into(),
+                    state: state.into(),
+                    starts_at_remote_end: state.starts_at_remote_end,
+                    high_watermark: high_watermark.get(),
+                },
+                None if state.starts_at_remote_end => {
+                    Self::TieredFollowerState((*session).into(), state.into())
+                }
+                None => Self::FollowerState((*session).into(), state.into()),
+            },
             Frame::ResumePoint(session, point) => match &point.remote_prefix {
                 Some(prefix) => {
                     Self::TieredResumePoint((*session).into(), point.into(), prefix.log_start.get())
@@ -244,6 +257,18 @@ impl WireFrame {
             }
             Self::TieredFollowerState(session, state) => {
                 Frame::FollowerState(session.try_into()?, state.into_state(true)?)
+            }
+            Self::MirrorFollowerState {
+                session,
+                state,
+                starts_at_remote_end,
+                high_watermark,
+            } => {
+                let state = FollowerState {
+                    high_watermark: Some(Offset::try_from(high_watermark)?),
+                    ..state.into_state(starts_at_remote_end)?
+                };
+                Frame::FollowerState(session.try_into()?, state)
             }
             Self::ResumePoint(session, point) => {
                 Frame::ResumePoint(session.try_into()?, point.into_point(None)?)
@@ -359,6 +384,7 @@ impl WireFollowerState {
             epochs: checked_epochs(self.epochs)?,
             local_start: Offset::try_from(self.local_start)?,
             flushed_end: Offset::try_from(self.flushed_end)?,
+            high_watermark: None,
             starts_at_remote_end,
         })
     }

@@ -59,6 +59,7 @@ async fn answers_are_read_while_there_is_always_more_to_send() {
         epochs: vec![],
         local_start: Offset::FIRST,
         flushed_end: Offset::FIRST,
+        high_watermark: None,
         starts_at_remote_end: false,
     };
     let ack = PartitionAck {

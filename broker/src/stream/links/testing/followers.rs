@@ -96,6 +96,7 @@ impl FollowerReplicas for FakeFollowers {
                     epochs: vec![],
                     local_start: Offset::FIRST,
                     flushed_end: log.end(),
+                    high_watermark: None,
                     starts_at_remote_end: false,
                 });
             }

@@ -77,6 +77,7 @@ impl Leader {
             epochs: vec![],
             local_start: Offset::FIRST,
             flushed_end: end,
+            high_watermark: None,
             starts_at_remote_end: false,
         };
         let answer = self.receive(Frame::FollowerState(session, state));
@@ -137,6 +138,7 @@ fn with_new_follower() -> (Leader, ProducerRead) {
         epochs: vec![],
         local_start: Offset::FIRST,
         flushed_end: Offset::FIRST,
+        high_watermark: None,
         starts_at_remote_end: false,
     };
     let answer = leader.receive(Frame::FollowerState(session(0, 1), state));
