@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "node latest_offsets kafka coordinator admin client remote logging stream raft log wal metadata security io ids",
+        "node latest_offsets kafka mirror coordinator admin client remote logging stream raft log wal metadata security io ids",
     ),
     (
         "node",
@@ -25,7 +25,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "console_backend",
-        "latest_offsets admin console kafka coordinator client stream raft log metadata security record io ids",
+        "latest_offsets admin console kafka mirror coordinator client stream raft log metadata security record io ids",
     ),
     ("latest_offsets", "kafka client metadata io ids"),
     // It can't bypass authorization, because it reaches the cluster only as a client.

@@ -71,7 +71,7 @@ pub(super) async fn read(
     for ((topic, index), batch) in inspector.batches_at(source, filled).await {
         match batch {
             Ok(Some(batch)) if batch.magic != MAGIC => {
-                old_formats.entry(topic).or_default().push(index)
+                old_formats.entry(topic).or_default().push(index);
             }
             Ok(_) => {}
             Err(why) => {

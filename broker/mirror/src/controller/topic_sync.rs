@@ -90,7 +90,7 @@ impl Worker {
                     "cannot read the source of a mirror"
                 ),
                 (Some(_), None) => {
-                    tracing::info!(mirror = &*self.name, "the source of a mirror answers again")
+                    tracing::info!(mirror = &*self.name, "the source of a mirror answers again");
                 }
                 _ => {}
             }
@@ -275,7 +275,7 @@ fn in_commands(topics: Vec<NewMirrorTopic>) -> Vec<Vec<NewMirrorTopic>> {
             Some(last)
                 if last.len() < TOPICS_PER_COMMAND && partitions <= PARTITIONS_PER_COMMAND =>
             {
-                last.push(topic)
+                last.push(topic);
             }
             _ => {
                 partitions = topic.leader_epochs.len();

@@ -75,7 +75,7 @@ impl MirrorService {
             let mut pending = Vec::new();
             for topic in ids.iter().filter_map(|id| image.topic_by_id(*id)) {
                 for (id, _) in topic.indexed() {
-                    if !reports.get(&id).is_some_and(|it| it.fence() == fence) {
+                    if reports.get(&id).is_none_or(|it| it.fence() != fence) {
                         pending.push(format!("{}-{}", topic.name, id.partition));
                     }
                 }

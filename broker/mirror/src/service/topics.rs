@@ -118,11 +118,11 @@ impl MirrorService {
                     "{attempt}: the leader of {name} does not answer; try again"
                 )));
             };
-            // Records above the high watermark were never acknowledged or read in this cluster.
-            if leader.high_watermark > truncation.saved_end.max(offset.get()) {
+            // Not the high watermark: that of a new leader may be below what was acknowledged.
+            if leader.log_end > truncation.saved_end.max(offset.get()) {
                 return Err(current.refused(format!(
-                    "{name} has records up to offset {}, but only those below {} were saved; save them again",
-                    leader.high_watermark, truncation.saved_end
+                    "{name} has records up to offset {}, but only those below {} were saved; save them again when its replicas are in sync",
+                    leader.log_end, truncation.saved_end
                 )));
             }
             changes.push(PartitionChange {

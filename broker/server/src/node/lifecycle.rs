@@ -1,7 +1,7 @@
 //! The lifecycle of a node in its cluster: it registers, sends heartbeats, runs the controller
 //! while it leads the Raft group, and hands over its duties before it stops.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::ids::BrokerEpoch;
@@ -12,7 +12,8 @@ use chronik_core::metadata::controller::{
     register_with_directories,
 };
 use chronik_core::metadata::{
-    ClusterVersion, DirectoryReport, DiskState, Endpoint, Membership as _, MetadataPlane as _, Node,
+    ClusterVersion, DirectoryReport, DiskState, Endpoint, Heartbeat, HeartbeatReply, HeartbeatSink,
+    Membership as _, MetadataPlane as _, Node,
 };
 use chronik_core::raft::{ProbeDialler, RaftNode};
 use chronik_core::stream::ReplicaManager;
@@ -36,6 +37,18 @@ const LEAVE_ISRS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a shutdown waits until another voter leads the Raft group. After that the voters elect
 /// one by themselves.
 const RAFT_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Passes heartbeats to the controller without owning it, because the controller owns the Raft node.
+pub(super) struct WeakSink(pub(super) Weak<ControllerService>);
+
+impl HeartbeatSink for WeakSink {
+    fn heartbeat(&self, heartbeat: &Heartbeat) -> HeartbeatReply {
+        match self.0.upgrade() {
+            Some(controller) => controller.heartbeat(heartbeat),
+            None => HeartbeatReply::NotLeader { leader: None },
+        }
+    }
+}
 
 /// Runs the controller. It only acts while this node leads the Raft group.
 pub(super) async fn run_controller(

@@ -474,6 +474,7 @@ impl Planes {
             broker: broker.clone(),
             raft: self.raft.clone(),
             admin: self.admin.clone(),
+            mirroring: self.mirroring.clone(),
             network: self.network.clone(),
             listener,
             authenticator,
@@ -612,7 +613,7 @@ impl MetadataServices {
         };
         let controller =
             ControllerService::new(local_node.node, raft.clone(), controller_options(settings));
-        raft.set_heartbeat_sink(controller.clone());
+        raft.set_heartbeat_sink(Arc::new(lifecycle::WeakSink(Arc::downgrade(&controller))));
         let prober = Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone()));
         tasks.spawn("run the controller", |stop| {
             lifecycle::run_controller(controller.clone(), raft.clone(), prober.clone(), stop)

@@ -81,7 +81,7 @@ impl Worker {
         let mirror = &*self.name;
         match now.promotion.as_ref().map(|it| &it.state) {
             Some(PromotionState::Promoted { .. }) => {
-                tracing::info!(mirror, "promoted mirror topics")
+                tracing::info!(mirror, "promoted mirror topics");
             }
             Some(PromotionState::Refused { obstacles }) => {
                 tracing::warn!(
