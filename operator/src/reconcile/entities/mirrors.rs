@@ -215,6 +215,11 @@ impl Application<'_> {
         mirror.map_or(MirrorPhase::Unspecified, Mirror::phase)
     }
 
+    fn is_promoting(&self) -> bool {
+        let promotion = self.mirror.as_ref().and_then(|it| it.promotion.as_ref());
+        promotion.is_some_and(|it| it.state() == PromotionState::Verifying)
+    }
+
     async fn describe(&mut self) -> Result<(), Outcome> {
         self.mirror = self.calls.describe().await?;
         if let Some(mirror) = &self.mirror
@@ -294,7 +299,13 @@ impl Application<'_> {
         let wanted = self.broker_spec().await?;
         let present = self.mirror.as_ref().and_then(|it| it.spec.clone());
         let mut present = present.unwrap_or_default();
+        let has_other_topics = present.topics != wanted.topics;
         if !mirror::is_same_spec(&present, &wanted) {
+            if self.is_promoting() {
+                let message =
+                    "The mirror's settings are changed when the running promotion has ended.";
+                return Err(Outcome::waiting("Promoting", message));
+            }
             self.calls.alter(wanted.clone()).await?;
             log(&self.calls, "changed a mirror");
             // The principals change with the users.
@@ -310,6 +321,9 @@ impl Application<'_> {
             log(&self.calls, "paused or resumed a mirror");
             self.findings.changed.push("whether it is paused");
             self.describe().await?;
+        } else if has_other_topics && !is_paused {
+            // The brokers have paused the topics that an earlier spec excluded.
+            self.calls.set_paused(false).await?;
         }
         Ok(())
     }
@@ -333,8 +347,7 @@ impl Application<'_> {
         else {
             return Ok(());
         };
-        let mut last = mirror.promotion.iter();
-        if last.any(|it| it.state() == PromotionState::Verifying) {
+        if self.is_promoting() {
             return Ok(());
         }
         match self.record.promotion_turn(promote, mirror, self.now) {

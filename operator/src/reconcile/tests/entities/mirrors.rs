@@ -292,6 +292,15 @@ async fn mirror_rule_22_a_failover_needs_no_source_and_only_a_new_resource_begin
 }
 
 #[tokio::test]
+async fn other_patterns_resume_the_topics_that_they_include() {
+    let mut fixture = start().await;
+    let topics = json!({ "topics": { "exclude": ["tmp"] } });
+    fixture.apply("old", topics).await;
+    fixture.check().await;
+    assert_eq!(take_calls(&fixture), ["alter", "resume"]);
+}
+
+#[tokio::test]
 async fn no_mirror_is_created_only_to_be_failed_over() {
     let mut fixture = prepare().await;
     let failover = json!({ "failover": { "topics": [TOPIC] } });
