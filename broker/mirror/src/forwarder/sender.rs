@@ -156,7 +156,7 @@ impl Sender {
                 match (target.broker(&self.leaders), &self.lookup_error) {
                     (Ok(broker), _) => ready.entry(broker).or_default().push(*id),
                     (Err(_), Some(why)) => {
-                        target.queue.delay(why.to_string(), options.backoff, now)
+                        target.queue.delay(why.to_string(), options.backoff, now);
                     }
                     (Err(why), None) => target.queue.delay(why.to_string(), options.backoff, now),
                 }
@@ -314,7 +314,7 @@ impl Sender {
                 self.leave_old_leaders(now);
             }
             Event::LookedUp(Err(why)) => {
-                (self.is_looking_up, self.lookup_error) = (false, Some(why))
+                (self.is_looking_up, self.lookup_error) = (false, Some(why));
             }
             Event::Connected(broker, serial, connection) => {
                 if let Some(route) = self.route(broker, serial) {

@@ -18,6 +18,7 @@ fn mirror(name: &str, source_cluster_id: &str) -> Mirror {
         acls: Arc::default(),
         quotas: Arc::default(),
         promotion: None,
+        acl_fences: Arc::default(),
     }
 }
 

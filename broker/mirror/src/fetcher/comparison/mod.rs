@@ -212,7 +212,7 @@ impl Comparison {
                 _ => {
                     low = ours
                         .map_or(middle, |it| before(it.end()).max(middle))
-                        .next()
+                        .next();
                 }
             }
         }
