@@ -108,7 +108,7 @@ impl TopicArgs {
 #[derive(Debug, Args)]
 pub(super) struct WaitArgs {
     /// Wait until the records that the source has now are copied; exit code 1 if that takes too long, or
-    /// if a topic is paused or has failed
+    /// if a topic is paused, has failed or can't be copied
     #[arg(long)]
     wait: bool,
     /// How long to wait

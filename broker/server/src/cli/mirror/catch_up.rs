@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use chronik_client::units::format_duration;
 use chronik_mirror::proto::{
     CheckMirrorRequest, DescribeMirrorsRequest, Mirror, MirrorPartition, MirrorPhase, MirrorTopic,
-    TopicState,
+    Severity, TopicState,
 };
 
 use super::progress::CopyProgress;
@@ -85,6 +85,8 @@ enum State {
 struct Goal {
     /// The source's topics with their partition counts. The mirror may not have created them yet.
     topics: Option<BTreeMap<String, u32>>,
+    /// The included topics that can't be copied, and why.
+    refused: BTreeMap<String, String>,
     /// Why they could not be listed.
     source_error: String,
     /// For each topic, the first end that the source has reported for each partition.
@@ -99,7 +101,14 @@ impl Goal {
         };
         match session.client().check_mirror(request).await {
             Ok(response) => {
-                let topics = response.into_inner().topics.into_iter();
+                let response = response.into_inner();
+                let findings = response.findings.into_iter();
+                let errors = findings.filter(|it| it.severity() == Severity::Error);
+                let refused = errors.filter_map(|it| {
+                    Some((it.subject.strip_prefix("topic ")?.to_owned(), it.message))
+                });
+                self.refused = refused.collect();
+                let topics = response.topics.into_iter();
                 self.topics = Some(topics.map(|it| (it.name, it.partitions)).collect());
             }
             Err(status) => self.source_error = status_text(&status),
@@ -118,7 +127,9 @@ impl Goal {
         let present: BTreeSet<&String> = mirror.topics.iter().map(|it| &it.name).collect();
         let missing = expected.keys().find(|it| !present.contains(it));
         let mut waiting = missing.map(|it| format!("topic {it} is not created yet"));
-        let mut stuck = Vec::new();
+        let refused = self.refused.iter().filter(|it| !present.contains(it.0));
+        let refused = refused.map(|(name, why)| format!("topic {name}: {why}"));
+        let mut stuck: Vec<String> = refused.collect();
         for topic in &mirror.topics {
             let partitions = expected.get(&topic.name).copied().unwrap_or(0);
             let ends = self.ends.entry(topic.name.clone()).or_default();
@@ -164,8 +175,7 @@ fn missing_records(
         .then(|| format!("the new partitions of {name} are not created yet"));
     for partition in topic.partitions.iter().filter(|it| !has_failed(it)) {
         let index = partition.index;
-        // With an error, the source's end may be old.
-        let known = partition.source_end.filter(|_| partition.error.is_empty());
+        let known = current_source_end(partition);
         // A source that has truncated its log will not reach its earlier end soon.
         if let Some(end) = known {
             let goal = ends.entry(index).or_insert(end);
@@ -183,6 +193,14 @@ fn missing_records(
         });
     }
     missing
+}
+
+/// `None` if the source's last answer is old, or if the log here is longer, and may be about to fail.
+fn current_source_end(partition: &MirrorPartition) -> Option<i64> {
+    let is_silent = partition.lag_records == Some(0) && partition.lag_ms > Some(0);
+    let is_current = partition.error.is_empty() && !is_silent;
+    let is_ahead = partition.high_watermark > partition.source_end;
+    partition.source_end.filter(|_| is_current && !is_ahead)
 }
 
 #[cfg(test)]

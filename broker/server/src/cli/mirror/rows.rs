@@ -266,10 +266,13 @@ impl From<proto::Promotion> for PromotionRow {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Lag {
     /// The sum over the topics whose lag is known.
-    pub(super) lag_records: u64,
+    #[serde(rename = "lag_records")]
+    pub(super) records: u64,
     /// Their maximum.
-    pub(super) lag_ms: u64,
-    pub(super) topics_with_unknown_lag: u64,
+    #[serde(rename = "lag_ms")]
+    pub(super) ms: u64,
+    #[serde(rename = "topics_with_unknown_lag")]
+    pub(super) unknown_topics: u64,
 }
 
 impl Lag {
@@ -277,9 +280,9 @@ impl Lag {
         let mut lag = Self::default();
         for topic in topics.iter().filter(|it| it.state() != TopicState::Stopped) {
             let records = topic.lag_records.unwrap_or(0);
-            lag.lag_records = lag.lag_records.saturating_add(records);
-            lag.lag_ms = lag.lag_ms.max(topic.lag_ms.unwrap_or(0));
-            lag.topics_with_unknown_lag += u64::from(topic.lag_records.is_none());
+            lag.records = lag.records.saturating_add(records);
+            lag.ms = lag.ms.max(topic.lag_ms.unwrap_or(0));
+            lag.unknown_topics += u64::from(topic.lag_records.is_none());
         }
         lag
     }
@@ -287,9 +290,9 @@ impl Lag {
 
 impl std::fmt::Display for Lag {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let records = count_of(self.lag_records, "record");
-        write!(f, "{records}, {}", lag_time(self.lag_ms))?;
-        match self.topics_with_unknown_lag {
+        let records = count_of(self.records, "record");
+        write!(f, "{records}, {}", lag_time(self.ms))?;
+        match self.unknown_topics {
             0 => Ok(()),
             unknown => write!(f, ", and unknown in {}", count_of(unknown, "topic")),
         }

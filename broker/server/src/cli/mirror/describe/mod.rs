@@ -93,7 +93,7 @@ pub(super) async fn list(session: &Session<'_>) -> Result<(), Failure> {
     ];
     let out = session.stdout().if_empty("there are no mirrors");
     out.print_table(&headings, &rows, |it| {
-        let is_known = it.lag.topics_with_unknown_lag == 0;
+        let is_known = it.lag.unknown_topics == 0;
         let at_least = if is_known { "" } else { "+" };
         vec![
             it.name.clone(),
@@ -102,8 +102,8 @@ pub(super) async fn list(session: &Session<'_>) -> Result<(), Failure> {
             it.topics.to_string(),
             it.promoted_topics.to_string(),
             it.failed_topics.to_string(),
-            format!("{}{at_least}", it.lag.lag_records),
-            format!("{}{at_least}", lag_time(it.lag.lag_ms)),
+            format!("{}{at_least}", it.lag.records),
+            format!("{}{at_least}", lag_time(it.lag.ms)),
         ]
     })?;
     for row in &rows {
