@@ -280,10 +280,11 @@ fn mirror_rule_17_only_the_mirrors_own_acls_are_removed_and_no_fence_is_copied()
         "DENY c * READ TOPIC u",
     ]
     .map(acl);
-    cluster.done(Command::AlterAcls {
+    let outcome = cluster.apply(Command::AlterAcls {
         delete: vec![],
         create: vec![local.clone()],
     });
+    assert_eq!(outcome.refused(), None);
     let mut sync = |skipped: &[&str], source: &[&_]| {
         let image = cluster.image();
         let spec = MirrorSpec {
