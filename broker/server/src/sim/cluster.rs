@@ -175,7 +175,9 @@ impl Cluster {
         note!(self.env.trace, "topic {} exists with id {id:?}", plan.name);
         // The checker's rules don't hold for a topic that may lose committed records.
         let store = self.env.scenario.store.as_ref();
-        let is_checked = !store.is_some_and(|store| store.has_unclean_elections(&plan.name));
+        let is_mirrored = self.env.site.is_some() && !plan.name.starts_with("__");
+        let is_checked =
+            !is_mirrored && !store.is_some_and(|store| store.has_unclean_elections(&plan.name));
         for partition in partitions_of(id, plan).filter(|_| is_checked) {
             self.checker
                 .add_partition(partition, &plan.name, plan.cleanup);

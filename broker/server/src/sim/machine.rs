@@ -23,6 +23,7 @@ use tracing::Instrument as _;
 use super::clock::SimClock;
 use super::coordinators::plan::CoordinatorPlan;
 use super::data_dirs::{FurtherDisks, further_path};
+use super::mirroring::{Site, Uplink};
 use super::network::{ProcessId, SimNetwork};
 use super::object_storage::BucketAccess;
 use super::scenario::Scenario;
@@ -102,6 +103,8 @@ pub(super) struct SimEnvironment {
     pub(super) scenario: Arc<Scenario>,
     pub(super) net: SimNetwork,
     pub(super) store: Option<BucketAccess>,
+    /// Set if there is another cluster.
+    pub(super) site: Option<Site>,
     pub(super) trace: Trace,
     /// Nodes that have failed, or refused to start, for a reason that no fault explains.
     pub(super) unexpected_exits: Arc<Mutex<Vec<String>>>,
@@ -400,6 +403,9 @@ impl Machine {
     fn clean_up(&self, process: &RunningProcess, power_loss: bool) {
         process.ended.cancel();
         self.env.net.detach(process.id, power_loss);
+        if let Some(site) = &self.env.site {
+            site.detach(process.id, power_loss);
+        }
         if let Some(node) = &process.node {
             node.raft.shutdown();
         }
@@ -419,7 +425,9 @@ impl Machine {
         let dirs = (0..scenario.further_dirs).map(further_path);
         let dirs: Vec<_> = std::iter::once(DATA_DIR.to_owned()).chain(dirs).collect();
         let store = self.env.store.as_ref();
-        let cluster_id = store.map_or(CLUSTER_ID, |store| store.cluster_id);
+        let site = self.env.site.as_ref();
+        let cluster_id = site.map_or(CLUSTER_ID, Site::cluster_id);
+        let cluster_id = store.map_or(cluster_id, |store| store.cluster_id);
         let settings = [
             ("node_id", id.to_string()),
             ("cluster_id", cluster_id.to_owned()),
@@ -445,6 +453,7 @@ impl Machine {
             (settings.into_iter()).chain(coordinators.flat_map(CoordinatorPlan::settings));
         let settings = settings.chain(scenario.expiry_settings());
         let settings = settings.chain(store.into_iter().flat_map(BucketAccess::settings));
+        let settings = settings.chain(site.into_iter().flat_map(Site::settings));
         load(
             None,
             [],
@@ -519,7 +528,9 @@ impl NodeProcess {
             let max_us = max_flush_us.load(Ordering::Relaxed);
             Duration::from_micros(flush_rng.lock().random_range(0..=max_us))
         };
+        let uplink = machine.env.site.as_ref().map(|site| site.attach(id));
         let mut planes = Planes::start(PlanesOptions {
+            mirror: uplink.as_ref().map(Uplink::mirror_setup),
             remote: (machine.env.store.as_ref()).map(|store| store.open(machine.id, &config)),
             io: Io {
                 disk,
@@ -561,7 +572,7 @@ impl NodeProcess {
         })
         .await?;
         let listener_closed = ended.child_token();
-        machine.on_serving(Arc::new(ServingNode {
+        let serving = Arc::new(ServingNode {
             process: id,
             epoch: planes.epoch,
             raft: planes.raft.clone(),
@@ -570,7 +581,11 @@ impl NodeProcess {
             listener_closed: listener_closed.clone(),
             object_storage: planes.object_storage.clone(),
             ended,
-        }));
+        });
+        if let Some(uplink) = uplink {
+            tokio::spawn(uplink.serve(serving.clone()));
+        }
+        machine.on_serving(serving);
         tokio::select! {
             biased;
             () = stop.cancelled() => {}

@@ -22,7 +22,8 @@
 //! - `data_dirs`: nodes with several data directories, which fail and exchange replicas
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
 //! - `object_storage`: runs with tiered topics, backups and a restore, likewise
-//! - `requests`: Kafka's requests, which the clients of those two send
+//! - `mirroring`: runs with two clusters that mirror each other and take over, likewise
+//! - `requests`: Kafka's requests, which the clients of those three send
 //! - `panics`: a panic in any task fails the run
 //! - `trace`: the events of a run, for the report of a failed seed
 
@@ -37,6 +38,7 @@ mod data_dirs;
 mod disk_faults;
 mod fault_sequences;
 mod machine;
+mod mirroring;
 mod nemesis;
 mod network;
 mod object_storage;
@@ -60,6 +62,7 @@ use chronik_core::stream::Acks;
 use cluster::Cluster;
 use consumers::{consume, read_to_end};
 use machine::SimEnvironment;
+use mirroring::Site;
 use nemesis::Nemesis;
 use network::SimNetwork;
 use object_storage::BucketAccess;
@@ -154,13 +157,15 @@ fn run_scenario(seed: u64, scenario: Scenario, bug: Option<PlantedBug>) -> RunRe
 async fn simulate(seed: u64, scenario: Scenario) -> RunResult {
     let trace = Trace::begin();
     note!(trace, "{scenario:?}");
+    let site = Site::first(seed, &scenario, &trace);
     let net = SimNetwork::new(seed ^ 0x0e77, scenario.latency, trace.clone());
     let env = SimEnvironment {
         seed,
         store: (scenario.store.as_ref()).map(|plan| BucketAccess::first(seed, plan, &trace)),
         scenario: Arc::new(scenario),
         net,
-        trace: trace.clone(),
+        trace: trace.labelled(site.as_ref().map_or("", Site::label)),
+        site,
         unexpected_exits: Arc::new(Mutex::default()),
     };
     let cluster = Cluster::new(env);
@@ -213,6 +218,9 @@ async fn monitor(cluster: &Cluster) -> String {
 /// The phases of a run: start, load with faults, recovery, and the final checks.
 async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
     let scenario = cluster.env.scenario.clone();
+    if scenario.mirrors.is_some() {
+        return mirroring::run(cluster).await;
+    }
     for machine in &cluster.machines {
         machine.start();
     }

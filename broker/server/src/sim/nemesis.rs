@@ -58,14 +58,19 @@ impl Nemesis {
                 self.cluster.rng.below(scenario.max_fault_interval_ms),
             ))
             .await;
-            let fault =
-                scenario.faults[self.cluster.rng.below(scenario.faults.len() as u64) as usize];
-            note!(self.cluster.env.trace, "fault: {fault:?}");
-            self.start_fault(fault);
+            self.start_random_fault();
             if scenario.producers > 0 && self.cluster.chance(30) {
                 self.cluster.check_replicas();
             }
         }
+    }
+
+    /// Starts one of the scenario's faults.
+    pub(super) fn start_random_fault(self: &Arc<Self>) {
+        let faults = &self.cluster.env.scenario.faults;
+        let fault = faults[self.cluster.rng.below(faults.len() as u64) as usize];
+        note!(self.cluster.env.trace, "fault: {fault:?}");
+        self.start_fault(fault);
     }
 
     fn start_fault(self: &Arc<Self>, fault: Fault) {

@@ -12,6 +12,7 @@ use rand::{Rng as _, SeedableRng as _};
 use super::coordinators::plan::CoordinatorPlan;
 use super::disk_faults::DiskFaultPlan;
 use super::fault_sequences::FaultSequence;
+use super::mirroring::MirrorPlan;
 use super::network::Latency;
 use super::object_storage::StorePlan;
 
@@ -143,6 +144,8 @@ pub(super) struct Scenario {
     pub(super) has_key_writers: bool,
     /// If set, the nodes have object storage, and the load is that of `object_storage`.
     pub(super) store: Option<StorePlan>,
+    /// If set, there are two clusters, and the load is that of `mirroring`.
+    pub(super) mirrors: Option<MirrorPlan>,
     /// `delete.retention.ms` of all topics. With the default, a run purges nothing.
     pub(super) delete_retention_ms: Option<u64>,
 }
@@ -226,6 +229,7 @@ impl Scenario {
             coordinators: None,
             has_key_writers: false,
             store: None,
+            mirrors: None,
             delete_retention_ms: None,
         }
     }

@@ -1,6 +1,8 @@
 //! The seeds that are run: recorded ones and a few others by `make test`, and any number of random
 //! ones by `make sim`.
 
+use std::collections::BTreeSet;
+
 use chronik_base::testing::short_or_long;
 
 use super::fault_sequences::FaultSequence;
@@ -112,6 +114,7 @@ fn report(seed: u64, scenario: ScenarioVersion, violation: &str, last_notes: &st
         Some(_) => " COORDINATORS=1",
         None if scenario.has_key_writers => " ABSENCES=1",
         None if scenario.store.is_some() => " STORE=1",
+        None if scenario.mirrors.is_some() => " MIRRORS=1",
         None => "",
     };
     format!(
@@ -170,6 +173,7 @@ fn a_seed_repeats_its_whole_run() {
         assert_eq!(first_difference(seed, Scenario::with_coordinators), None);
         assert_eq!(first_difference(seed, Scenario::with_absences), None);
         assert_eq!(first_difference(seed, Scenario::with_store), None);
+        assert_eq!(first_difference(seed, Scenario::with_mirrors), None);
     }
 }
 
@@ -201,6 +205,46 @@ pub(super) fn assert_found(
     let (seed, _) =
         found.unwrap_or_else(|| panic!("{MAX_SEEDS_PER_BUG} seeds do not find {bug:?}"));
     assert_holds(seed, scenario);
+}
+
+/// Runs the seeds that find planted bugs and some further ones, all without a bug. Then runs more,
+/// until each of these kinds of work was done.
+pub(super) fn assert_pinned_seeds_do(
+    kinds_of_work: &[&str],
+    scenario: ScenarioVersion,
+    finding_seeds: &[u64],
+    further_seeds: &[u64],
+) {
+    let pinned = finding_seeds.iter().chain(further_seeds).copied();
+    let seeds: BTreeSet<u64> = pinned.chain(0..short_or_long(0, 100)).collect();
+    let mut counts = EventCounts::default();
+    for seed in seeds {
+        counts += assert_holds(seed, scenario).counts;
+    }
+    let mut spare_seeds = further_seeds.iter().copied().chain(100..400);
+    while let Some(work) = kinds_of_work.iter().find(|work| counts.get(work) == 0) {
+        let seed = spare_seeds.next();
+        let seed = seed.unwrap_or_else(|| panic!("no {work} in: {counts}"));
+        counts += assert_holds(seed, scenario).counts;
+    }
+}
+
+/// Runs the pinned seed of each bug a few times, and then others, until one finds the bug.
+pub(super) fn assert_found_by_pinned_seeds(
+    bugs: &[PlantedBug],
+    scenario: ScenarioVersion,
+    finding_seeds: &[u64],
+) {
+    for (&bug, &pinned) in bugs.iter().zip(finding_seeds) {
+        let seeds = [pinned; 3].into_iter().chain(0..MAX_SEEDS_PER_BUG);
+        let found = findings(bug, scenario, seeds).next();
+        println!("{bug:?}: {found:?}");
+        let (seed, _) = found.unwrap_or_else(|| panic!("no seed finds {bug:?}"));
+        // `assert_pinned_seeds_do` runs the pinned one without the bug.
+        if seed != pinned {
+            assert_holds(seed, scenario);
+        }
+    }
 }
 
 #[test]
@@ -268,6 +312,7 @@ fn plants_by_hand() {
         Some(_) => &of_coordinators,
         None if scenario(first).has_key_writers => &[PlantedBug::StaleReplicaResumes],
         None if scenario(first).store.is_some() => &PlantedBug::OF_OBJECT_STORAGE,
+        None if scenario(first).mirrors.is_some() => &PlantedBug::OF_MIRRORS,
         None => &PlantedBug::OF_REPLICATION,
     };
     for &bug in bugs
@@ -281,8 +326,8 @@ fn plants_by_hand() {
     }
 }
 
-/// The runs by hand have coordinators if `COORDINATORS` is 1, long absences if `ABSENCES` is 1, and
-/// object storage if `STORE` is 1.
+/// The runs by hand have coordinators if `COORDINATORS` is 1, long absences if `ABSENCES` is 1, object
+/// storage if `STORE` is 1, and two clusters if `MIRRORS` is 1.
 fn selected_scenario() -> ScenarioVersion {
     if number("COORDINATORS") == Some(1) {
         Scenario::with_coordinators
@@ -290,6 +335,8 @@ fn selected_scenario() -> ScenarioVersion {
         Scenario::with_absences
     } else if number("STORE") == Some(1) {
         Scenario::with_store
+    } else if number("MIRRORS") == Some(1) {
+        Scenario::with_mirrors
     } else {
         Scenario::from_seed
     }
@@ -339,25 +386,25 @@ fn by_hand() {
     init_node_log();
     let started = std::time::Instant::now();
     let (mut counts, mut simulated) = (EventCounts::default(), Duration::ZERO);
-    let mut failed = Vec::new();
+    let (mut failed, mut last_failure) = (0, None);
     for seed in first..first + count {
         let result = run_scenario(seed, scenario(seed), None);
         counts += result.counts.clone();
         simulated += result.duration;
         if let Some(violation) = result.violation {
             println!("seed {seed}: {violation}");
-            failed.push((seed, violation, result.last_notes));
+            failed += 1;
+            last_failure = Some((seed, violation, result.last_notes));
         } else if count <= 50 {
             println!("seed {seed}: {}", result.summary());
         }
     }
     println!(
-        "{count} seeds from {first} in {:.1} s: {counts}, {:.0} s simulated, {} failed",
+        "{count} seeds from {first} in {:.1} s: {counts}, {:.0} s simulated, {failed} failed",
         started.elapsed().as_secs_f64(),
         simulated.as_secs_f64(),
-        failed.len()
     );
-    if let Some((seed, violation, last_notes)) = failed.last() {
+    if let Some((seed, violation, last_notes)) = &last_failure {
         panic!("{}", report(*seed, scenario, violation, last_notes));
     }
 }

@@ -53,49 +53,64 @@ struct TraceState {
 
 /// The events of one run. Clones share them.
 #[derive(Clone)]
-pub(super) struct Trace(Arc<Mutex<TraceState>>);
+pub(super) struct Trace {
+    state: Arc<Mutex<TraceState>>,
+    /// What the notes of this clone begin with.
+    label: &'static str,
+}
 
 impl Trace {
     pub(super) fn begin() -> Self {
-        Self(Arc::new(Mutex::new(TraceState {
+        let state = TraceState {
             counts: EventCounts::default(),
             start: Instant::now(),
             events: Vec::new(),
-        })))
+        };
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            label: "",
+        }
+    }
+
+    /// The same trace, for one of several clusters.
+    pub(super) fn labelled(&self, label: &'static str) -> Self {
+        let state = self.state.clone();
+        Self { state, label }
     }
 
     pub(super) fn add(&self, event: Event) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let time = state.start.elapsed();
         state.events.push((time, event));
     }
 
     /// Adds a note. Call it with [`note!`].
     pub(super) fn note(&self, text: fmt::Arguments<'_>) {
+        let text = format!("{}{text}", self.label);
         tracing::debug!("{text}");
-        self.add(Event::Note(text.to_string()));
+        self.add(Event::Note(text));
     }
 
     pub(super) fn count(&self, event: &'static str, times: u64) {
-        *self.0.lock().counts.0.entry(event).or_default() += times;
+        *self.state.lock().counts.0.entry(event).or_default() += times;
     }
 
     pub(super) fn counts(&self) -> EventCounts {
-        self.0.lock().counts.clone()
+        self.state.lock().counts.clone()
     }
 
     /// The simulated time since the start of the run.
     pub(super) fn elapsed(&self) -> Duration {
-        self.0.lock().start.elapsed()
+        self.state.lock().start.elapsed()
     }
 
     pub(super) fn events(&self) -> Vec<(Duration, Event)> {
-        self.0.lock().events.clone()
+        self.state.lock().events.clone()
     }
 
     /// The last notes, one in each line, with the simulated time in seconds.
     pub(super) fn last_notes(&self, count: usize) -> String {
-        let state = self.0.lock();
+        let state = self.state.lock();
         let notes = state.events.iter().filter_map(|(time, event)| match event {
             Event::Note(text) => Some((time, text)),
             Event::Received { .. } => None,

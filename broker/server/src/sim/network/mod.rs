@@ -249,6 +249,16 @@ impl SimNetwork {
         net.wake_all();
     }
 
+    /// Resets all connections. The bytes on their way are lost.
+    pub(super) fn break_connections(&self) {
+        let mut net = self.0.lock();
+        for queue in net.connections.values_mut().flat_map(|it| &mut it.written) {
+            queue.discard();
+            queue.end_after(Duration::ZERO, false);
+            queue.wake();
+        }
+    }
+
     /// Makes responses on the gRPC port slower than requests.
     pub(super) fn delay_grpc_responses(&self, delay: Duration) {
         self.0.lock().grpc_response_delay = delay;

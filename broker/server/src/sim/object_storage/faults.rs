@@ -164,7 +164,7 @@ impl Workload {
     /// Deletes the records of a partition up to a random committed offset.
     async fn delete_records(&self) -> Option<()> {
         let (id, topic) = self.random_partition()?;
-        let node = self.find_leader(id)?;
+        let node = self.cluster.find_leader(id)?;
         let end = node.partitions.get(&id)?.offsets().high_watermark.get();
         if topic.cleanup == CleanupPolicy::Compaction {
             return None;
@@ -188,7 +188,7 @@ impl Workload {
                 })],
             })],
         });
-        let response = self.send(&node, 2, &request).await?;
+        let response = self.cluster.send(&node, 2, &request).await?;
         if response.topics[0].partitions[0].error_code == 0 {
             self.count("deletions of records");
         }

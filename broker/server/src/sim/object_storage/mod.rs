@@ -30,8 +30,6 @@ use std::time::Duration;
 
 use chronik_base::ids::TopicPartition;
 use chronik_core::metadata::{Command, ElectionKind};
-use chronik_protocol::message;
-use kafka_wire::FindCoordinatorRequest;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -44,12 +42,11 @@ pub(super) use self::plan::StorePlan;
 use self::writers::Writer;
 use super::cluster::Cluster;
 use super::nemesis::Nemesis;
-use super::scenario::{CleanupPolicy, Fault, TopicPlan};
+use super::requests::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use super::scenario::{Fault, TopicPlan};
 use super::trace::note;
 use super::{CHECK_INTERVAL, wait_for_recovery, wait_until_resolved};
 
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
-const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// Maximum time for each step without faults. It needs far less.
 const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 const INTERNAL_SEGMENT_MS: u32 = 700;
@@ -136,40 +133,18 @@ impl Workload {
                 step("a topic is not created", cluster.create_topic(plan)).await?;
             }
         }
-        for (key_type, name) in [(0, OFFSETS_TOPIC), (1, TRANSACTIONS_TOPIC)] {
+        for name in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
             if is_missing(name) {
-                let creation = self.create_internal_topic(key_type, name);
+                let creation = self.create_internal_topic(name);
                 step("an internal topic is not created", creation).await?;
             }
         }
         Ok(())
     }
 
-    /// A node creates it when it is asked for a coordinator of this type.
-    async fn create_internal_topic(&self, key_type: i8, name: &str) {
-        let cluster = &self.cluster;
-        let request = message!(FindCoordinatorRequest {
-            key: "any".into(),
-            key_type
-        });
-        let topic = loop {
-            if let Some(node) = cluster.random_serving_node() {
-                self.send(&node, 3, &request).await;
-            }
-            let image = cluster.newest_image();
-            if let Some(topic) = image.and_then(|image| image.topic(name).cloned()) {
-                break topic;
-            }
-            sleep(CHECK_INTERVAL).await;
-        };
-        let plan = TopicPlan {
-            name: name.to_owned(),
-            partitions: 1,
-            replicas: topic.partitions[0].replicas.len(),
-            cleanup: CleanupPolicy::Compaction,
-            segment_ms: Some(INTERNAL_SEGMENT_MS),
-        };
-        cluster.add_topic(topic.id, &plan);
+    async fn create_internal_topic(&self, name: &str) {
+        let segment_ms = Some(INTERNAL_SEGMENT_MS);
+        self.cluster.create_internal_topic(name, segment_ms).await;
         if name == OFFSETS_TOPIC {
             let segment_ms = ("segment.ms", INTERNAL_SEGMENT_MS.to_string());
             self.configure(name, vec![segment_ms]).await;

@@ -152,7 +152,7 @@ impl Workload {
                 partitions: vec![partition],
             })],
         });
-        let response = self.send(node, 13, &request).await;
+        let response = self.cluster.send(node, 13, &request).await;
         let (Some(mut response), Some(after)) = (response, ReplicaState::of(node, id)) else {
             return from;
         };
@@ -202,7 +202,7 @@ impl Workload {
 
     /// Asks the leader for the first offset at or after the time of a random record.
     async fn search_by_time(&self, id: TopicPartition, topic: &TopicPlan) -> Option<()> {
-        let node = self.find_leader(id)?;
+        let node = self.cluster.find_leader(id)?;
         let before = ReplicaState::of(&node, id)?;
         let offset = (self.cluster.rng).below(before.offsets.high_watermark.get() as u64) as i64;
         let (_, timestamp) = {
@@ -222,7 +222,7 @@ impl Workload {
                 partitions: vec![partition],
             })],
         });
-        let response = self.send(&node, 10, &request).await?;
+        let response = self.cluster.send(&node, 10, &request).await?;
         let found = &response.topics[0].partitions[0];
         // The request names the topic, which may have been created again.
         let after = ReplicaState::of(&node, id).filter(|_| self.exists(id))?;

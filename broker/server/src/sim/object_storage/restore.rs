@@ -62,6 +62,7 @@ impl Workload {
             trace: env.trace.clone(),
             unexpected_exits: Arc::default(),
             store: Some(access),
+            site: None,
         });
         Ok(Self::new(&cluster, Some(self.clone())))
     }

@@ -10,7 +10,6 @@ use chronik_base::record::{BatchBuilder, Compression};
 use chronik_kafka::testing::wire_id;
 use chronik_protocol::message;
 use kafka_wire::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_wire::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_wire::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -22,6 +21,7 @@ use kafka_wire::{
 use super::client::RequestError;
 use super::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Workload};
 use crate::sim::clock::START_MS;
+use crate::sim::requests::produce_request;
 use crate::sim::scenario::{CleanupPolicy, TopicPlan};
 
 /// Longer than a backup waits for a partition.
@@ -216,19 +216,8 @@ impl Writer {
             values.push(value.unwrap_or_default());
             *sequence += 1;
         }
-        let partition = message!(PartitionProduceData {
-            index: id.partition.get(),
-            records: Some(batch.build()),
-        });
-        let request = message!(ProduceRequest {
-            transactional_id: self.transactional_id.as_deref().map(Into::into),
-            acks: -1,
-            timeout_ms: 1_000,
-            topic_data: vec![message!(TopicProduceData {
-                topic_id: wire_id(id.topic),
-                partition_data: vec![partition],
-            })],
-        });
+        let transactional_id = self.transactional_id.as_deref().map(Into::into);
+        let request = produce_request(id, transactional_id, batch.build());
         Ok(Write {
             id,
             request,

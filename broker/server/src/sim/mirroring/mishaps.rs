@@ -1,0 +1,91 @@
+//! What may go wrong at a source, and must not destroy the copy (mirroring rules 7 and 12).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::ids::NodeId;
+use chronik_core::metadata::{Command, ElectionKind, PartitionRegistration};
+
+use super::plan::{Mishap, SCRATCH_TOPIC, STANDSTILL_MS};
+use super::site::Side;
+use super::writers::Writer;
+use super::{Run, step, wait_for};
+use crate::sim::fault_sequences::REACTION_TIMEOUT;
+use crate::sim::trace::note;
+
+impl Run {
+    pub(super) async fn cause_mishap(self: &Arc<Self>, mishap: Mishap) -> Result<(), String> {
+        note!(self.trace, "mishap: {mishap:?}");
+        match mishap {
+            Mishap::UncleanElection => {
+                let is_elected = self.elect_uncleanly().await.is_some();
+                self.trace.count("unclean elections", is_elected.into());
+                self.nemesis(Side::East).end_faults();
+                self.wait_for_agreement(Side::East).await
+            }
+            Mishap::RecreatedTopic => self.recreate_topic().await,
+        }
+    }
+
+    /// The only voter's replica falls behind, and is elected when the other node is down.
+    async fn elect_uncleanly(&self) -> Option<()> {
+        let (cluster, nemesis) = (self.cluster(Side::East), self.nemesis(Side::East));
+        let (id, voter, leader) = (self.random_partition(), NodeId::FIRST, NodeId::new(1));
+        let wait_until = |condition: fn(&PartitionRegistration) -> bool| {
+            nemesis.wait_for_registration(id, REACTION_TIMEOUT, condition)
+        };
+        nemesis.transfer_leadership(id, leader).await?;
+        nemesis.cut_replication(leader, voter);
+        wait_until(|now| now.isr.len() == 1).await?;
+        self.pause(400).await;
+        self.check_partition(id, |partition| {
+            partition.allow_losses(Side::East);
+            partition.allow_losses(Side::West);
+            partition.allow_truncation(Side::East, 0);
+            Ok(())
+        });
+        cluster.machines[1].kill(false);
+        cluster.env.net.heal();
+        wait_until(|now| now.leader.is_none()).await?;
+        let (kind, partitions) = (ElectionKind::Unclean, vec![id]);
+        cluster
+            .propose(Command::ElectLeaders { kind, partitions })
+            .await?;
+        wait_until(|now| now.leader.is_some()).await.map(drop)
+    }
+
+    /// The topic fails at the destination and keeps its records. Only a failover makes it writable.
+    async fn recreate_topic(self: &Arc<Self>) -> Result<(), String> {
+        let (east, west) = (self.cluster(Side::East), self.cluster(Side::West));
+        let id = self.first_partition(SCRATCH_TOPIC);
+        wait_for(|| {
+            let is_copied = self.with_partition(id, |it| it.has_copied(Side::East, 0));
+            (!is_copied).then(|| format!("{SCRATCH_TOPIC} is not copied"))
+        })
+        .await?;
+        self.check_partition(id, |partition| {
+            partition.is_deleted = true;
+            Ok(())
+        });
+        let recreate = async {
+            east.recreate_topic(SCRATCH_TOPIC).await;
+            Writer::fill(self, self.first_partition(SCRATCH_TOPIC), "new", 8).await;
+        };
+        step("the topic is not created again", recreate).await?;
+        wait_for(|| {
+            let image = west.newest_image();
+            let failure = image.and_then(|image| image.mirror_topic(id.topic)?.failure);
+            (failure.is_none()).then(|| format!("{SCRATCH_TOPIC} does not fail"))
+        })
+        .await?;
+        let stopped = self.source_writers.write().await;
+        let timeout = Duration::from_millis(4 * STANDSTILL_MS);
+        if let Ok(promoted) = self.try_promotion(Side::West, timeout).await {
+            return Err(format!("a topic has failed, but {promoted:?}"));
+        }
+        drop(stopped);
+        self.count("topics created again");
+        let fail_over = self.fail_over(Side::West, Some(SCRATCH_TOPIC));
+        step("the failover of a failed topic fails", fail_over).await
+    }
+}
