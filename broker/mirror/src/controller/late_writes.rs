@@ -9,7 +9,7 @@ use chronik_core::metadata::mirror::{Mirror, MirrorState, MirrorTopic};
 use super::report::Concern;
 use super::topics::topics_of;
 use super::worker::{SyncError, Worker};
-use crate::findings::{error, note};
+use crate::findings::note;
 use crate::inspector::{Answers, Bound, PartitionKey, is_mirror_topic};
 
 impl Worker {
@@ -49,13 +49,6 @@ impl Worker {
                     format!("it is not watched for late writes: {why}"),
                 )),
             }
-            let counts = self.report.lock().late_records.clone();
-            findings.extend(counts.iter().map(|(topic, records)| {
-                let message = format!(
-                    "{records} offsets were written at the source after the promotion, and are not here; move that producer, and produce its records again"
-                );
-                error(format!("topic {topic}"), message)
-            }));
             self.report_findings(Concern::LateWrites, findings);
         }
     }
