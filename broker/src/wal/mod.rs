@@ -193,7 +193,8 @@ pub struct Append {
 #[derive(Debug)]
 pub struct Admission {
     _permit: Option<OwnedSemaphorePermit>,
-    _mirror_permit: Option<OwnedSemaphorePermit>,
+    /// Boxed, so that other appends stay small.
+    _mirror_permit: Option<Box<OwnedSemaphorePermit>>,
 }
 
 impl Admission {

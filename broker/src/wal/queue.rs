@@ -272,7 +272,7 @@ impl AdmissionControl {
         let permit = self.mirror_permits.clone().acquire_many_owned(bytes).await;
         let permit = permit.expect("the semaphore is never closed");
         Admission {
-            _mirror_permit: Some(permit),
+            _mirror_permit: Some(Box::new(permit)),
             ..self.admit(bytes as usize).await
         }
     }
