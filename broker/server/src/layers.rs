@@ -39,12 +39,12 @@ const LAYERS: &[(&str, &str)] = &[
         "coordinator client config stream log metadata security protocol record io ids",
     ),
     (
-        "coordinator",
-        "config stream log metadata protocol record io ids",
-    ),
-    (
         "admin",
         "coordinator remote config stream metadata security io ids",
+    ),
+    (
+        "coordinator",
+        "config stream log metadata protocol record io ids",
     ),
     ("client", "security protocol record io ids"),
     ("remote", "config stream log metadata record io ids"),
