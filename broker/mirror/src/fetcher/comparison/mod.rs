@@ -142,6 +142,8 @@ impl Comparison {
                 break;
             }
             match logs.local_batch(before(end)).await? {
+                // Compaction has left a gap here, and this is the batch after it.
+                Some(batch) if batch.base() >= end => break,
                 Some(batch) if batch.count == 0 => end = batch.base().max(self.start),
                 batch => return Ok((batch, end)),
             }

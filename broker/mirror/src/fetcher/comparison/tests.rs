@@ -154,6 +154,15 @@ fn mirror_rule_7_a_new_leader_with_a_low_high_watermark_is_waited_for() {
 }
 
 #[test]
+fn mirror_rule_7_logs_may_part_in_a_gap_of_the_local_compaction() {
+    let mut model = model(&[(3, 1, 0)], &[(2, 1, 0)], 2);
+    model.ours.remove(1);
+    // The source ends at the last local offset, as if it had yet to commit that batch.
+    model.theirs.push(header(20, 29, 2, 0));
+    assert_eq!(model.verdict(), Ok(diverged(20)));
+}
+
+#[test]
 fn mirror_rule_7_a_stale_leader_causes_no_divergence() {
     let mut model = model(&[(2, 1, 0), (1, 30, 0)], &[(2, 1, 0)], 20);
     for takeover in [None, Some(20), Some(40)] {
