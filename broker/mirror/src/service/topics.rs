@@ -125,11 +125,20 @@ impl MirrorService {
                     leader.log_end, truncation.saved_end
                 )));
             }
+            // Each replica may have removed older values in favour of the dropped records.
+            let settings = &self.context().settings;
+            let config = settings.topic(&current.image, &truncation.topic);
+            let is_compacted = config.cleanup_policy.iter().any(|it| it == "compact");
+            let reset = if is_compacted && !config.remote_storage_enable {
+                LogReset::RestartAt(Offset::FIRST)
+            } else {
+                LogReset::TruncateTo(offset)
+            };
             changes.push(PartitionChange {
                 partition: id,
                 leader_epoch: registration.leader_epoch,
                 kind: PartitionChangeKind::Reset {
-                    reset: LogReset::TruncateTo(offset),
+                    reset,
                     missed_offsets: 0,
                 },
             });

@@ -80,6 +80,44 @@ async fn mirror_rules_22_and_24_failing_back_gives_identical_logs_and_saves_dive
     }
 }
 
+#[test]
+fn mirror_rule_8_a_value_that_a_divergent_record_has_superseded_comes_back() {
+    let settings = [
+        ("log.cleanup.policy", "compact"),
+        ("log.roll.ms", "100"),
+        ("log.retention.check.interval.ms", "100"),
+        ("log.cleaner.backoff.ms", "100"),
+        ("log.cleaner.min.cleanable.ratio", "0"),
+    ];
+    let east = Site::start_with("east", 1, |node| node.set_all(&settings));
+    let west = Site::start("west", 1);
+    let write = |site: &Site, key: &str, value: &str| {
+        let record = format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n");
+        site.run(&format!("produce {TOPIC} --input json"), &record)
+    };
+    east.cluster[0].create_topic(TOPIC, 1, 1);
+    write(&east, "a", "copied").expect_success();
+    west.copy(&east, "");
+    west.mirror("failover", "--all --yes").expect_success();
+    wait_until("west to take a write", || {
+        write(&west, "b", "after").code == 0
+    });
+    write(&east, "a", "lost").expect_success();
+    wait_until("the older value to be compacted away", || {
+        write(&east, "c", "lost").expect_success();
+        !east.cluster[0].consume_all(TOPIC).contains("copied")
+    });
+
+    east.point_at(&west, "");
+    let diverged = east.mirror("create", "--topics .* --fail-back --wait --timeout 1m");
+    assert!(diverged.stderr.contains("has failed"), "{diverged:?}");
+    let dir = TempDir::new().unwrap();
+    let flags = format!("--truncate --yes --save-to {}", dir.path().display());
+    east.mirror("recover", &flags).expect_success();
+    east.catch_up();
+    assert_eq!(east.cluster[0].consume_all(TOPIC), "copied\nafter\n");
+}
+
 fn import_into_each(site: &Site, partitions: i32, value: &str) {
     let mut records = String::new();
     for partition in 0..partitions {

@@ -99,7 +99,7 @@ impl Run {
         for partition in self.partitions.lock().iter_mut() {
             partition.allow_losses(source);
         }
-        self.group.lock().failed_over_to = Some(self.takeovers() + 1);
+        self.group.lock().forced_member = Some(self.takeovers() + 1);
         if self.chance(75) {
             self.cut_off(source);
             self.pause(400).await;
@@ -149,6 +149,16 @@ impl Run {
         };
         let call = |mut client: Client, it| async move { client.fail_over_topics(it).await };
         self.call(side, "failover", request, call).await;
+    }
+
+    pub(super) async fn promote_group(&self, side: Side, group: &str) {
+        let request = proto::PromoteGroupsRequest {
+            name: NAME.to_owned(),
+            groups: vec![group.to_owned()],
+            ..Default::default()
+        };
+        let call = |mut client: Client, it| async move { client.promote_groups(it).await };
+        self.call(side, "promote the group", request, call).await;
     }
 
     /// Pauses the mirror for a while.
@@ -264,7 +274,8 @@ impl Run {
                 found.and_then(|it| it.diverged_at.zip(it.high_watermark))
                 && history.may_part
             {
-                history.allow_truncation(side, offset);
+                let kept = if history.is_compacted() { 0 } else { offset };
+                history.allow_truncation(side, kept);
                 partitions.push(proto::Truncation {
                     topic: topic.name.clone(),
                     partition: index,

@@ -195,11 +195,19 @@ impl PartitionHistory {
     /// Forgets what a side has from `end` on.
     pub(super) fn truncate(&mut self, side: Side, end: i64) -> Result<(), String> {
         let history = self.at_mut(side);
-        let dropped = history.log.truncate(end);
+        let mut dropped = history.log.truncate(end);
         history.log_start = history.log_start.min(end);
         history.checked.clear();
         let [east, west] = &self.sides;
         self.parted_at = east.log.first_difference(&west.log);
+        if self.is_compacted() {
+            // Rule 8: such a log is copied again, so only what diverges is lost.
+            let other = &self.at(side.other()).log;
+            dropped.retain(|offset, entry| match other.entries.get(offset) {
+                Some(there) => !there.is_same(entry),
+                None => *offset >= other.end,
+            });
+        }
         self.drop_acks(side, &dropped)
     }
 
