@@ -5,6 +5,8 @@
 mod calls;
 mod opposite;
 mod promotion;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -163,6 +165,11 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
         let known = self.names(&mirror, |_| true);
         if let Some(topic) = topics.names.iter().find(|it| !known.contains(*it)) {
             return Err(objection(format!("it has no topic {topic}")));
+        }
+        // Its fence would stop writers, and could not be lifted while that promotion runs.
+        if is_promoting_others(&mirror, topics) {
+            let why = "a promotion of other topics is running; wait for its end";
+            return Err(objection(why.to_owned()));
         }
         if let Some(topic) = self.names(&mirror, |it| !it.has_source_id).first() {
             return Err(objection(format!(
@@ -368,4 +375,16 @@ fn is_latest(mirror: &Mirror) -> bool {
 fn is_verifying(mirror: &Mirror) -> bool {
     let promotion = mirror.promotion.as_ref();
     promotion.is_some_and(|it| it.state() == proto::PromotionState::Verifying)
+}
+
+/// Whether a promotion is running that an earlier run of this reversal can't have begun.
+fn is_promoting_others(mirror: &Mirror, topics: &TopicSelection) -> bool {
+    let differs = |topic: &MirrorTopic| {
+        if topics.all || topics.names.contains(&topic.name) {
+            topic.state() == TopicState::Mirroring
+        } else {
+            topic.state() == TopicState::Stopping
+        }
+    };
+    is_verifying(mirror) && mirror.topics.iter().any(differs)
 }
