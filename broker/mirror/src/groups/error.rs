@@ -27,7 +27,9 @@ pub enum GroupSyncError {
     #[error("{0}")]
     Refused(String),
     /// The first group whose offsets are not those of the source.
-    #[error("group {group}: {reason}")]
+    #[error(
+        "group {group}: {reason}; if that lasts, do without its last offsets: chronik mirror promote NAME --group GROUP"
+    )]
     Group { group: String, reason: String },
 }
 
