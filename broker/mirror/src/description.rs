@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::controller::acl_fence::leftovers;
 use crate::controller::topics::topics_of;
-use crate::findings::{FENCE_SUBJECT, error, line, ranked, some_of, warning};
+use crate::findings::{FENCE_SUBJECT, NOT_COPIED, error, line, ranked, some_of, warning};
 use crate::nodes::{Nodes, led_by};
 use crate::proto::{
     self, ControllerReport, DescribeMirrorsRequest, DescribeMirrorsResponse, DescribeNodeRequest,
@@ -163,6 +163,16 @@ impl Gathered {
         let topics = topics.collect();
 
         let mut findings = controller.findings;
+        // The controller's last round may be older than an adoption.
+        findings.retain(|finding| {
+            let topic = finding
+                .subject
+                .strip_prefix("topic ")
+                .and_then(|name| image.topic(name));
+            let state = topic.and_then(|it| image.mirror_topic(it.id));
+            !(state.is_some_and(|it| it.mirror == mirror.name)
+                && finding.message.starts_with(NOT_COPIED))
+        });
         findings.extend(self.silent_nodes.iter().cloned());
         findings.extend(group_errors.iter().map(|it| error("groups", it)));
         let fenced = leftovers(image, mirror);

@@ -19,7 +19,7 @@ use chronik_core::metadata::topic_names::{
 use chronik_core::metadata::{FullDisks, Image, NewTopic, Topic};
 
 use super::settings::{self, SkippedSettings};
-use crate::findings::{error, explained, note, some_of, warning};
+use crate::findings::{NOT_COPIED, error, explained, note, some_of, warning};
 use crate::inspector::{
     DescribedTopics, SourceCluster, SourcePartition, SourceTopic, is_mirror_topic,
 };
@@ -202,7 +202,7 @@ impl Planner<'_> {
             None if Some(local.id) == original.id => warning(
                 format!("topic {name}"),
                 format!(
-                    "it is not copied: this cluster has the same topic, and may write to it; exclude it, or follow the source with: chronik mirror adopt {mirror} --topic {name}"
+                    "{NOT_COPIED}: this cluster has the same topic, and may write to it; exclude it, or follow the source with: chronik mirror adopt {mirror} --topic {name}"
                 ),
             ),
             None => not_copied(
@@ -297,7 +297,7 @@ impl Planner<'_> {
 }
 
 fn not_copied(topic: &str, why: impl Display) -> Finding {
-    error(format!("topic {topic}"), format!("it is not copied: {why}"))
+    error(format!("topic {topic}"), format!("{NOT_COPIED}: {why}"))
 }
 
 /// Says which topics have another id than at the source (rule 3).
