@@ -249,6 +249,7 @@ async fn mirror_rule_21_the_last_copy_fails_while_an_offset_of_a_stopping_topic_
     });
     let error = async || test.sync.sync_now("m").await.unwrap_err().to_string();
     assert!(error().await.starts_with("group g: t-0: the records"));
+    assert!(error().await.ends_with("--group GROUP"));
     let set_open = |is_open| {
         let mut source = test.source.0.lock();
         source.groups.get_mut("g").unwrap().has_open_transaction = is_open;
