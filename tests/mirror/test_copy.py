@@ -96,7 +96,7 @@ def test_promote_refuses_and_names_what_would_be_lost(started, run, tmp_path):
     for topic in ["live", "unfinished", "replaced"]:
         kafka.create_topic(topic, 1)
     writer = run(TOOL, "produce", kafka.bootstrap, "live", "writer", 20)
-    settings = {"transactional.id": "payments", "transaction.timeout.ms": 600_000}
+    settings = {"transactional.id": "payments", "transaction.timeout.ms": 600_000, "log_level": 0}
     producer = Producer({"bootstrap.servers": kafka.bootstrap, **settings})
     producer.init_transactions(PATIENCE)
     producer.begin_transaction()
@@ -115,7 +115,7 @@ def test_promote_refuses_and_names_what_would_be_lost(started, run, tmp_path):
     assert "live-0" in refusal("live")
     text = refusal("unfinished")
     assert "unfinished-0" in text and "payments" in text
-    assert "created again" in refusal("replaced")
+    assert "topic replaced: the topic was re-created" in refusal("replaced")
     assert chronik.read("replaced") == [("", "the only copy")]
 
     writer.stop()
