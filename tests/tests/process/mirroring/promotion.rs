@@ -10,18 +10,15 @@ use serde_json::{Value, json};
 
 use super::site::{Site, deliver, expect_same_logs};
 
-fn light_load() -> WriteLoadOptions {
-    WriteLoadOptions {
-        replication_factor: 1,
-        pause: Duration::from_millis(5),
-        ..WriteLoadOptions::default()
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn mirror_rule_21_promote_names_a_live_writer_an_open_transaction_and_a_recreated_topic() {
     let (old, new) = (Site::start("old", 1), Site::start("new", 1));
-    let writers = WriteLoad::start_with(&old.cluster, light_load()).await;
+    let light_load = WriteLoadOptions {
+        replication_factor: 1,
+        pause: Duration::from_millis(5),
+        ..WriteLoadOptions::default()
+    };
+    let writers = WriteLoad::start_with(&old.cluster, light_load).await;
     old.cluster[0].produce("renewed", "first life\n");
     old.cluster[0].create_topic("payments", 1, 1);
     let producer = create_transactional_producer(&old.cluster, "payer");
@@ -33,8 +30,13 @@ async fn mirror_rule_21_promote_names_a_live_writer_an_open_transaction_and_a_re
 
     let refused = new.mirror("promote", "--topic renewed --timeout 2s");
     assert_eq!(refused.code, 1, "{refused:?}");
-    let why = refused.stderr.lines().last().unwrap();
-    assert!(why.contains("renewed") && why.contains("created"), "{why}");
+    let names_it = |line: &str| line.contains("renewed") && line.contains("created");
+    assert!(refused.stdout.lines().any(names_it), "{refused:?}");
+    let error = refused.stderr.lines().last().unwrap();
+    assert!(
+        error.contains("nothing was promoted") && !names_it(error),
+        "{error}"
+    );
     assert_eq!(new.cluster[0].consume_all("renewed"), "first life\n");
 
     let topics = "--topic load --topic payments --output json";
@@ -64,7 +66,8 @@ async fn mirror_rule_23_producers_that_are_forwarded_write_on_through_a_promotio
     let (old, mut new) = (Site::start("old", 1), Site::start("new", 3));
     old.cluster[0].create_topic(write_load::TOPIC, write_load::PARTITIONS, 1);
     new.copy(&old, "--forward-produce");
-    let writers = WriteLoad::start_writers(&new.cluster, light_load());
+    // Many records are in flight when the promotion begins, and their retries must keep the order.
+    let writers = WriteLoad::start_writers(&new.cluster, WriteLoadOptions::default());
     writers
         .wait_for_acks_per_partition(ACKS_PER_PARTITION)
         .await;

@@ -106,14 +106,11 @@ impl Report {
     /// Prints the report. Fails if it has obstacles, with `consequence` in the message.
     fn finish(self, consequence: &str, session: &Session<'_>) -> Result<(), Failure> {
         session.stdout().print(&self, Self::to_text)?;
-        let Some(first) = self.obstacles.first() else {
+        if self.obstacles.is_empty() {
             return Ok(());
-        };
-        let more = match self.obstacles.len() as u64 - 1 {
-            0 => String::new(),
-            more => format!(" (and {})", count_of(more, "other obstacle")),
-        };
-        Err(Failure::Failed(format!("{consequence}: {first}{more}")))
+        }
+        let count = count_of(self.obstacles.len() as u64, "obstacle");
+        Err(Failure::Failed(format!("{count}: {consequence}")))
     }
 }
 
@@ -216,8 +213,8 @@ fn describe_step(step: &Progress<'_>) -> String {
             let promotion = mirror.promotion.as_ref();
             match promotion.map_or(&[][..], |it| &it.obstacles) {
                 [] => format!("verifying; lag {}", Lag::of(&mirror.topics)),
-                [only] => format!("waiting: {only}"),
-                [first, more @ ..] => format!("waiting: {first} (and {} more)", more.len()),
+                [only] => format!("verifying: {only}"),
+                [first, more @ ..] => format!("verifying: {first} (and {} more)", more.len()),
             }
         }
         Progress::MirroringBack => "making the source mirror this cluster".to_owned(),
