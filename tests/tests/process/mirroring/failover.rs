@@ -164,6 +164,11 @@ fn recover(east: &Site, partitions: usize) {
     let diverged = listed["partitions"].as_array().unwrap();
     assert_eq!(diverged.len(), partitions, "{listed}");
     assert!(diverged.iter().all(|it| it["diverged_at"] == 1), "{listed}");
+    let advice = east.mirror("recover", "--topic orders").stderr;
+    assert!(
+        advice.contains("recover dr --topic orders --truncate"),
+        "{advice}"
+    );
 
     let dir = TempDir::new().unwrap();
     let truncate = |dir: &Path| {

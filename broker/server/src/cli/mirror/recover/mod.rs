@@ -159,8 +159,12 @@ pub(super) async fn run(args: RecoverArgs, session: &Session<'_>) -> Result<(), 
             "to write saved records to the source: chronik produce TOPIC --input json --keep-partitions --bootstrap SOURCE < FILE",
         );
     } else if !report.partitions.is_empty() {
+        let topics = match args.topics.selection().names.as_slice() {
+            [] => String::new(),
+            names => format!(" --topic {}", names.join(",")),
+        };
         let arguments = format!(
-            "recover {name} --truncate{}",
+            "recover {name}{topics} --truncate{}",
             session.global.bootstrap_flag()
         );
         session.suggest("to save and drop these records", &arguments);
