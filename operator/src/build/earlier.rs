@@ -18,7 +18,7 @@ const DEFAULT_ADDRESSES: [&str; 3] = [
 /// The dynamic settings that earlier operators wrote into the configuration file, in the order in which
 /// they have become dynamic. So each operator wrote one of these lists and all after it. When such a value
 /// changes, the pods that they have created are replaced once.
-const FORMERLY_STATIC: [&[&str]; 5] = [
+const FORMERLY_STATIC: [&[&str]; 6] = [
     &["log.roll.jitter.ms"],
     &[
         "max.connection.creation.rate",
@@ -40,6 +40,7 @@ const FORMERLY_STATIC: [&[&str]; 5] = [
         "remote.log.manager.copy.max.bytes.per.second",
         "remote.log.manager.fetch.max.bytes.per.second",
     ],
+    &["chronik.mirror.throttled.rate"],
 ];
 
 /// The templates that earlier operators built in place of `current`.

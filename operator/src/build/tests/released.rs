@@ -70,6 +70,7 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
     use crate::build::pod::{CONFIG_HASH, config_hash, template};
 
     let settings = json!({
+        "chronik.mirror.throttled.rate": "1000000",
         "log.cleaner.threads": "2",
         "log.local.retention.ms": "60000",
         "log.roll.jitter.ms": "60000",
