@@ -44,8 +44,9 @@ impl Entity for ChronikTopic {
         request.operator_epoch = Some(brokers.epoch());
         let mut client = brokers.client();
         let topic = topic::name(self);
-        let is_mirrored =
-            |it: &Status| it.code() == Code::FailedPrecondition && it.message().contains("mirror");
+        let is_mirrored = |it: &Status| {
+            it.code() == Code::FailedPrecondition && it.message().contains("waits for promotion")
+        };
         let call = expecting(is_mirrored, client.apply_topic(request));
         let applied = brokers.write("the topic", call).await?.map_err(|status| {
             let message = format!(

@@ -215,7 +215,9 @@ impl Metadata {
     fn apply_topic(&mut self, request: ApplyTopicRequest) -> Result<ApplyTopicResponse, Status> {
         self.check(request.operator_epoch)?;
         if self.mirroring.is_mirror_topic(&request.topic) {
-            return Err(Status::failed_precondition("it is a mirror topic"));
+            return Err(Status::failed_precondition(
+                "a mirror includes this topic, so the request waits for promotion",
+            ));
         }
         let before = self.topics.get(&request.topic).cloned();
         let topic = self.topics.entry(request.topic).or_insert_with(|| Topic {
