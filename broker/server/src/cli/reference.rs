@@ -86,6 +86,9 @@ fn name(argument: &Arg) -> String {
             .join(", ")
     });
     match (flags, value.filter(|_| takes_value)) {
+        (Some(flags), Some(value)) if argument.is_require_equals_set() => {
+            format!("{flags}[={value}]")
+        }
         (Some(flags), Some(value)) => format!("{flags} {value}"),
         (Some(flags), None) => flags,
         (None, value) => value.unwrap_or_else(|| argument.get_id().to_string()),

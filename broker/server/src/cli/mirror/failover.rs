@@ -85,7 +85,7 @@ pub(super) async fn run(args: FailoverArgs, session: &Session<'_>) -> Result<(),
     if !args.dry_run && !session.is_confirmed {
         let plan = send(true).await?;
         let action = format!(
-            "fail over {}, and lose their lag ({})",
+            "fail over {}, and lose the lag ({})",
             plan.topic_count(),
             plan.lag
         );
