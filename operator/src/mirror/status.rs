@@ -52,6 +52,8 @@ pub fn fields(mirror: &Mirror) -> Value {
     };
     let records = copied().try_fold(0_u64, |sum, it| Some(sum.saturating_add(it.lag_records?)));
     let ms = copied().try_fold(0, |max, it| Some(it.lag_ms?.max(max)));
+    // A mirror that has not found its topics yet must not look as if it had caught up.
+    let has_topics = !mirror.topics.is_empty();
     let phase = match mirror.phase() {
         MirrorPhase::Running => "Running",
         MirrorPhase::Paused => "Paused",
@@ -63,8 +65,8 @@ pub fn fields(mirror: &Mirror) -> Value {
         "phase": phase,
         "sourceClusterId": plain(&mirror.source_cluster_id),
         "topicCount": mirror.topics.len(),
-        "lagRecords": records.map(rounded),
-        "lagSeconds": ms.map(seconds),
+        "lagRecords": records.filter(|_| has_topics).map(rounded),
+        "lagSeconds": ms.filter(|_| has_topics).map(seconds),
         "topics": first(&mirror.topics, MAX_ITEMS, topic),
         "groupCount": mirror.groups.len(),
         "groups": first(&mirror.groups, MAX_ITEMS, group),

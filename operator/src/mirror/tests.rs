@@ -221,6 +221,7 @@ fn the_lag_is_rounded_up_and_unknown_if_that_of_a_copied_topic_is() {
     assert_eq!(lag(&[Some(12_000), Some(1)]), json!([13_000, 12]));
     assert_eq!(lag(&[Some(u64::MAX), Some(1)])[0], i64::MAX);
     assert_eq!(lag(&[Some(1), None]), json!([null, null]));
+    assert_eq!(fields(&Mirror::default())["lagRecords"], Value::Null);
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(super) fn unusable_source(why: &str, is_delivering: bool) -> Outcome {
 }
 
 pub(super) fn ended() -> Outcome {
-    let message = "All topics and groups are this cluster's own now. The resource can be deleted.";
+    let message = "All topics and groups are this cluster's own now.";
     Outcome::ready("Ended", message)
 }
 

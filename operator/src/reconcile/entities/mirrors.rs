@@ -193,7 +193,8 @@ impl Application<'_> {
         self.fail_over().await?;
         if !self.record.has_ended() {
             let saved = self.save_source().await;
-            if !matches!(self.phase(), MirrorPhase::Running | MirrorPhase::Paused) {
+            let is_new = !matches!(self.phase(), MirrorPhase::Running | MirrorPhase::Paused);
+            if is_new {
                 saved.clone()?;
                 self.create().await?;
             }
@@ -201,6 +202,10 @@ impl Application<'_> {
             self.adopt().await?;
             self.promote().await?;
             saved?;
+            if is_new && self.mirror.as_ref().is_none_or(|it| it.topics.is_empty()) {
+                let message = "The mirror was created, and looks for the source's topics.";
+                return Ok(Outcome::waiting("Starting", message));
+            }
         }
         let awaits_promotion = self.record.promotion(&self.resource.spec).is_some();
         let is_delivering = self.record.is_delivering(self.now);
@@ -290,7 +295,7 @@ impl Application<'_> {
         self.describe().await?;
         if self.mirror.is_none() {
             let message = "The mirror was created, and the brokers don't describe it yet.";
-            return Err(Outcome::waiting("Creating", message));
+            return Err(Outcome::waiting("Starting", message));
         }
         Ok(())
     }

@@ -50,7 +50,7 @@ impl Entity for ChronikTopic {
         let call = expecting(is_mirrored, client.apply_topic(request));
         let applied = brokers.write("the topic", call).await?.map_err(|status| {
             let message = format!(
-                "The resource is applied when a mirror no longer has the topic: {}.",
+                "The topic belongs to a mirror for now: {}.",
                 status.message().trim_end_matches('.')
             );
             Outcome::waiting("AwaitingPromotion", message)
