@@ -27,20 +27,20 @@ pub(super) struct PendingForward {
     result: BoxFuture<'static, Result<Forwarded, ForwardError>>,
 }
 
-/// Checks whether a batch for a mirror partition goes to the source. Every producer retries after
-/// NOT_ENOUGH_REPLICAS.
+/// Checks whether a batch for a mirror partition goes to the source.
 fn check_forwarding(
     image: &Image,
     id: &TopicPartition,
     has_forwarder: bool,
     is_transactional: bool,
 ) -> Result<(), ApiError> {
-    let retry = |message: String| Err(ApiError::new(ErrorCode::NotEnoughReplicas, message));
     let topic = image.mirror_topic(id.topic).filter(|it| !it.is_stopped());
     let found = topic.and_then(|topic| Some((topic, image.mirror(&topic.mirror)?)));
     // The replica learns of a promotion after the image.
     let Some((_, mirror)) = found.filter(|(it, _)| it.state != MirrorState::Stopping) else {
-        return retry("The mirror topic is being promoted.".to_owned());
+        // After any other retriable error, franz-go tries again only every 5 s.
+        let message = "The mirror topic is being promoted.".to_owned();
+        return Err(ApiError::new(ErrorCode::NotLeaderOrFollower, message));
     };
     if !has_forwarder || !mirror.spec.forwards_produce || mirror.phase == MirrorPhase::Deleted {
         check_not_mirrored(image, id.topic, "Produce")
@@ -49,11 +49,12 @@ fn check_forwarding(
     } else if image.is_copied(id) {
         Ok(())
     } else {
-        retry(format!(
+        let message = format!(
             "Records are not forwarded while the partition is paused or has failed. See: chronik \
              mirror describe {}",
             mirror.name
-        ))
+        );
+        Err(ApiError::new(ErrorCode::NotEnoughReplicas, message))
     }
 }
 

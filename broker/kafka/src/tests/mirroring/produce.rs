@@ -125,7 +125,7 @@ async fn mirror_rule_12_produce_is_refused_until_the_topic_is_taken_over() {
     assert_answer(
         &broker,
         batch(1),
-        ErrorCode::NotEnoughReplicas,
+        ErrorCode::NotLeaderOrFollower,
         "being promoted",
     );
     // Only the image has the failover.
@@ -139,7 +139,7 @@ async fn mirror_rule_12_produce_is_refused_until_the_topic_is_taken_over() {
     assert_answer(
         &broker,
         batch(1),
-        ErrorCode::NotEnoughReplicas,
+        ErrorCode::NotLeaderOrFollower,
         "being promoted",
     );
     broker
@@ -214,7 +214,7 @@ async fn mirror_rule_23_only_what_can_come_back_is_forwarded() {
     assert_answer(
         &broker,
         batch(1),
-        ErrorCode::NotEnoughReplicas,
+        ErrorCode::NotLeaderOrFollower,
         "being promoted",
     );
     assert!(forwarder.0.lock().is_empty());
