@@ -18,7 +18,7 @@ use super::link::{Connections, Link};
 use super::proposals::{MAX_PROPOSALS, Outcomes, propose_all};
 use super::slot::{Phase, Slot, Slots};
 use super::{Setback, Shared};
-use crate::source::leaders::Leaders;
+use crate::source::leaders::{Leaders, NoLeader};
 use crate::source::within;
 
 enum Event {
@@ -132,8 +132,11 @@ impl Copier {
             self.maintain(slots, now);
         }
         let shared = Arc::clone(&self.shared);
+        // A partition has not failed while the first lookup of its leader is on its way.
+        let unknown = self.is_looking_up.then(|| Setback::new(NoLeader::Unknown));
         for slot in slots.values_mut().filter(|slot| slot.is_copied) {
             if matches!(slot.phase, Phase::Waiting(until) if until <= now)
+                && (unknown.is_none() || slot.leader.as_ref().err() != unknown.as_ref())
                 && let Err(why) = self.begin_check(slot, now)
             {
                 slot.set_back(why, &shared, now);
