@@ -6,7 +6,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 HERE = Path(__file__).resolve().parent
@@ -69,6 +69,11 @@ class Cluster:
             return all(len(it.isrs) == self.nodes and it.leader > 0 for it in partitions) and partitions
 
         return wait_until("all replicas are in sync", in_sync)
+
+    def offsets(self, group):
+        """The committed offsets of a group, by topic and partition."""
+        found = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result()
+        return {(it.topic, it.partition): it.offset for it in found.topic_partitions}
 
     def read(self, topic):
         """The committed records of a topic, as pairs of key and value."""

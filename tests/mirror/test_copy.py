@@ -5,7 +5,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from clusters import PATIENCE, TOOL, Chronik, Kafka, ZooKeeperKafka, compare, wait_until
 
@@ -86,8 +86,7 @@ def test_a_release_with_zookeeper_is_moved_with_its_groups(version, started, tmp
     chronik.mirror("promote", "--all", "--yes")
 
     check_summaries(compare(kafka, chronik, TOPICS), 20_000)
-    offsets = chronik.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("readers")])["readers"].result()
-    assert [(it.topic, it.partition, it.offset) for it in offsets.topic_partitions] == [("gzip", 1, 17)]
+    assert chronik.offsets("readers") == {("gzip", 1): 17}
 
 
 def test_promote_refuses_and_names_what_would_be_lost(started, run, tmp_path):

@@ -101,7 +101,8 @@ def test_forwarded_producers_see_no_error_and_a_short_pause_during_a_promotion(s
     assert_each_once([value for _, value in chronik.read("orders")], written, "the topic")
     assert forwarded <= len(kafka.read("orders")) < len(written)
     # Printed and not asserted, because it is a time.
-    print(f"longest waits in ms, of {len(written)} records:", [(it.name, it.longest_ms) for it in producers])
+    waits = {library: it.longest_ms for library, it in zip(LIBRARIES, producers, strict=True)}
+    print(f"longest waits in ms, of {len(written)} records: {waits}")
 
 
 def test_clients_move_without_a_restart(started, run, tmp_path):
@@ -112,11 +113,16 @@ def test_clients_move_without_a_restart(started, run, tmp_path):
         f"advertised.listeners={internal},CLIENTS://127.0.0.1:{advertised}",
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT",
     ]
-    _, chronik = start_source(started, tmp_path, ["orders"], listeners)
+    kafka, chronik = start_source(started, tmp_path, ["orders"], listeners)
     broker, bootstrap = started(Proxy(advertised, clients)), started(Proxy(KAFKA_PORT + 22, clients))
     chronik.mirror("create", *EVERYTHING, "--wait")
     producers, members = start_producers(run, bootstrap.address, "a", 100), start_consumers(run, bootstrap.address)
-    wait_for_records(producers + members, 1000)
+    wait_for_records(producers + members, 500)
+
+    def committed(group):
+        return sum(kafka.offsets("-".join(group)).values())
+
+    wait_until("all groups have committed", lambda: all(committed(group) > 500 for group in GROUPS))
 
     # The source then has batches whose producers don't know it, and send them again.
     broker.drops_responses = bootstrap.drops_responses = True
@@ -125,13 +131,16 @@ def test_clients_move_without_a_restart(started, run, tmp_path):
     bootstrap.cut()
     chronik.mirror("promote", "--all", "--yes")
     bootstrap.target = CHRONIK_PORT
-    wait_for_records(producers, 3000)
+    wait_for_records(producers, 2000)
+    at_source = len(kafka.read("orders"))
 
     written = stop(producers)
     assert_each_once([value for _, value in chronik.read("orders")], written, "the topic")
     for group, member in zip(GROUPS, members, strict=True):
         wait_until_read(written, member)
-        print(group, "has repeated", len(stop([member])) - len(written), "of", len(written))
+        repeated, uncommitted = len(stop([member])) - len(written), at_source - committed(group)
+        print(f"{group} has repeated {repeated} of {len(written)} records; {uncommitted} were not committed")
+        assert repeated <= uncommitted
 
 
 @pytest.mark.parametrize("protocol", ["classic", "streams"])
