@@ -111,19 +111,34 @@ impl Run {
         note!(self.trace, "the clients move to {:?}", self.source());
     }
 
-    async fn create_mirror(&self, side: Side) {
-        let everything = proto::NameFilter {
+    /// The mirror includes all groups, and all topics but `excluded`.
+    fn spec(&self, excluded: Option<&str>) -> proto::MirrorSpec {
+        let all_but = |excluded: Option<&str>| proto::NameFilter {
             include: vec![".*".to_owned()],
-            exclude: Vec::new(),
+            exclude: excluded.into_iter().map(str::to_owned).collect(),
         };
+        proto::MirrorSpec {
+            topics: Some(all_but(excluded)),
+            groups: Some(all_but(None)),
+            forward_produce: self.plan.forwards_produce,
+            ..Default::default()
+        }
+    }
+
+    pub(super) async fn exclude_topic(&self, side: Side, topic: &str) {
+        let request = proto::AlterMirrorRequest {
+            name: NAME.to_owned(),
+            spec: Some(self.spec(Some(topic))),
+            ..Default::default()
+        };
+        let call = |mut client: Client, it| async move { client.alter_mirror(it).await };
+        self.call(side, "alter", request, call).await;
+    }
+
+    async fn create_mirror(&self, side: Side) {
         let request = proto::CreateMirrorRequest {
             name: NAME.to_owned(),
-            spec: Some(proto::MirrorSpec {
-                topics: Some(everything.clone()),
-                groups: Some(everything),
-                forward_produce: self.plan.forwards_produce,
-                ..Default::default()
-            }),
+            spec: Some(self.spec(None)),
             ..Default::default()
         };
         let call = |mut client: Client, it| async move { client.create_mirror(it).await };

@@ -61,18 +61,20 @@ impl Run {
         // Each side may lack what was deleted or compacted before it was copied.
         let mut log = partition.at(Side::East).log.clone();
         (log.entries).extend(partition.at(Side::West).log.entries.clone());
+        log.end = log.end.max(partition.at(Side::West).log.end);
         check_acks(partition, &log)?;
         self.check_records(partition, &log)?;
-        // Compaction may have removed records in favour of others, which were then lost.
-        if log.entries.len() as i64 != log.end || (partition.is_compacted() && partition.was_lossy)
-        {
-            return Ok(());
-        }
+        // If compaction was faster than the checker, the replicas are compared with each other.
+        let mut view = (log.entries.len() as i64 == log.end).then(|| view_of_log(&log));
         for side in Side::BOTH {
             for node in self.cluster(side).serving_nodes() {
                 let (machine, replica) = (node.process.machine, node.partitions.get(&partition.id));
                 let replica = replica.ok_or("a replica is missing")?;
-                let result = check_consumer(partition, &log, &replica);
+                let result = if partition.is_compacted() {
+                    check_view(&mut view, &replica)
+                } else {
+                    check_committed_records(&log, &replica)
+                };
                 result.map_err(|problem| format!("at node {machine} of {side:?}, {problem}"))?;
                 self.count("replicas compared");
             }
@@ -124,25 +126,29 @@ fn check_acks(partition: &PartitionHistory, log: &CommittedLog) -> Result<(), St
     Ok(())
 }
 
-fn check_consumer(
-    partition: &PartitionHistory,
-    log: &CommittedLog,
-    replica: &Partition,
-) -> Result<(), String> {
+fn view_of_log(log: &CommittedLog) -> View {
+    let mut view = View::new();
+    for (offset, entry, outcome) in log.records() {
+        if outcome == Some(TransactionResult::Commit) {
+            apply(&mut view, offset, entry.key.clone(), entry.value.clone());
+        }
+    }
+    view
+}
+
+fn check_view(expected: &mut Option<View>, replica: &Partition) -> Result<(), String> {
+    let actual = view_of(replica)?;
+    let expected = expected.get_or_insert_with(|| actual.clone());
+    if actual != *expected {
+        return Err(format!("the keys are {actual:?}, not {expected:?}"));
+    }
+    Ok(())
+}
+
+fn check_committed_records(log: &CommittedLog, replica: &Partition) -> Result<(), String> {
     let start = replica.offsets().log_start.get();
     let mut expected = log.records();
     expected.retain(|(at, _, outcome)| *at >= start && *outcome == Some(TransactionResult::Commit));
-    if partition.is_compacted() {
-        let mut view = View::new();
-        for (offset, entry, _) in expected {
-            apply(&mut view, offset, entry.key.clone(), entry.value.clone());
-        }
-        let actual = view_of(replica)?;
-        if actual != view {
-            return Err(format!("the keys are {actual:?}, not {view:?}"));
-        }
-        return Ok(());
-    }
     let expected: Vec<_> = expected.iter().map(|(offset, ..)| *offset).collect();
     let actual = committed_records(replica).map_err(|error| error.to_string())?;
     let actual: Vec<_> = actual.iter().map(|record| record.offset).collect();

@@ -280,13 +280,16 @@ impl Run {
     }
 
     /// A node writes its next checkpoint only after seconds, and compacts nothing above the last one.
+    /// `close` only writes one.
     fn compact(&self, side: Side) {
         self.observe();
         let cluster = self.cluster(side);
         for node in cluster.serving_nodes().iter().filter(|_| self.chance(80)) {
             note!(cluster.env.trace, "node {} compacts", node.process.machine);
-            let dir = &node.broker.logs.dirs()[0];
-            if let Err(error) = dir.close().and_then(|()| dir.compact_due()) {
+            let logs = node.broker.logs.dirs()[0]
+                .logs()
+                .expect("it has the metadata");
+            if let Err(error) = logs.close().and_then(|()| logs.compact_due()) {
                 cluster.report_read_error(node, self.first_partition(COMPACTED_TOPIC), &error);
             }
         }

@@ -10,6 +10,7 @@ use super::plan::{Mishap, SCRATCH_TOPIC, STANDSTILL_MS};
 use super::site::Side;
 use super::writers::Writer;
 use super::{Run, step, wait_for};
+use crate::sim::clock::START_MS;
 use crate::sim::fault_sequences::REACTION_TIMEOUT;
 use crate::sim::trace::note;
 
@@ -21,7 +22,8 @@ impl Run {
                 let is_elected = self.elect_uncleanly().await.is_some();
                 self.trace.count("unclean elections", is_elected.into());
                 self.nemesis(Side::East).end_faults();
-                self.wait_for_agreement(Side::East).await
+                self.wait_for_agreement(Side::East).await?;
+                self.wait_for_lost_markers().await
             }
             Mishap::RecreatedTopic => self.recreate_topic().await,
         }
@@ -52,6 +54,25 @@ impl Run {
             .propose(Command::ElectLeaders { kind, partitions })
             .await?;
         wait_until(|now| now.leader.is_some()).await.map(drop)
+    }
+
+    /// A transaction whose marker the election has lost stays open until its writer ends another one
+    /// in that partition. It would keep a promotion waiting.
+    async fn wait_for_lost_markers(&self) -> Result<(), String> {
+        let since_ms = START_MS + self.trace.elapsed().as_millis() as i64;
+        wait_for(|| {
+            let partitions = self.partitions.lock();
+            let mut lossy = partitions.iter().filter(|it| it.was_lossy);
+            lossy.find_map(|partition| {
+                let mut records = partition.at(Side::East).log.records().into_iter();
+                let (_, entry, _) = records
+                    .find(|(_, it, end)| end.is_none() && it.header.max_timestamp < since_ms)?;
+                Some(format!(
+                    "{partition}: the transaction of {entry} never ends"
+                ))
+            })
+        })
+        .await
     }
 
     /// The topic fails at the destination and keeps its records. Only a failover makes it writable.
@@ -86,6 +107,9 @@ impl Run {
         drop(stopped);
         self.count("topics created again");
         let fail_over = self.fail_over(Side::West, Some(SCRATCH_TOPIC));
-        step("the failover of a failed topic fails", fail_over).await
+        step("the failover of a failed topic fails", fail_over).await?;
+        // Otherwise `reverse` refuses, because the name is taken at the source.
+        let exclusion = self.exclude_topic(Side::West, SCRATCH_TOPIC);
+        step("the mirror is not altered", exclusion).await
     }
 }

@@ -44,7 +44,7 @@ use self::group::{GroupHistory, MemberHandle};
 use self::history::PartitionHistory;
 use self::observer::{Observer, observe};
 pub(super) use self::plan::MirrorPlan;
-use self::plan::{GroupMove, Round, SCRATCH_TOPIC};
+use self::plan::{Round, SCRATCH_TOPIC};
 use self::reader::Reader;
 use self::site::Side;
 pub(super) use self::site::{Site, Uplink};
@@ -246,22 +246,7 @@ impl Run {
         if let Some(mishap) = self.plan.mishap.filter(|_| number == 0) {
             self.cause_mishap(mishap).await?;
         }
-        let move_group = async {
-            self.pause(100 * round.faults).await;
-            let is_early = round.group_move != GroupMove::StopAndStart;
-            let mut successor = is_early.then(|| MemberHandle::start(self, number + 1));
-            if round.group_move != GroupMove::Lingering {
-                self.pause(300).await;
-                step("a member cannot leave", member.leave()).await?;
-            }
-            if let Some(successor) = &mut successor
-                && round.group_move == GroupMove::Rolling
-            {
-                step("the group does not move", successor.admitted()).await?;
-                self.count("rolling moves");
-            }
-            Ok::<_, String>(successor)
-        };
+        let move_group = self.move_group(number, round, member);
         let ((), successor) =
             tokio::try_join!(biased; self.cause_faults(round.faults), move_group)?;
 
@@ -273,7 +258,7 @@ impl Run {
             () = self.hit_steps(source, round.step_faults) => unreachable!("it never ends"),
             result = self.take_over(source, round.takeover) => result?,
         }
-        let mut successor = successor.unwrap_or_else(|| MemberHandle::start(self, number + 1));
+        let successor = successor.unwrap_or_else(|| MemberHandle::start(self, number + 1));
         step("the group is not promoted", successor.admitted()).await?;
         self.wait_for_agreement(source.other()).await?;
         step("a member cannot leave", member.leave()).await?;

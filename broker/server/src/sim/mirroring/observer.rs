@@ -109,7 +109,7 @@ impl<'a> Observer<'a> {
             return Ok(());
         }
         let (offsets, end) = (replica.offsets(), history.log.end);
-        let upto = offsets.flushed_end.min(Offset::new(end));
+        let upto = offsets.flushed_end;
         let Some(batches) = self.read(node, replica, offsets.log_start, upto) else {
             return Ok(());
         };
@@ -117,7 +117,7 @@ impl<'a> Observer<'a> {
             (partition.entry(side, *offset)).is_some_and(|it| !it.is_same(entry))
         };
         let difference = batches.iter().flat_map(Entry::of).find(differs);
-        let kept = difference.map_or(upto.get(), |(offset, _)| offset);
+        let kept = difference.map_or(upto.get().min(end), |(offset, _)| offset);
         let (start, earlier_start) = (offsets.log_start.get(), history.log_start);
         if kept < end && end <= earlier_start && partition.may_part {
             // A log without records needs no administrator to begin again.
@@ -221,7 +221,7 @@ impl<'a> Observer<'a> {
         let MirrorState::Stopped { ends, .. } = &image.mirror_topic(id.topic)?.state else {
             return None;
         };
-        let end = ends.as_ref()?[id.partition.get() as usize].get();
+        let end = ends.as_ref()?.get(id.partition.get() as usize)?.get();
         let takeover = image.partition(&id)?.mirror.as_ref()?.takeover?;
         let (offset, entry) = (partition.at(self.side.other()).log.entries.range(end..)).next()?;
         if entry.header.leader_epoch < takeover.epoch.get() && !partition.has_late_records {

@@ -43,6 +43,8 @@ pub(super) enum GroupMove {
     Hurried,
     /// The old member leaves before the takeover, and the new one starts after it.
     StopAndStart,
+    /// The administrator promotes the group while the source is cut off, and has the old member.
+    Forced,
     /// The old member stays until after the fail-back. Only with a failover.
     Lingering,
 }
@@ -89,7 +91,7 @@ pub(in crate::sim) struct MirrorPlan {
 
 impl Round {
     fn draw(rng: &mut SmallRng) -> Self {
-        use GroupMove::{Hurried, Lingering, Rolling, StopAndStart};
+        use GroupMove::{Forced, Hurried, Lingering, Rolling, StopAndStart};
         let reverse = Takeover::Reverse {
             crashes: one_of(rng, [0, 1, 1, 3]),
         };
@@ -103,7 +105,10 @@ impl Round {
             faults: rng.random_range(1..=5),
             takeover,
             step_faults: one_of(rng, [0, 1, 1, 2, 3]),
-            group_move: one_of(rng, [Rolling, Hurried, StopAndStart, last_move, last_move]),
+            group_move: one_of(
+                rng,
+                [Rolling, Hurried, StopAndStart, Forced, last_move, last_move],
+            ),
         }
     }
 }
@@ -170,12 +175,12 @@ impl MirrorPlan {
         let ms = Duration::from_millis;
         let mut options = MirrorOptions::default();
         let controller = &mut options.controller;
-        controller.topics_interval = ms(250);
-        controller.settings_interval = ms(2_000);
+        controller.topics_interval = ms(400);
+        controller.settings_interval = ms(4_000);
         controller.deletion_delay = ms(200);
         controller.standstill = ms(STANDSTILL_MS);
         controller.verify_interval = ms(30);
-        controller.late_write_interval = ms(1_000);
+        controller.late_write_interval = ms(2_000);
         controller.source_timeout = ms(1_000);
         controller.peer_timeout = ms(500);
         let groups = &mut options.groups;

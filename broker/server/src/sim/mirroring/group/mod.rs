@@ -1,7 +1,7 @@
 //! A group that moves to the destination in each round. These rules must hold:
-//! - It never has members in both clusters, except after a failover (mirroring rule 15).
-//! - A new member begins where the old one has ended. After a failover it may repeat records, but
-//!   skips none (rule 14).
+//! - It never has members in both clusters, unless its promotion is forced (mirroring rule 15).
+//! - A new member begins where the old one has ended. After a forced promotion it may repeat
+//!   records, but skips none (rule 14).
 //! - The offset of an active group is the one that its member has committed (rule 15).
 
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use kafka_wire::{OffsetCommitRequest, OffsetFetchRequest, RequestResponsePair};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::Run;
-use super::plan::ORDERS_TOPIC;
+use super::plan::{GroupMove, ORDERS_TOPIC, Round};
 use super::reader::{Position, Reader};
 use super::site::Side;
+use super::{Run, step};
 use crate::sim::requests::{OFFSETS_TOPIC, is_retriable};
 use crate::sim::trace::note;
 
@@ -34,8 +34,49 @@ pub(super) struct GroupHistory {
     final_offset: Option<i64>,
     /// The highest offset that a member has tried to commit.
     highest_offset: i64,
-    /// The number of the member that a failover may let in, whatever its predecessor does.
-    pub(super) failed_over_to: Option<usize>,
+    /// The number of the member that a failover or an administrator lets in, whatever its predecessor does.
+    pub(super) forced_member: Option<usize>,
+}
+
+impl Run {
+    /// The part of a round's move that comes before the takeover. Returns the new member, if it has
+    /// started.
+    pub(super) async fn move_group(
+        self: &Arc<Self>,
+        number: usize,
+        round: Round,
+        member: &mut MemberHandle,
+    ) -> Result<Option<MemberHandle>, String> {
+        self.pause(100 * round.faults).await;
+        let is_early = round.group_move != GroupMove::StopAndStart;
+        let successor = is_early.then(|| MemberHandle::start(self, number + 1));
+        if let Some(successor) = &successor
+            && round.group_move == GroupMove::Forced
+        {
+            // Offsets that are being copied arrive when the group is active.
+            let source = Side::after(number);
+            self.cut_off(source);
+            self.pause(400).await;
+            self.group.lock().forced_member = Some(number + 1);
+            let promotion = self.promote_group(source.other(), GROUP);
+            step("the group is not promoted", promotion).await?;
+            step("the group does not move", successor.admitted()).await?;
+            self.pause(400).await;
+            self.site(source).net.heal();
+            self.count("forced moves");
+        }
+        if round.group_move != GroupMove::Lingering {
+            self.pause(300).await;
+            step("a member cannot leave", member.leave()).await?;
+        }
+        if let Some(successor) = &successor
+            && round.group_move == GroupMove::Rolling
+        {
+            step("the group does not move", successor.admitted()).await?;
+            self.count("rolling moves");
+        }
+        Ok(successor)
+    }
 }
 
 /// Controls a member. It ends when this is dropped.
@@ -67,7 +108,7 @@ impl MemberHandle {
     }
 
     /// Waits until it has joined, and has fetched the group's offset.
-    pub(super) async fn admitted(&mut self) {
+    pub(super) async fn admitted(&self) {
         self.admitted.cancelled().await;
     }
 
@@ -126,7 +167,7 @@ impl Member {
         {
             let mut history = run.group.lock();
             history.is_active[side as usize] = false;
-            if history.failed_over_to != Some(self.number + 1) {
+            if history.forced_member != Some(self.number + 1) {
                 history.final_offset = Some(committed.offset);
             }
         }
@@ -136,7 +177,7 @@ impl Member {
     fn record_admission(&self) {
         let (side, mut history) = (self.side, self.run.group.lock());
         history.is_active[side as usize] = true;
-        if history.is_active[side.other() as usize] && history.failed_over_to != Some(self.number) {
+        if history.is_active[side.other() as usize] && history.forced_member != Some(self.number) {
             let violation = format!("{side:?} admits a member, but the group is active elsewhere");
             self.run.report(violation);
         }
@@ -145,7 +186,7 @@ impl Member {
     fn check_start(&self, start: i64) {
         let (run, side, history) = (&self.run, self.side, self.run.group.lock());
         note!(run.trace, "member {} begins at {start}", self.number);
-        let may_repeat = history.failed_over_to == Some(self.number);
+        let may_repeat = history.forced_member == Some(self.number);
         let (end, highest) = (history.final_offset.unwrap_or(-1), history.highest_offset);
         if start > highest || (start != end && !may_repeat) {
             run.report(format!(
