@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AclBinding
 
 from clusters import PATIENCE, TOOL, Chronik, Kafka, ZooKeeperKafka, compare, wait_until
 
@@ -121,3 +122,15 @@ def test_promote_refuses_and_names_what_would_be_lost(started, run, tmp_path):
     producer.commit_transaction(PATIENCE)
     chronik.mirror("promote", "--topic", "live", "--topic", "unfinished", "--yes")
     compare(kafka, chronik, ["live", "unfinished"])
+
+
+def test_check_does_without_the_right_to_describe_the_cluster(started, tmp_path):
+    authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    kafka = started(Kafka(tmp_path / "kafka", settings=[authorizer, "allow.everyone.if.no.acl.found=true"]))
+    kafka.create_topic("orders")
+    for operation, permission in [("all", "allow"), ("describe", "deny")]:
+        acl = AclBinding("broker", "kafka-cluster", "literal", "User:ANONYMOUS", "*", operation, permission)
+        kafka.admin.create_acls([acl])[acl].result()
+    chronik = started(Chronik(tmp_path / "chronik", kafka, 1))
+
+    assert "SCRAM users" in chronik.mirror("check", "--topics", ".*")

@@ -24,7 +24,9 @@ pub struct ScramUser {
 
 /// Lists the users that have a password, ordered by name.
 pub async fn list_users(client: &NetworkClient) -> Result<Vec<ScramUser>, ClientError> {
-    let request = message!(DescribeUserScramCredentialsRequest { users: None });
+    // Null also means all users, but Apache Kafka never answers if it has to refuse that.
+    let users = Some(Vec::new());
+    let request = message!(DescribeUserScramCredentialsRequest { users });
     let response = client.any_broker().await?.send(&request).await?;
     check(
         || "list users".to_owned(),
