@@ -46,6 +46,7 @@ pub(super) async fn run(args: ExportArgs, session: &Session<'_>) -> Result<(), F
     groups.dedup();
     let topics = mirror.topics.iter();
     let states: BTreeMap<_, _> = topics.map(|it| (&it.name, it.state())).collect();
+    let has_group_column = !is_named || groups.len() > 1;
     let mut rows = Vec::new();
     for group in groups {
         let found = admin::group_offsets(&client, &group).await?;
@@ -85,24 +86,28 @@ pub(super) async fn run(args: ExportArgs, session: &Session<'_>) -> Result<(), F
             row.topic
         ));
     }
-    session.stdout().print(&rows, |rows| to_csv(rows))
+    session
+        .stdout()
+        .print(&rows, |rows| to_csv(rows, has_group_column))
 }
 
-/// The form for several groups, which `kafka-consumer-groups` also takes for one. Topic names need no
+/// `kafka-consumer-groups` expects the group's column unless it resets one group. Topic names need no
 /// quotes.
-fn to_csv(rows: &[OffsetRow]) -> String {
+fn to_csv(rows: &[OffsetRow], has_group_column: bool) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
     let mut text = String::new();
     for row in rows {
-        let group = if row.group.chars().all(is_plain) {
-            row.group.clone()
+        let group = if !has_group_column {
+            String::new()
+        } else if row.group.chars().all(is_plain) {
+            format!("{},", row.group)
         } else {
-            format!("\"{}\"", row.group.replace('"', "\"\""))
+            format!("\"{}\",", row.group.replace('"', "\"\""))
         };
         // Writing to a string can't fail.
         let _ = writeln!(
             text,
-            "{group},{},{},{}",
+            "{group}{},{},{}",
             row.topic, row.partition, row.offset
         );
     }
@@ -122,7 +127,9 @@ mod tests {
             partition: 1,
             offset,
         });
-        let csv = to_csv(&rows.collect::<Vec<_>>());
+        let rows: Vec<_> = rows.collect();
+        assert_eq!(to_csv(&rows[..1], false), "t,1,0\n");
+        let csv = to_csv(&rows, true);
         assert_eq!(csv, "billing,t,1,0\n\"a,\"\"b\"\" c\",t,1,1\n");
         for (offset, group) in (0..).zip(groups) {
             let expected = BTreeMap::from([(("t".to_owned(), 1), offset)]);
