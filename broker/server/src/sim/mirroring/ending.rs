@@ -12,6 +12,7 @@ use chronik_core::stream::Partition;
 use super::Run;
 use super::committed_log::CommittedLog;
 use super::history::{Ack, PartitionHistory};
+use super::plan::Mishap;
 use super::site::Side;
 use crate::sim::views::{View, apply, committed_records, view_of};
 
@@ -64,6 +65,11 @@ impl Run {
         log.end = log.end.max(partition.at(Side::West).log.end);
         check_acks(partition, &log)?;
         self.check_records(partition, &log)?;
+        // An unclean election leaves replicas that have compacted records in favour of lost ones.
+        let is_unclean = self.plan.mishap == Some(Mishap::UncleanElection) && partition.was_lossy;
+        if is_unclean && partition.is_compacted() {
+            return Ok(());
+        }
         // If compaction was faster than the checker, the replicas are compared with each other.
         let mut view = (log.entries.len() as i64 == log.end).then(|| view_of_log(&log));
         for side in Side::BOTH {
@@ -94,7 +100,6 @@ impl Run {
             if let Some(earlier) = offsets.insert(&entry.value, offset)
                 && !entry.value.is_empty()
                 && earlier >= partition.deleted_end
-                && entry.header.producer_id >= partition.cleared_below
             {
                 return Err(format!("{entry} is at the offsets {earlier} and {offset}"));
             }

@@ -78,8 +78,6 @@ pub(super) struct PartitionHistory {
     pub(super) is_deleted: bool,
     /// The highest offset up to which an administrator has deleted records.
     pub(super) deleted_end: i64,
-    /// The producers below this id lose their state at a takeover (rule 19).
-    pub(super) cleared_below: i64,
     pub(super) acks: Vec<Ack>,
 }
 
@@ -101,7 +99,6 @@ impl PartitionHistory {
             has_late_records: false,
             is_deleted: false,
             deleted_end: 0,
-            cleared_below: 0,
             acks: Vec::new(),
         }
     }

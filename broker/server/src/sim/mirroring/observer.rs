@@ -86,10 +86,6 @@ impl<'a> Observer<'a> {
             trace,
             "{partition} ends at {end}: leader {leader:?} in epoch {epoch}, ISR {isr:?}, {marks:?}"
         );
-        let takeover = marks.as_ref().and_then(|marks| marks.takeover);
-        if let Some(below) = takeover.and_then(|it| it.clears_producers_below) {
-            partition.cleared_below = partition.cleared_below.max(below.get());
-        }
     }
 
     /// Compares the whole log of a leader when its epoch begins, or after its reset.
@@ -119,17 +115,17 @@ impl<'a> Observer<'a> {
         let difference = batches.iter().flat_map(Entry::of).find(differs);
         let kept = difference.map_or(upto.get().min(end), |(offset, _)| offset);
         let (start, earlier_start) = (offsets.log_start.get(), history.log_start);
-        if kept < end && end <= earlier_start && partition.may_part {
+        let required = history.may_truncate_from.unwrap_or(end).min(end);
+        if kept < required {
+            if required > earlier_start || !partition.may_part {
+                return Err(format!(
+                    "the new leader lacks the records from offset {kept} to {end}: {offsets:?}"
+                ));
+            }
             // A log without records needs no administrator to begin again.
             partition.allow_truncation(side, 0);
         }
-        let may_truncate_from = partition.at(side).may_truncate_from;
-        if kept < may_truncate_from.unwrap_or(end).min(end) {
-            return Err(format!(
-                "the new leader lacks the records from offset {kept} to {end}: {offsets:?}"
-            ));
-        }
-        if may_truncate_from.is_some() {
+        if partition.at(side).may_truncate_from.is_some() {
             // Where the logs part, this one may be deleted or compacted by now.
             let mut kept = partition.parted_at.map_or(kept, |it| it.min(kept));
             if start < earlier_start && partition.was_lossy {
@@ -169,7 +165,7 @@ impl<'a> Observer<'a> {
         }
         let history = partition.at_mut(side);
         history.log_start = history.log_start.max(start);
-        history.log.end = history.log.end.max(start);
+        history.log.end = history.log.end.max(end);
         if from >= end {
             return Ok(());
         }
@@ -196,9 +192,7 @@ impl<'a> Observer<'a> {
         }
         let gaps = (batches.iter()).filter(|it| it.header.count == 0 && it.header.producer_id < 0);
         (self.cluster.env.trace).count("empty batches read", gaps.count() as u64);
-        let history = partition.at_mut(side);
-        history.log.end = history.log.end.max(end);
-        history.checked.insert(node.process, end);
+        partition.at_mut(side).checked.insert(node.process, end);
         Ok(())
     }
 

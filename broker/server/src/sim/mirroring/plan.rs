@@ -184,7 +184,7 @@ impl MirrorPlan {
         controller.source_timeout = ms(1_000);
         controller.peer_timeout = ms(500);
         let groups = &mut options.groups;
-        groups.interval = ms(200);
+        groups.interval = ms(300);
         groups.waiting_interval = ms(60);
         groups.request_timeout = ms(1_000);
         let backoff = Backoff {
@@ -192,7 +192,7 @@ impl MirrorPlan {
             max: ms(200),
         };
         let fetcher = &mut options.fetcher;
-        fetcher.max_wait = ms(200);
+        fetcher.max_wait = ms(300);
         fetcher.partition_max_bytes = self.partition_fetch_bytes;
         fetcher.min_session_partitions = self.min_session_partitions;
         fetcher.metadata_interval = ms(1_000);

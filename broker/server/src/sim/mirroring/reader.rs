@@ -60,7 +60,7 @@ impl Reader {
         let (run, id) = (self.run.clone(), self.id);
         let end = || run.with_partition(id, |it| it.at(run.source()).log.end);
         while !run.stop.is_cancelled() || self.position.offset < end() {
-            run.pause(150).await;
+            run.pause(200).await;
             // Nobody reads from a mirror that may have records of its own.
             let may_part = run.with_partition(id, |it| it.may_part);
             if run.chance(15) && (!may_part || self.side != run.source()) {

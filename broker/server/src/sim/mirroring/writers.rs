@@ -46,6 +46,8 @@ pub(super) struct Writer {
     records: u64,
     /// It begins at the side that is the source after so many takeovers.
     first_round: usize,
+    /// The round in which it has last sent a batch.
+    last_round: usize,
     /// Whether it writes to a mirror topic, too.
     writes_early: bool,
     transactional_id: Option<StrBytes>,
@@ -64,6 +66,7 @@ impl Writer {
             writes_early: run.plan.forwards_produce || run.chance(30),
             transactional_id: None,
             producer: None,
+            last_round: first_round,
             next_sequence: BTreeMap::new(),
         }
     }
@@ -105,7 +108,7 @@ impl Writer {
         let run = self.run.clone();
         let mut last: Option<(Side, Write)> = None;
         while !run.stop.is_cancelled() {
-            run.pause(160).await;
+            run.pause(200).await;
             let side = self.side();
             if (self.is_at_mirror() && !self.writes_early) || self.init(side).await.is_none() {
                 continue;
@@ -132,6 +135,10 @@ impl Writer {
                 Some(run.source_writers.read().await)
             };
             let side = self.side();
+            if self.has_ambiguous_id() {
+                self.producer = None;
+                return None;
+            }
             let result = self.produce(side, write).await;
             drop(permit);
             match result {
@@ -149,19 +156,28 @@ impl Writer {
         }
     }
 
+    /// Whether it has moved since it was last asked, to a side that has given out its producer id too.
+    /// Then it has to restart (rule 19).
+    fn has_ambiguous_id(&mut self) -> bool {
+        let Some(image) = self.run.cluster(self.side()).newest_image() else {
+            return false;
+        };
+        let round = self.round();
+        let has_moved = std::mem::replace(&mut self.last_round, round) != round;
+        let ids = self.producer.zip(image.ambiguous_producer_ids());
+        has_moved && ids.is_some_and(|((id, _), end)| id < end.get())
+    }
+
     /// An idempotent writer gets no error, unless its records or its state are lost for a reason.
     fn check_refusal(&self, side: Side, id: TopicPartition, code: i16) {
         let (name, producer) = (&self.name, self.producer.map_or(0, |(id, _)| id));
         note!(self.run.trace, "{name} gets error {code} from {side:?}");
         self.run.count("writers that start again");
-        let image = self.run.cluster(side).newest_image();
-        let ambiguous = image.and_then(|image| image.ambiguous_producer_ids());
         self.run.check_partition(id, |partition| {
             // Rule 9 drops the producers with the log, and compaction may have removed their batches.
             let has_gaps = partition.deleted_end > 0 || partition.is_compacted();
             let is_out_of_order = code == ErrorCode::OutOfOrderSequenceNumber.code();
-            let is_explained = (is_out_of_order && (partition.was_lossy || has_gaps))
-                || ambiguous.is_some_and(|end| producer < end.get());
+            let is_explained = is_out_of_order && (partition.was_lossy || has_gaps);
             is_explained.then_some(()).ok_or_else(|| {
                 format!(
                     "{side:?} refuses a batch of {name}, producer {producer}, with error {code}"
@@ -175,7 +191,7 @@ impl Writer {
         let run = self.run.clone();
         let mut side = self.side();
         loop {
-            run.pause(200).await;
+            run.pause(300).await;
             let _permit = run.source_writers.read().await;
             if std::mem::replace(&mut side, self.side()) != side {
                 self.producer = None;
@@ -250,8 +266,12 @@ impl Writer {
         self.run.takeovers() < self.first_round
     }
 
+    fn round(&self) -> usize {
+        self.run.takeovers().max(self.first_round)
+    }
+
     fn side(&self) -> Side {
-        Side::after(self.run.takeovers().max(self.first_round))
+        Side::after(self.round())
     }
 
     /// Asks once for a producer id, unless it has one.

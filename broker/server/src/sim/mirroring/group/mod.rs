@@ -144,7 +144,7 @@ impl Member {
         }
         admitted.cancel();
         loop {
-            leave.run_until_cancelled(run.pause(250)).await;
+            leave.run_until_cancelled(run.pause(350)).await;
             let is_last = leave.is_cancelled();
             let stored = self.fetch_offset().await.offset;
             if stored != committed.offset {
