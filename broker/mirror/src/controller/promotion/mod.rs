@@ -31,7 +31,7 @@ use crate::proto::Severity;
 pub(crate) fn producer_note(image: &Image) -> Option<String> {
     let below = image.ambiguous_producer_ids()?;
     Some(format!(
-        "the state of producer ids below {below} is cleared, because this cluster has given them out too; a producer with such an id may write its last batches twice unless it is restarted"
+        "the state of producer ids below {below} is cleared, because this cluster has given them out too; restart the producers that move here with such an id, or they may write their last batches twice, and they or a local producer with the same id may lose records"
     ))
 }
 
