@@ -162,12 +162,34 @@ impl Comparison {
         };
         let offset = before(ours.end());
         Ok(Some(match logs.source_batch(offset).await? {
-            SourceRead::Batch(theirs) => compare(ours, &theirs, self.is_copy()),
+            SourceRead::Batch(theirs) => {
+                let is_lower = theirs.epoch().is_some_and(|it| it < ours.stored_epoch());
+                let is_foreign = is_lower && self.lacks_epoch(logs, ours.stored_epoch()).await?;
+                compare(ours, &theirs, self.is_copy() && !is_foreign)
+            }
             SourceRead::Nothing { high_watermark } if high_watermark <= offset => return Ok(None),
             SourceRead::Nothing { .. } | SourceRead::Unreadable => Likeness::Unknown,
             SourceRead::OutOfRange if logs.source_start().await? > offset => Likeness::Unknown,
             SourceRead::OutOfRange => Likeness::Different,
         }))
+    }
+
+    /// Whether the source has another batch where a local epoch begins. The append has not raised that
+    /// one. So a lower epoch further on is not one that fell: the same batch was sent to two leaders,
+    /// and an unclean election has kept the earlier one's log.
+    async fn lacks_epoch(&self, logs: &impl Logs, epoch: LeaderEpoch) -> Result<bool, Setback> {
+        let begin = self.start_of_epochs(|it| it >= epoch);
+        // It may have begun below the log start.
+        if begin <= self.start && self.start > Offset::FIRST {
+            return Ok(false);
+        }
+        let Some(first) = logs.local_batch(begin).await?.filter(|it| it.count > 0) else {
+            return Ok(false);
+        };
+        let SourceRead::Batch(theirs) = logs.source_batch(before(first.end())).await? else {
+            return Ok(false);
+        };
+        Ok(compare(&first, &theirs, false) == Likeness::Different)
     }
 
     /// The offset up to which both logs have the same epochs, at most `end`.

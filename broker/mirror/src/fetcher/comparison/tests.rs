@@ -138,6 +138,17 @@ fn mirror_rule_7_the_point_of_divergence_may_take_several_epochs_to_find() {
 }
 
 #[test]
+fn mirror_rule_7_the_same_batch_from_an_earlier_leader_does_not_hide_a_divergence() {
+    let ours = [(1, 1, 0), (1, 5, 1), (1, 5, 0)];
+    let theirs = [(1, 1, 0), (1, 4, 2), (1, 4, 0)];
+    assert_eq!(model(&ours, &theirs, 7).verdict(), Ok(diverged(10)));
+    // Here the source's epoch has fallen, and the append has raised it.
+    let fallen = model(&ours, &[(1, 1, 0), (1, 5, 1), (1, 4, 0)], 7);
+    let continues = Verdict::Continues(Some(fallen.ours[2]));
+    assert_eq!(fallen.verdict(), Ok(continues));
+}
+
+#[test]
 fn mirror_rule_7_logs_that_part_within_an_epoch_are_searched() {
     let model = model(&[(1_000, 1, 0)], &[(377, 1, 0), (900, 1, 1)], 1);
     assert_eq!(model.verdict(), Ok(diverged(3_770)));
