@@ -9,9 +9,9 @@ use crate::sim::scenario::Scenario;
 use crate::sim::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
 
 /// A seed that finds each of `PlantedBug::OF_MIRRORS`.
-const FINDING_SEEDS: [u64; 4] = [0, 0, 0, 0];
+const FINDING_SEEDS: [u64; 4] = [5, 5, 8, 5];
 /// With these, the seeds above do every kind of work.
-const FURTHER_SEEDS: [u64; 1] = [1];
+const FURTHER_SEEDS: [u64; 1] = [11];
 const KINDS_OF_WORK: [&str; 12] = [
     "promotions",
     "reversals",
