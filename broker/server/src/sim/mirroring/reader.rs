@@ -17,7 +17,7 @@ use kafka_wire::{FetchRequest, OffsetForLeaderEpochRequest};
 use super::Run;
 use super::history::PartitionHistory;
 use super::site::Side;
-use crate::sim::batches::parse_batches;
+use crate::sim::batches::{Batch, parse_batches};
 use crate::sim::machine::ServingNode;
 use crate::sim::trace::note;
 
@@ -40,6 +40,8 @@ pub(super) struct Reader {
     side: Side,
     id: TopicPartition,
     pub(super) position: Position,
+    /// Where the empty batches begin, if it has last read some.
+    gap_start: Option<i64>,
     /// The leader epoch in which the position was found to be valid.
     validated_in: Option<(Side, i32)>,
 }
@@ -51,6 +53,7 @@ impl Reader {
             side,
             id,
             position: Position::at(0),
+            gap_start: None,
             validated_in: None,
         }
     }
@@ -112,9 +115,12 @@ impl Reader {
             format!("{side:?} tells a consumer at {position:?} that {epoch} ends at {end}");
         note!(run.trace, "{answer}");
         run.count("truncations seen by consumers");
-        run.check_partition(self.id, |partition| {
-            may_be_lost(partition, position).then_some(()).ok_or(answer)
-        });
+        // A mirror's empty batch has the epoch before the gap, which may end within it at the source.
+        if self.gap_start.take().is_none_or(|start| end < start) {
+            run.check_partition(self.id, |partition| {
+                may_be_lost(partition, position).then_some(()).ok_or(answer)
+            });
+        }
         self.position = Position::at(end.max(0));
         Some(())
     }
@@ -145,9 +151,14 @@ impl Reader {
                     .ok_or_else(|| format!("{position:?} is out of range at {side:?}: {offsets:?}"))
             });
             self.position = Position::at(offsets.log_start.get());
+            self.gap_start = None;
             return None;
         }
         let batches = parse_batches(&data.records?);
+        for Batch { header, .. } in &batches {
+            let start = self.gap_start.unwrap_or(header.base_offset);
+            self.gap_start = (header.count == 0).then_some(start);
+        }
         let header = batches.last()?.header;
         self.position = Position {
             offset: header.end().get(),
