@@ -57,7 +57,9 @@ func inSteps(duration time.Duration, step func(index int)) {
 }
 
 func writePlain(bootstrap, topic string, codec kgo.CompressionCodec, count int, duration time.Duration) {
-	client := connect(bootstrap, kgo.ProducerBatchCompression(codec), kgo.MetadataMinAge(200*time.Millisecond))
+	// A broker that is busy or has just started may not know the topic yet.
+	client := connect(bootstrap, kgo.ProducerBatchCompression(codec), kgo.MetadataMinAge(200*time.Millisecond),
+		kgo.UnknownTopicRetries(-1))
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), duration+3*time.Minute)
 	defer cancel()
