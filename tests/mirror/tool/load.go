@@ -63,7 +63,17 @@ func writePlain(bootstrap, topic string, codec kgo.CompressionCodec, count int, 
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), duration+3*time.Minute)
 	defer cancel()
-	inSteps(duration, func(int) { check(client.ProduceSync(ctx, newRecords(topic, count)...).FirstErr()) })
+	inSteps(duration, func(int) {
+		// franz-go gives up if the broker is killed that it asks for a producer id.
+		for ; ; time.Sleep(200 * time.Millisecond) {
+			err := client.ProduceSync(ctx, newRecords(topic, count)...).FirstErr()
+			if err == nil {
+				return
+			}
+			fmt.Fprintln(os.Stderr, "a write has failed:", err)
+			check(ctx.Err())
+		}
+	})
 }
 
 // writeTransactions aborts every third transaction. After an error, a new producer fences the old one.
