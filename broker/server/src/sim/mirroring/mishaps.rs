@@ -106,6 +106,11 @@ impl Run {
         }
         drop(stopped);
         self.count("topics created again");
+        // The copy may lack records of the old topic, and its takeover writes at their offsets.
+        self.check_partition(id, |partition| {
+            partition.may_part = true;
+            Ok(())
+        });
         let fail_over = self.fail_over(Side::West, Some(SCRATCH_TOPIC));
         step("the failover of a failed topic fails", fail_over).await?;
         // Otherwise `reverse` refuses, because the name is taken at the source.
