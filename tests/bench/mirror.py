@@ -67,7 +67,9 @@ class Copier:
 
     def copied(self) -> int:
         with contextlib.suppress(subprocess.CalledProcessError):  # The topic is not there yet.
-            topic = json.loads(chronik("--bootstrap", self.destination, "topic", "describe", self.topic, "-o", "json"))
+            topic = json.loads(
+                chronik("--bootstrap", self.destination, "topic", "describe", self.topic, "--output=json")
+            )
             return sum(partition["end_offset"] or 0 for partition in topic["partitions"])
         return 0
 
