@@ -58,7 +58,7 @@ pub enum PlantedBug {
     CompactionAboveRemoteEnd,
     /// The leader of a mirror partition begins its own epoch in the log.
     MirrorBeginsEpoch,
-    /// A cluster with a mirror goes on giving out the producer ids that the source gives out too.
+    /// A cluster with a mirror keeps giving out the producer ids that the source gives out too.
     CollidingProducerIds,
     /// A coordinator stores the source's offsets for a group that is promoted.
     OffsetsOfActiveGroup,

@@ -162,7 +162,7 @@ impl Copier {
         self.serial
     }
 
-    /// The partition goes on waiting if its link is not ready.
+    /// The partition keeps waiting if its link is not ready.
     fn begin_check(&mut self, slot: &mut Slot, now: Instant) -> Result<(), Setback> {
         let (broker, serial) = (slot.leader.clone()?.broker, self.next_serial());
         let link = self.links.entry(broker).or_insert_with(|| {

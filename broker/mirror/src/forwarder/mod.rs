@@ -85,7 +85,7 @@ pub struct Forwarded {
     pub log_append_time_ms: Option<i64>,
 }
 
-/// What the producer of a batch is told if it was not acknowledged.
+/// The error for a batch that was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForwardError {
     pub code: ErrorCode,

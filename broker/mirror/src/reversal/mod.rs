@@ -25,7 +25,7 @@ use crate::proto::{
     self, Fence, Mirror, MirrorSpec, MirrorTopic, Severity, TopicSelection, TopicState,
 };
 
-/// The step that begins, or goes on.
+/// The current step.
 #[derive(Debug, Clone, Copy)]
 pub enum Progress<'a> {
     CheckingSource,

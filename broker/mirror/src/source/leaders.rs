@@ -1,6 +1,6 @@
 //! Which brokers lead the source's partitions.
 //!
-//! A broker that is cut off from its cluster goes on naming old leaders, itself among them. So the
+//! A broker that is cut off from its cluster keeps reporting old leaders, itself among them. So the
 //! brokers are asked in turn, and an answer that is older than what is known counts only when all
 //! of them keep giving it.
 

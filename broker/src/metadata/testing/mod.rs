@@ -29,7 +29,7 @@ thread_local! {
     pub static WIPED_ELECTABLE: Cell<bool> = const { Cell::new(false) };
     /// Another one: `CommitRemoteLogs` is accepted from a deposed leader.
     pub static NO_UPLOAD_EPOCH_CHECK: Cell<bool> = const { Cell::new(false) };
-    /// Another one: a cluster with a mirror goes on giving out the producer ids that its source uses.
+    /// Another one: a cluster with a mirror keeps giving out the producer ids that its source uses.
     pub static COLLIDING_PRODUCER_IDS: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -1,7 +1,7 @@
 //! The checks at the end of a run, when faults and writes have ended. These rules must hold:
 //! - The mirror catches up, and no transaction stays open (mirroring rule 22).
 //! - Both clusters have the same log, with each acknowledged record once (rules 19, 21, 23 and 24).
-//! - Each transaction has the outcome that its writer was told.
+//! - Each transaction has the outcome that was reported to its writer.
 //! - Each replica gives a `read_committed` consumer the committed records, or their newest values.
 
 use std::collections::BTreeMap;

@@ -171,7 +171,7 @@ impl PartitionHistory {
                 }
             }
             (Some(there), None) if there.is_same(&entry) => {}
-            // Where records are deleted, nobody can tell that the logs have parted.
+            // A divergence among deleted records can't be detected.
             (Some(_), _) if self.may_part && offset < self.at(other).log_start => {
                 let deleted = self.at_mut(other).log.entries.remove_entry(&offset);
                 self.drop_acks(other, &deleted.into_iter().collect())?;

@@ -211,7 +211,7 @@ impl Run {
         step("a topic is not created", create).await
     }
 
-    /// A cluster that has given out producer ids goes on from there, like one of an earlier release.
+    /// A cluster that has given out producer ids continues from there, like one of an earlier release.
     async fn take_producer_ids(&self, cluster: &Cluster) {
         while let Some(first) = cluster.machines[0].serving_node() {
             let (node, epoch) = (NodeId::FIRST, first.epoch);

@@ -1,6 +1,6 @@
 //! A consumer that validates its position with leader epochs, as Java's does (KIP-320). These rules
 //! must hold:
-//! - It is told of a truncation only if its last record is lost (mirroring rules 4, 6 and 22).
+//! - It sees a truncation only if its last record is lost (mirroring rules 4, 6 and 22).
 //! - A position beyond the end of a mirror is not out of range (rule 16).
 //! - It does not wait for ever for metadata with a high enough epoch (rule 5).
 
@@ -64,7 +64,7 @@ impl Reader {
         let end = || run.with_partition(id, |it| it.at(run.source()).log.end);
         while !run.stop.is_cancelled() || self.position.offset < end() {
             run.pause(200).await;
-            // Nobody reads from a mirror that may have records of its own.
+            // Consumers don't read from a mirror that may have diverged.
             let may_part = run.with_partition(id, |it| it.may_part);
             if run.chance(15) && (!may_part || self.side != run.source()) {
                 self.side = self.side.other();

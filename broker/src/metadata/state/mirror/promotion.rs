@@ -122,7 +122,7 @@ impl State {
         Ok(())
     }
 
-    /// It needs no leaders, and can be repeated. A running promotion goes on with what is left to it.
+    /// It needs no leaders, and can be repeated. A running promotion continues with its other topics.
     pub(super) fn fail_over(
         &mut self,
         mirror: &Mirror,

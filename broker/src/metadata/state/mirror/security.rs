@@ -10,7 +10,7 @@ use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::state::State;
 
 impl State {
-    /// Whoever creates or deletes an ACL takes it from the mirror that had it.
+    /// An ACL that a user creates or deletes no longer belongs to a mirror.
     pub(in crate::metadata::state) fn take_acl_from_mirrors(&mut self, acl: &AclBinding) {
         if let Some(name) = self.find_mirror(|mirror| mirror.acls.contains(acl)) {
             self.image.mirrors.change(&name, |mirror| {
@@ -19,7 +19,7 @@ impl State {
         }
     }
 
-    /// Whoever sets or removes a quota takes it from the mirror that had it.
+    /// A quota that a user sets or removes no longer belongs to a mirror.
     pub(in crate::metadata::state) fn take_quota_from_mirrors(&mut self, quota: &QuotaAlteration) {
         let quota = (quota.entity.clone(), quota.key);
         if let Some(name) = self.find_mirror(|mirror| mirror.quotas.contains(&quota)) {
