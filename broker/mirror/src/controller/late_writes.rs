@@ -18,11 +18,16 @@ impl Worker {
             let mut topics = image.topics_of_mirror(&self.name);
             topics.any(|(_, it)| self.watched_ends(it).is_some())
         };
+        // Stays set until a round has found nothing to watch, and so has cleared the report.
+        let mut is_watching = false;
         loop {
-            self.wait_until(has_work).await;
+            if !is_watching {
+                self.wait_until(has_work).await;
+            }
             tokio::time::sleep(self.options().late_write_interval).await;
             let (image, mirror) = self.wait_until(|_, _| true).await;
-            let result = if has_work(&image, &mirror) {
+            is_watching = has_work(&image, &mirror);
+            let result = if is_watching {
                 self.count_late_records(&image, &mirror).await
             } else {
                 Ok(BTreeMap::new())
@@ -124,4 +129,95 @@ pub(super) fn late_records(
         }
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use chronik_client::NetworkClient;
+    use chronik_coordinator::Coordinators;
+    use chronik_core::metadata::mirror::{MirrorChange, VerifiedTopic};
+    use chronik_core::metadata::testing::Cluster;
+    use chronik_core::metadata::testing::mirror::{change_mirror, create_mirror, new_mirror_topic};
+    use chronik_core::metadata::{Command, MetadataPlane as _};
+    use chronik_core::stream::testing::TestNode;
+    use futures::future::BoxFuture;
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::source::{SourceConnector, SourceError, Sources};
+    use crate::{MirrorContext, MirrorOptions, Mirroring};
+
+    struct SilentSource;
+
+    impl SourceConnector for SilentSource {
+        fn client<'a>(
+            &'a self,
+            _: &'a str,
+        ) -> BoxFuture<'a, Result<Arc<NetworkClient>, SourceError>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    /// The worker of the mirror `m`, whose topic 1 has just been promoted.
+    fn after_promotion(node: &TestNode) -> Worker {
+        let context = chronik_coordinator::testing::context(node, node.plane.clone(), &[]);
+        let change = |change| node.command(change_mirror(&node.plane.image(), "m", change));
+        let topic = Cluster::topic_id(1);
+        node.command(create_mirror("m", "t"));
+        let topics = vec![new_mirror_topic("t", 1, &[&[0]])];
+        change(MirrorChange::CreateTopics(topics));
+        change(MirrorChange::BeginPromotion {
+            topics: vec![topic],
+            deadline_ms: 0,
+            ends_mirror: true,
+            fences_with_acl: false,
+        });
+        let image = node.plane.image();
+        let mirror = image.mirror("m").unwrap();
+        let epoch = image.topic("t").unwrap().partitions[0].leader_epoch;
+        let partitions = vec![(epoch, Offset::FIRST)];
+        change(MirrorChange::CompletePromotion {
+            promotion: mirror.running_promotion().unwrap().id,
+            topics: vec![VerifiedTopic { topic, partitions }],
+            at_ms: context.clock.wall_ms(),
+            notes: Vec::new(),
+        });
+        let coordinators = Coordinators::start(&context);
+        let local = MirrorContext {
+            node: context.node,
+            metadata: context.metadata,
+            partitions: context.partitions,
+            settings: context.settings,
+            clock: context.clock,
+            rng: context.rng,
+            sources: Sources::new(Arc::new(SilentSource), "own"),
+        };
+        let options = MirrorOptions::default();
+        let mirroring = Mirroring::new(local, &coordinators, context.peers, options);
+        Worker::new(mirroring.nodes.clone(), 1, mirror, Arc::default())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn mirror_rule_21_late_records_are_forgotten_if_the_watch_ends_during_a_round() {
+        let node = TestNode::stepped();
+        let worker = after_promotion(&node);
+        worker.report.lock().late_records = [("t".to_owned(), 3)].into();
+        let options = worker.options();
+        let events = async {
+            sleep(options.late_write_interval + options.source_timeout / 2).await;
+            node.command(Command::DeleteTopic(Cluster::topic_id(1)));
+            sleep(options.source_timeout).await;
+            assert_eq!(worker.report.lock().encode().findings.len(), 1);
+            sleep(options.late_write_interval).await;
+        };
+        tokio::select! {
+            biased;
+            () = Box::pin(worker.watch_late_writes()) => {}
+            () = events => {}
+        }
+        let report = worker.report.lock().encode();
+        assert_eq!((report.late_records, report.findings), (vec![], vec![]));
+    }
 }
