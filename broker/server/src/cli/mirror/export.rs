@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use chronik_client::{ClientError, admin};
-use chronik_mirror::proto::{DescribeMirrorsRequest, GroupState, TopicState};
+use chronik_mirror::proto::{DescribeMirrorsRequest, GroupState, Mirror, MirrorPhase, TopicState};
 use clap::Args;
 use serde::Serialize;
 
@@ -38,9 +38,11 @@ pub(super) async fn run(args: ExportArgs, session: &Session<'_>) -> Result<(), F
     let is_named = !args.group.is_empty();
     let mut groups = args.group;
     if !is_named {
-        let all = mirror.groups.iter();
-        let promoted = all.filter(|it| it.state() == GroupState::Promoted);
-        groups.extend(promoted.map(|it| it.name.clone()));
+        groups = promoted_groups(&mirror).map_err(|why| {
+            Failure::Failed(format!(
+                "the promoted groups can't be listed: {why}; name them with --group"
+            ))
+        })?;
     }
     groups.sort();
     groups.dedup();
@@ -91,6 +93,20 @@ pub(super) async fn run(args: ExportArgs, session: &Session<'_>) -> Result<(), F
         .print(&rows, |rows| to_csv(rows, has_group_column))
 }
 
+/// Fails if the list may lack some. Each node reports the groups that it coordinates.
+fn promoted_groups(mirror: &Mirror) -> Result<Vec<String>, String> {
+    if !matches!(mirror.phase(), MirrorPhase::Running | MirrorPhase::Paused) {
+        return Err("the mirror has ended or was deleted".to_owned());
+    }
+    let mut findings = mirror.findings.iter();
+    if let Some(silent) = findings.find(|it| it.subject.starts_with("node ")) {
+        return Err(format!("{} has not answered", silent.subject));
+    }
+    let all = mirror.groups.iter();
+    let promoted = all.filter(|it| it.state() == GroupState::Promoted);
+    Ok(promoted.map(|it| it.name.clone()).collect())
+}
+
 /// `kafka-consumer-groups` expects the group's column unless it resets one group. Topic names need no
 /// quotes.
 fn to_csv(rows: &[OffsetRow], has_group_column: bool) -> String {
@@ -116,7 +132,35 @@ fn to_csv(rows: &[OffsetRow], has_group_column: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use chronik_mirror::proto::{Finding, MirrorGroup};
+
     use super::*;
+
+    #[test]
+    fn mirror_rule_25_an_export_leaves_out_no_group_silently() {
+        let group = |name: &str, state: GroupState| MirrorGroup {
+            name: name.to_owned(),
+            state: state.into(),
+            ..Default::default()
+        };
+        let mut mirror = Mirror {
+            phase: MirrorPhase::Running.into(),
+            groups: vec![
+                group("moved", GroupState::Promoted),
+                group("stayed", GroupState::Mirroring),
+            ],
+            ..Default::default()
+        };
+        assert_eq!(promoted_groups(&mirror).unwrap(), ["moved"]);
+        mirror.findings.push(Finding {
+            subject: "node 2".to_owned(),
+            ..Default::default()
+        });
+        let error = promoted_groups(&mirror).unwrap_err();
+        assert_eq!(error, "node 2 has not answered");
+        mirror.set_phase(MirrorPhase::Ended);
+        assert!(promoted_groups(&mirror).unwrap_err().contains("has ended"));
+    }
 
     #[test]
     fn mirror_rule_25_exported_offsets_can_be_read_for_each_group() {
