@@ -242,7 +242,7 @@ async fn a_topic_with_surplus_partitions_can_get_its_other_changes() {
 }
 
 #[tokio::test]
-async fn mirror_rule_17_requests_about_a_topic_of_a_mirror_wait_for_promotion() {
+async fn mirror_rule_12_requests_about_a_topic_of_a_mirror_wait_for_promotion() {
     let cluster = Cluster::of(1).await;
     let change = |change| cluster.apply(change_mirror(&cluster.image(), "old", change));
     cluster.apply(create_mirror("old", "t|later")).await;
