@@ -17,6 +17,7 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
     let variables_differ = |parts: &[&str]| variables(old, parts) != variables(new, parts);
     let config_hash = |it: &Value| it["metadata"]["annotations"][CONFIG_HASH].clone();
     let of_pool = |field: &str| format!("spec.pools[{}].{field}", pool.pool.name);
+    let has_mirrors = |it: &Value| mirrors::has_volume(it, &desired.name);
     let listeners = [
         "CHRONIK_LISTENER",
         "ADVERTISED_LISTENERS",
@@ -48,7 +49,7 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
         ),
         (
             "the volumes for the first ChronikMirror".to_owned(),
-            desired.existing.has_mirrors() && !mirrors::has_volume(pod),
+            desired.existing.has_mirrors() && has_mirrors(&template) && !has_mirrors(pod),
         ),
         (of_pool("storage"), variables_differ(&["CHRONIK_LOG_DIRS"])),
         (of_pool("resources"), resources_differ(old, new)),

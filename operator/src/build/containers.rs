@@ -120,7 +120,7 @@ pub(super) fn broker(
     if let Some(store) = DesiredStore::of(desired) {
         mounts.extend(store.volumes().map(|(_, mount)| mount));
     }
-    mounts.push(mirrors::mount());
+    mounts.extend(mirrors::mount(overrides));
     mounts.extend(overrides.volume_mounts.iter().map(|it| json!(it)));
     let ports = listeners.all.iter().map(|it| (it.name.as_str(), it.port));
     let ports: Vec<Value> = ports

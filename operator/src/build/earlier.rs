@@ -3,9 +3,8 @@
 use serde_json::{Value, json};
 
 use super::containers::{ANY_IPV4, CERTIFICATE_CONTAINER};
-use super::mirrors::MIRRORS_VOLUME;
 use super::pod::{CONFIG_HASH, config_hash, with_fixed_ids};
-use super::{DesiredCluster, DesiredPool, config};
+use super::{DesiredCluster, DesiredPool, config, mirrors};
 use crate::names;
 
 /// The addresses that earlier operators left to the broker's defaults.
@@ -49,7 +48,7 @@ pub(super) fn templates(
     desired: &DesiredCluster,
     pool: &DesiredPool,
 ) -> Vec<Value> {
-    let last = without_mirrors(current.clone());
+    let last = without_mirrors(current.clone(), pool);
     let mut templates = vec![with_former_fields(last.clone(), desired, pool)];
     for first in 0..FORMERLY_STATIC.len() {
         let formerly_static = FORMERLY_STATIC[first..].concat();
@@ -70,10 +69,14 @@ pub(super) fn templates(
 }
 
 /// Operators up to 0.2 had no volume for mirrors.
-pub(super) fn without_mirrors(mut template: Value) -> Value {
+pub(super) fn without_mirrors(mut template: Value, pool: &DesiredPool) -> Value {
+    let overrides = pool.pool.template.clone().unwrap_or_default();
+    let Some(name) = mirrors::volume_name(&overrides) else {
+        return template;
+    };
     let remove = |list: &mut Value| {
         let list = list.as_array_mut().expect("a list of volumes or mounts");
-        list.retain(|it| it["name"] != MIRRORS_VOLUME);
+        list.retain(|it| it["name"] != name);
     };
     let spec = &mut template["spec"];
     remove(&mut spec["volumes"]);

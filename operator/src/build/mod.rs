@@ -38,7 +38,7 @@ pub use existing::ExistingObjects;
 pub use hash::{hash, template_hash};
 pub use layout::{DesiredListeners, SECURITY_VERSION, is_external_profile, profile};
 pub use listener_settings::broker_name;
-pub use mirrors::{MIRRORS_PATH, MIRRORS_SETTING, MIRRORS_VOLUME};
+pub use mirrors::{MIRRORS_PATH, MIRRORS_SETTING, takes_mirrors_path};
 pub use object_storage::{OBJECT_STORAGE_VERSION, STORE_SETTINGS};
 pub use objects::{Kind, Object};
 pub use policy::disruption_budgets;

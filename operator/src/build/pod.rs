@@ -63,6 +63,7 @@ fn spec(desired: &DesiredCluster, pool: &DesiredPool, overrides: &PoolTemplate) 
     let mut containers = vec![broker(desired, pool, overrides)];
     containers.extend(overrides.containers.iter().map(|it| json!(it)));
     let mut volumes = own_volumes(desired, pool);
+    volumes.extend(mirrors::volume(desired, overrides));
     volumes.extend(overrides.volumes.iter().map(|it| json!(it)));
     let mut spec = json!({
         "serviceAccountName": desired.policy_name(super::Kind::ServiceAccount),
@@ -129,7 +130,6 @@ fn own_volumes(desired: &DesiredCluster, pool: &DesiredPool) -> Vec<Value> {
     if let Some(store) = DesiredStore::of(desired) {
         volumes.extend(store.volumes().map(|(volume, _)| volume));
     }
-    volumes.push(mirrors::volume(desired));
     volumes
 }
 

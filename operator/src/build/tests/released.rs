@@ -92,7 +92,8 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
         let mut desired = upgraded(json!({ "pools": [main_pool()], "config": settings }));
         let mut in_file = desired.spec.config.clone();
         in_file.retain(|name, _| !became_dynamic[..known].contains(&name.as_str()));
-        let mut former = earlier::without_mirrors(template(&desired, &desired.pools[0]));
+        let mut former =
+            earlier::without_mirrors(template(&desired, &desired.pools[0]), &desired.pools[0]);
         former["metadata"]["annotations"][CONFIG_HASH] =
             json!(config_hash(config::file_with(&in_file)));
         let former_hash = template_hash(&former);
@@ -126,16 +127,79 @@ fn pods_of_release_0_2_get_the_volume_for_mirrors_with_their_next_image_or_the_f
         old.existing = without_mirror_volume(&new, hash);
         assert_eq!(hash_of(&old), hash);
         let pod = template_of(&old);
-        assert!(!mirrors::has_volume(&pod));
+        assert!(!mirrors::has_volume(&pod, "events"));
 
         let mut upgraded = old.clone();
         upgraded.image = "chronik:2".to_owned();
-        assert!(mirrors::has_volume(&template_of(&upgraded)));
+        assert!(mirrors::has_volume(&template_of(&upgraded), "events"));
 
         old.existing = old.existing.with_mirrors(true);
         assert_eq!(hash_of(&old), hash_of(&new));
         let fields = changed_fields(&old, &old.pools[0], &pod);
         assert_eq!(fields, ["the volumes for the first ChronikMirror"]);
+    }
+}
+
+/// A cluster whose pool mounts a volume of its own.
+fn with_own_volume(name: &str, path: &str) -> DesiredCluster {
+    desired(with_template(json!({
+        "volumes": [{ "name": name, "emptyDir": {} }],
+        "volumeMounts": [{ "name": name, "mountPath": path }],
+    })))
+}
+
+/// The template that release 0.2 built for [`with_own_volume`].
+fn released_template(name: &str, path: &str) -> Value {
+    let mut old = small();
+    old.existing = without_mirror_volume(&old, "a80ee91ba769ba21");
+    let mut template = pod::template(&old, &old.pools[0]);
+    let push = |list: &mut Value, item| list.as_array_mut().expect("a list").push(item);
+    let spec = &mut template["spec"];
+    push(
+        &mut spec["volumes"],
+        json!({ "name": name, "emptyDir": {} }),
+    );
+    let mounts = &mut spec["containers"][0]["volumeMounts"];
+    push(mounts, json!({ "name": name, "mountPath": path }));
+    template
+}
+
+#[test]
+fn a_pool_keeps_its_volume_with_the_name_of_that_for_mirrors_and_gets_both() {
+    let new = with_own_volume("chronik-mirrors", "/own");
+    let released = template_hash(&released_template("chronik-mirrors", "/own"));
+    let mut old = new.clone();
+    old.existing = without_mirror_volume(&new, &released);
+    assert_eq!(hash_of(&old), released, "the upgrade restarts no pod");
+
+    let pod = template_of(&old);
+    old.existing = old.existing.with_mirrors(true);
+    let fields = changed_fields(&old, &old.pools[0], &pod);
+    assert_eq!(fields, ["the volumes for the first ChronikMirror"]);
+    let spec = &template_of(&old)["spec"];
+    let last_two = |list: &Value, field: &str| -> Vec<Value> {
+        let items = list.as_array().expect("a list").iter().rev().take(2);
+        items.map(|it| it[field].clone()).collect()
+    };
+    let mounts = &spec["containers"][0]["volumeMounts"];
+    let names = ["chronik-mirrors", "chronik-mirrors-2"];
+    assert_eq!(last_two(&spec["volumes"], "name"), names);
+    assert_eq!(last_two(mounts, "name"), names);
+    assert_eq!(last_two(mounts, "mountPath"), ["/own", MIRRORS_PATH]);
+}
+
+#[test]
+fn a_pool_that_uses_the_path_for_mirrors_has_the_pods_of_release_0_2() {
+    for name in ["own", "chronik-mirrors"] {
+        for below in ["", "/", "/old.properties"] {
+            let path = format!("{MIRRORS_PATH}{below}");
+            for has_mirrors in [false, true] {
+                let mut desired = with_own_volume(name, &path);
+                desired.existing = desired.existing.with_mirrors(has_mirrors);
+                let template = pod::template(&desired, &desired.pools[0]);
+                assert_eq!(template, released_template(name, &path));
+            }
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use super::outcome::{Findings, Outcome};
 use super::user_secrets::cached_version;
 use super::{ClusterName, Entity};
 use crate::admin::mirror_proto::{Mirror, MirrorPhase, MirrorSpec, PromotionState};
-use crate::build::{MIRRORS_PATH, MIRRORS_SETTING, MIRRORS_VOLUME};
+use crate::build::{MIRRORS_PATH, MIRRORS_SETTING, takes_mirrors_path};
 use crate::crd::{ChronikMirror, ChronikUser};
 use crate::mirror::record::{MirrorRecord, PromotionTurn};
 use crate::mirror::{self, MIRROR_VERSION, source, status};
@@ -97,7 +97,7 @@ impl Entity for ChronikMirror {
 }
 
 /// Fails while the cluster has a `ChronikMirror` whose mirror was not created yet. Until then the brokers don't
-/// reserve the names that it includes, and a topic with such a name could never be copied (mirroring rule 17).
+/// reserve the names that it includes, and a topic with such a name could never be copied (mirroring rule 12).
 pub(super) async fn await_new_mirrors(brokers: &Brokers<'_>) -> Result<(), Outcome> {
     if cluster_version(brokers) < MIRROR_VERSION {
         return Ok(());
@@ -151,14 +151,30 @@ fn check_cluster(brokers: &Brokers<'_>) -> Result<(), Outcome> {
     Ok(())
 }
 
+/// Fails if the pods of a pool can't mount the Secret with the sources.
+fn check_pools(brokers: &Brokers<'_>) -> Result<(), Outcome> {
+    let mut pools = brokers.cluster.spec.pools.iter();
+    let Some(pool) = pools.find(|it| it.template.as_ref().is_some_and(takes_mirrors_path)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "The nodes would not find the source, because spec.pools[{}].template.volumeMounts of the cluster {} uses \
+         {MIRRORS_PATH}. Mount that volume elsewhere.",
+        pool.name, brokers.name.name
+    );
+    Err(Outcome::failed("InvalidConfig", message))
+}
+
 /// Pods of earlier operators lack the volume. The cluster's reconciliation replaces them once the Secret exists.
 fn check_pods(brokers: &Brokers<'_>) -> Result<(), Outcome> {
     let ClusterName { namespace, name } = brokers.name;
+    let secret = names::mirrors_secret(name);
     let lacks_volume = |pod: &Pod| {
-        let mut volumes = pod.spec.iter().flat_map(|it| it.volumes.iter().flatten());
+        let volumes = pod.spec.iter().flat_map(|it| it.volumes.iter().flatten());
+        let mut secrets = volumes.filter_map(|it| it.secret.as_ref()?.secret_name.as_ref());
         pod.metadata.namespace.as_ref() == Some(namespace)
             && names::cluster_of(pod.labels()) == Some(name.as_str())
-            && !volumes.any(|it| it.name == MIRRORS_VOLUME)
+            && !secrets.any(|it| *it == secret)
     };
     if brokers.context.stores.pods.find(lacks_volume).is_none() {
         return Ok(());
@@ -270,6 +286,7 @@ impl Application<'_> {
     }
 
     async fn save_source(&mut self) -> Result<(), Outcome> {
+        check_pools(self.calls.brokers)?;
         let secret = MirrorSecret::new(self.calls.brokers);
         let source = &self.resource.spec.source;
         if secret.save(&self.calls.name, source).await? {

@@ -167,8 +167,43 @@ async fn a_mirror_waits_for_the_cluster_version_and_for_pods_with_its_volume() {
     assert_eq!(fixture.ready("old"), "False RestartingNodes");
     assert!(file(&fixture).is_some());
 
-    let volumes = json!({ "spec": { "volumes": [{ "name": "chronik-mirrors" }] } });
-    fixture.change("pods", "events-main-0", volumes);
+    let own = json!({ "name": "chronik-mirrors", "emptyDir": {} });
+    let sources = json!({ "name": "chronik-mirrors-2", "secret": { "secretName": SECRET } });
+    for (volumes, ready) in [
+        (json!([own]), "False RestartingNodes"),
+        (json!([own, sources]), "True Mirroring"),
+    ] {
+        let fields = json!({ "spec": { "volumes": volumes } });
+        fixture.change("pods", "events-main-0", fields);
+        fixture.check().await;
+        assert_eq!(fixture.ready("old"), ready);
+    }
+}
+
+#[tokio::test]
+async fn a_mirror_names_the_pool_that_mounts_another_volume_at_the_path_of_the_sources() {
+    let mut fixture = prepare().await;
+    let mount_at = |fixture: &Fixture, path: &str| {
+        let cluster = fixture.server.get("chronikclusters", "events");
+        let mut pools = cluster.expect("the cluster exists")["spec"]["pools"].take();
+        pools[0]["template"] = json!({
+            "volumes": [{ "name": "own", "emptyDir": {} }],
+            "volumeMounts": [{ "name": "own", "mountPath": path }],
+        });
+        let fields = json!({ "spec": { "pools": pools } });
+        fixture.change("chronikclusters", "events", fields);
+    };
+    mount_at(&fixture, "/etc/chronik/mirrors");
+    fixture.settle().await;
+    assert_eq!(fixture.ready("old"), "False InvalidConfig");
+    let warning = &fixture.warnings("old")[0];
+    assert!(
+        warning.contains("spec.pools[main].template.volumeMounts"),
+        "{warning}"
+    );
+    assert_eq!(file(&fixture), None, "the Secret would restart the nodes");
+
+    mount_at(&fixture, "/etc/chronik/mirrors-own");
     fixture.check().await;
     assert_eq!(fixture.ready("old"), "True Mirroring");
 }
@@ -199,7 +234,7 @@ async fn mirror_rule_17_principals_with_a_resource_are_skipped() {
 }
 
 #[tokio::test]
-async fn mirror_rule_17_a_topic_waits_for_a_new_mirror_and_for_its_promotion() {
+async fn mirror_rule_12_a_topic_waits_for_a_new_mirror_and_for_its_promotion() {
     let mut fixture = super::Fixture::<ChronikTopic>::start().await;
     set_version(&fixture, 4);
     let mirror = resource::<ChronikMirror>("old");
