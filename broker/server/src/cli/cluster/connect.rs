@@ -17,8 +17,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::admin::proto::DescribeNodeRequest;
 use crate::admin::proto::admin_client::AdminClient;
+use crate::admin::proto::{DescribeNodeRequest, DescribeNodeResponse};
 use crate::admin::{AdminServiceClient, ClaimedIdentity, channel};
 use crate::cli::Failure;
 use crate::cli::address_flags::{DEFAULT_ADMIN_ADDRESS, admin_flag};
@@ -98,24 +98,18 @@ impl AdminArgs {
         admin_flag(&self.admin)
     }
 
+    fn addresses(&self) -> impl Iterator<Item = &str> {
+        let addresses = self.admin.split(',').map(str::trim);
+        addresses.filter(|address| !address.is_empty())
+    }
+
     /// Connects to the first address that answers.
     pub(in crate::cli) async fn connect(&self) -> Result<AdminConnection, Failure> {
         let credentials = self.credentials().await?;
         let mut failures = Vec::new();
-        for address in self
-            .admin
-            .split(',')
-            .map(str::trim)
-            .filter(|address| !address.is_empty())
-        {
-            match connect_to(address, &credentials, self.request_timeout).await {
-                Ok((client, mirrors)) => {
-                    return Ok(AdminConnection {
-                        client,
-                        mirrors,
-                        args: self.clone(),
-                    });
-                }
+        for address in self.addresses() {
+            match self.connect_to(address, &credentials).await {
+                Ok((connection, _)) => return Ok(connection),
                 Err(why) => failures.push(connect_failure(address, &why)),
             }
         }
@@ -123,6 +117,37 @@ impl AdminArgs {
             return Err(Failure::Usage("--admin: no address was given".to_owned()));
         }
         Err(Failure::Failed(failures.join("\n")))
+    }
+
+    /// Connects to a node, and makes sure that its admin service answers.
+    async fn connect_to(
+        &self,
+        address: &str,
+        credentials: &Credentials,
+    ) -> Result<(AdminConnection, DescribeNodeResponse), Status> {
+        let channel = channel(
+            Arc::clone(&credentials.network),
+            address,
+            credentials.expected.clone(),
+            self.request_timeout,
+        )?;
+        let mut client = AdminClient::with_interceptor(channel.clone(), credentials.claim)
+            .max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let mirrors = MirrorsClient::with_interceptor(channel, credentials.claim)
+            .max_decoding_message_size(chronik_mirror::MAX_MESSAGE_BYTES);
+        let node = tokio::time::timeout(
+            CONNECT_TIMEOUT,
+            client.describe_node(DescribeNodeRequest {}),
+        )
+        .await
+        .map_err(|_| Status::deadline_exceeded("no answer in time"))??;
+        let connection = AdminConnection {
+            client,
+            mirrors,
+            args: self.clone(),
+            credentials: credentials.clone(),
+        };
+        Ok((connection, node.into_inner()))
     }
 
     async fn credentials(&self) -> Result<Credentials, Failure> {
@@ -154,6 +179,7 @@ impl AdminArgs {
 }
 
 /// How to connect to a node: as which caller, and which nodes to accept.
+#[derive(Clone)]
 struct Credentials {
     network: Arc<dyn Network>,
     expected: Option<Expected>,
@@ -184,6 +210,7 @@ pub(in crate::cli) struct AdminConnection {
     pub(in crate::cli) client: AdminServiceClient,
     pub(in crate::cli) mirrors: MirrorsServiceClient,
     args: AdminArgs,
+    credentials: Credentials,
 }
 
 impl AdminConnection {
@@ -197,19 +224,29 @@ impl AdminConnection {
         self.args.admin_flag()
     }
 
+    /// The given addresses. There is at least one.
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.args.addresses()
+    }
+
+    /// Connects to a node with the same credentials. Also returns what the node says about itself.
+    pub(super) async fn connect_to(
+        &self,
+        address: &str,
+    ) -> Result<(Self, DescribeNodeResponse), Status> {
+        self.args.connect_to(address, &self.credentials).await
+    }
+
     /// The addresses that can't be reached from here, each with the reason.
     pub(super) async fn unreachable_addresses(
         &self,
         addresses: impl Iterator<Item = &str>,
-    ) -> Result<Vec<String>, Failure> {
-        let credentials = self.args.credentials().await?;
+    ) -> Vec<String> {
         let attempts = addresses.map(async |address| {
-            let why = connect_to(address, &credentials, REQUEST_TIMEOUT)
-                .await
-                .err()?;
+            let why = self.connect_to(address).await.err()?;
             Some(format!("{address}: {}", status_text(&why)))
         });
-        Ok(join_all(attempts).await.into_iter().flatten().collect())
+        join_all(attempts).await.into_iter().flatten().collect()
     }
 }
 
@@ -226,31 +263,6 @@ pub(in crate::cli) async fn send_command<T>(
         "still waiting for the cluster; `chronik cluster voters` shows whether it has a leader and how far the voters are",
     );
     Ok(response.await?.into_inner())
-}
-
-/// Connects to a node, and makes sure that its admin service answers.
-async fn connect_to(
-    address: &str,
-    credentials: &Credentials,
-    request_timeout: Duration,
-) -> Result<(AdminServiceClient, MirrorsServiceClient), Status> {
-    let channel = channel(
-        Arc::clone(&credentials.network),
-        address,
-        credentials.expected.clone(),
-        request_timeout,
-    )?;
-    let mut client = AdminClient::with_interceptor(channel.clone(), credentials.claim)
-        .max_decoding_message_size(MAX_RESPONSE_BYTES);
-    let mirrors = MirrorsClient::with_interceptor(channel, credentials.claim)
-        .max_decoding_message_size(chronik_mirror::MAX_MESSAGE_BYTES);
-    tokio::time::timeout(
-        CONNECT_TIMEOUT,
-        client.describe_node(DescribeNodeRequest {}),
-    )
-    .await
-    .map_err(|_| Status::deadline_exceeded("no answer in time"))??;
-    Ok((client, mirrors))
 }
 
 /// Why a connection failed. A node that answers but is not ready, for example while it starts,

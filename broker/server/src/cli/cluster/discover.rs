@@ -8,6 +8,7 @@ use clap::parser::ValueSource;
 
 use super::AdminArgs;
 use super::connect::AdminConnection;
+use super::failover::ask_broker;
 use crate::cli::address_flags::DEFAULT_ADMIN_ADDRESS;
 use crate::cli::args::GlobalArgs;
 use crate::cli::{Failure, exit};
@@ -48,7 +49,10 @@ impl AdminSource {
         if self == Self::Admin {
             return admin.connect().await;
         }
-        let voters = async { Ok::<_, Failure>(voter_addresses(&global.connect().await?).await?) };
+        let voters = async {
+            let client = global.connect().await?;
+            Ok::<_, Failure>(ask_broker(async || voter_addresses(&client).await).await?)
+        };
         let connect = |addresses: String| async move { admin.at(&addresses).connect().await };
         self.connect_to_voters(voters.await, connect).await
     }

@@ -4,6 +4,7 @@ mod connect;
 mod discover;
 mod drain;
 mod elect;
+mod failover;
 mod nodes;
 mod object_storage;
 mod reassign;
@@ -19,6 +20,7 @@ pub(super) use connect::{
 };
 pub(super) use discover::AdminSource;
 pub(super) use drain::format_bytes;
+pub(super) use failover::is_interrupted;
 pub(super) use upgrade::upgrade_cluster;
 
 use super::Failure;

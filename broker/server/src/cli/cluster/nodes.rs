@@ -4,11 +4,11 @@ use clap::Args;
 use serde::Serialize;
 
 use super::connect::{AdminConnection, send_command};
+use super::failover::describe_after_election;
 use super::print_partition_results;
 use super::voters::{RaftGroupStatus, role_name};
 use crate::admin::proto::{
-    CancelDrainRequest, DescribeClusterRequest, FillNodesRequest, IsSafeToStopRequest, Node,
-    Partition, RemoveNodeRequest,
+    CancelDrainRequest, FillNodesRequest, IsSafeToStopRequest, Node, Partition, RemoveNodeRequest,
 };
 use crate::cli::Failure;
 use crate::cli::output::{ActionResult, Output, cell_or_dash, table};
@@ -88,12 +88,7 @@ impl NodeRow {
 }
 
 pub(super) async fn list(connection: &AdminConnection, out: Output) -> Result<(), Failure> {
-    let answer = connection
-        .client
-        .clone()
-        .describe_cluster(DescribeClusterRequest { latest: false })
-        .await?
-        .into_inner();
+    let answer = describe_after_election(connection).await?;
     let rows: Vec<NodeRow> = answer.nodes.into_iter().map(NodeRow::from).collect();
     out.print(&rows, |rows| nodes_table(rows))?;
     RaftGroupStatus::from(answer.raft.unwrap_or_default())

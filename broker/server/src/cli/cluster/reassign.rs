@@ -8,13 +8,15 @@ use chronik_base::io::text::read_text_file;
 use chronik_client::units::parse_size;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
+use tonic::Status;
 
 use super::connect::{AdminConnection, send_command};
 use super::drain::format_bytes;
+use super::failover::{self, describe, has_leader};
 use super::voters::RaftGroupStatus;
 use super::{PartitionArg, print_partition_results};
 use crate::admin::proto::{
-    DescribeClusterRequest, ListReassignmentsRequest, ReassignPartitionsRequest, Reassignment,
+    DescribeClusterResponse, ListReassignmentsRequest, ReassignPartitionsRequest, Reassignment,
     SetThrottleRequest, Target,
 };
 use crate::cli::output::{ActionResult, Output, join_ids};
@@ -108,10 +110,7 @@ pub(super) async fn run(
 async fn start(args: &StartArgs, connection: &AdminConnection, out: Output) -> Result<(), Failure> {
     let targets = read_plan(&args.plan)?;
     let mut client = connection.client.clone();
-    let cluster = client
-        .describe_cluster(DescribeClusterRequest { latest: false })
-        .await?
-        .into_inner();
+    let cluster = describe(connection).await?;
     let fenced = cluster
         .nodes
         .iter()
@@ -184,7 +183,7 @@ impl From<Reassignment> for MoveRow {
 }
 
 /// The replica moves in progress.
-pub(super) async fn list_moves(connection: &AdminConnection) -> Result<Vec<Reassignment>, Failure> {
+pub(super) async fn list_moves(connection: &AdminConnection) -> Result<Vec<Reassignment>, Status> {
     let answer = connection
         .client
         .clone()
@@ -215,19 +214,18 @@ impl MoveRow {
     }
 }
 
+/// The moves in progress, and the cluster as the same node knows it.
+pub(super) async fn fetch(
+    connection: &AdminConnection,
+) -> Result<(Vec<Reassignment>, DescribeClusterResponse), Failure> {
+    let query = async |node: &AdminConnection| Ok((list_moves(node).await?, describe(node).await?));
+    failover::read(connection, query, |(_, cluster)| has_leader(cluster)).await
+}
+
 async fn show(connection: &AdminConnection, out: Output) -> Result<(), Failure> {
-    let rows: Vec<MoveRow> = list_moves(connection)
-        .await?
-        .into_iter()
-        .map(MoveRow::from)
-        .collect();
+    let (moves, cluster) = fetch(connection).await?;
+    let rows: Vec<MoveRow> = moves.into_iter().map(MoveRow::from).collect();
     out.print_table(&MoveRow::HEADINGS, &rows, MoveRow::cells)?;
-    let cluster = connection
-        .client
-        .clone()
-        .describe_cluster(DescribeClusterRequest { latest: false })
-        .await?
-        .into_inner();
     RaftGroupStatus::from(cluster.raft.unwrap_or_default())
         .require_leader(connection)
         .await

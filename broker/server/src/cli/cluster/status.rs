@@ -2,9 +2,11 @@
 
 use chronik_base::io::printable::escape;
 use serde::Serialize;
+use tonic::Status;
 
 use super::connect::AdminConnection;
 use super::drain::{DrainRow, format_bytes};
+use super::failover::{self, is_interrupted};
 use super::nodes::{NodeRow, nodes_table};
 use super::object_storage::ObjectStorageStatus;
 use super::reassign::{MoveRow, list_moves};
@@ -12,10 +14,11 @@ use super::rebalance::RebalanceRow;
 use super::upgrade::available_version;
 use super::voters::{self, RaftGroupStatus};
 use crate::admin::proto::{
-    DescribeClusterRequest, DescribeClusterResponse, ListUnhealthyPartitionsRequest,
-    ListUnhealthyPartitionsResponse, PartitionCounts, PartitionHealth, UnhealthyPartition,
+    DescribeClusterResponse, ListUnhealthyPartitionsRequest, ListUnhealthyPartitionsResponse,
+    PartitionCounts, PartitionHealth, UnhealthyPartition,
 };
 use crate::cli::Failure;
+use crate::cli::exit::{note, status_text};
 use crate::cli::mirror::MirrorsStatus;
 use crate::cli::output::{Output, cell_or_dash, count_of, join_ids, table};
 
@@ -24,7 +27,7 @@ use crate::cli::output::{Output, cell_or_dash, count_of, join_ids, table};
 const MAX_ROWS: usize = 20;
 
 #[derive(Serialize)]
-struct ClusterStatus {
+pub(super) struct ClusterStatus {
     cluster_id: String,
     answered_by: i32,
     cluster_version: u32,
@@ -137,11 +140,27 @@ impl ClusterStatus {
 }
 
 pub(super) async fn show(connection: &AdminConnection, out: Output) -> Result<(), Failure> {
+    let status = fetch(connection).await?;
+    out.print(&status, to_text)?;
+    status.metadata.require_leader(connection).await
+}
+
+pub(super) async fn fetch(connection: &AdminConnection) -> Result<ClusterStatus, Failure> {
+    let is_complete = |(status, mirrors_error): &(ClusterStatus, Option<Status>)| {
+        status.metadata.leader.is_some() && !mirrors_error.as_ref().is_some_and(is_interrupted)
+    };
+    let (status, mirrors_error) = failover::read(connection, query, is_complete).await?;
+    // Only a note, because the rest of the status is still of use.
+    if let Some(why) = mirrors_error.as_ref().map(status_text) {
+        note(&format!("the state of the mirrors is unknown: {why}"));
+    }
+    Ok(status)
+}
+
+/// The status as one node knows it, and why it lacks the mirrors, if their request failed.
+async fn query(connection: &AdminConnection) -> Result<(ClusterStatus, Option<Status>), Status> {
+    let answer = failover::describe(connection).await?;
     let mut client = connection.client.clone();
-    let answer = client
-        .describe_cluster(DescribeClusterRequest { latest: false })
-        .await?
-        .into_inner();
     let unhealthy = client
         .list_unhealthy_partitions(ListUnhealthyPartitionsRequest {})
         .await?
@@ -153,10 +172,12 @@ pub(super) async fn show(connection: &AdminConnection, out: Output) -> Result<()
         .collect();
     let mut status = ClusterStatus::new(answer, unhealthy, moves);
     if status.metadata.leader.is_some() {
-        status.mirrors = MirrorsStatus::fetch(connection).await;
+        match MirrorsStatus::fetch(connection).await {
+            Ok(mirrors) => status.mirrors = mirrors,
+            Err(why) => return Ok((status, Some(why))),
+        }
     }
-    out.print(&status, to_text)?;
-    status.metadata.require_leader(connection).await
+    Ok((status, None))
 }
 
 fn to_text(status: &ClusterStatus) -> String {

@@ -32,7 +32,7 @@ pub(in crate::cli) async fn upgrade_cluster(addresses: String) -> Result<(), Fai
 }
 
 async fn raise_version(connection: &AdminConnection) -> Result<Upgrade, Failure> {
-    let cluster = describe_cluster(connection, true).await?;
+    let cluster = describe_cluster(connection).await?;
     let version = target_version(&cluster)?;
     if version > cluster.cluster_version {
         let request = SetClusterVersionRequest {

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::connect::{AdminConnection, send_command};
+use super::failover::describe_after_election;
 use super::nodes::NodeArgs;
 use crate::admin::proto::{
     DemoteVoterRequest, DescribeClusterRequest, DescribeClusterResponse, PromoteVoterRequest,
@@ -59,13 +60,13 @@ pub(super) async fn run(
     let mut client = connection.client.clone();
     match args.command.unwrap_or(VotersCommand::List) {
         VotersCommand::List => {
-            let cluster = describe_cluster(connection, false).await?;
+            let cluster = describe_after_election(connection).await?;
             let group = RaftGroupStatus::from(cluster.raft.unwrap_or_default());
             out.print(&group, to_text)?;
             group.require_leader(connection).await
         }
         VotersCommand::Promote(NodeArgs { node }) => {
-            check_promotion(&describe_cluster(connection, true).await?, node)?;
+            check_promotion(&describe_cluster(connection).await?, node)?;
             send_command(client.promote_voter(PromoteVoterRequest {
                 node,
                 ..Default::default()
@@ -78,7 +79,7 @@ pub(super) async fn run(
             force,
         }) => {
             if !force {
-                check_demotion(&describe_cluster(connection, true).await?, node)?;
+                check_demotion(&describe_cluster(connection).await?, node)?;
             }
             send_command(client.demote_voter(DemoteVoterRequest {
                 node,
@@ -100,17 +101,15 @@ pub(super) async fn run(
     }
 }
 
-/// Describes the cluster. With `latest`, the connected node first waits for all metadata that is
-/// already committed.
+/// Describes the cluster. The connected node first waits for all metadata that is already committed.
 pub(super) async fn describe_cluster(
     connection: &AdminConnection,
-    latest: bool,
 ) -> Result<DescribeClusterResponse, Failure> {
     send_command(
         connection
             .client
             .clone()
-            .describe_cluster(DescribeClusterRequest { latest }),
+            .describe_cluster(DescribeClusterRequest { latest: true }),
     )
     .await
 }
@@ -204,7 +203,7 @@ impl RaftGroupStatus {
             .filter(|member| member.role == role_name(RaftRole::Voter));
         let unreachable = connection
             .unreachable_addresses(voters.map(|voter| voter.address.as_str()))
-            .await?;
+            .await;
         let unreachable = if unreachable.is_empty() {
             String::new()
         } else {

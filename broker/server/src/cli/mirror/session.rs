@@ -8,7 +8,9 @@ use chronik_mirror::proto::{DescribeMirrorsRequest, DescribeMirrorsResponse, Mir
 use tonic::{Code, Status};
 
 use crate::cli::args::GlobalArgs;
-use crate::cli::cluster::{AdminConnection, MirrorsServiceClient, RECONNECT_TIMEOUT};
+use crate::cli::cluster::{
+    AdminConnection, MirrorsServiceClient, RECONNECT_TIMEOUT, is_interrupted,
+};
 use crate::cli::confirm::confirm;
 use crate::cli::output::Output;
 use crate::cli::{Failure, exit};
@@ -134,10 +136,7 @@ pub(super) fn request_for(name: &str) -> DescribeMirrorsRequest {
 
 /// Whether the same call may succeed later, or at another node.
 fn is_transient(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown
-    )
+    is_interrupted(status) || status.code() == Code::DeadlineExceeded
 }
 
 /// An empty name asks for all mirrors, and must not find the first of them.

@@ -5,12 +5,11 @@ use std::time::Duration;
 use chronik_base::io::printable::escape;
 use chronik_mirror::proto::{Mirror, MirrorPhase, TopicState};
 use serde::Serialize;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::rows::{Lag, phase_name};
 use super::session::request_for;
 use crate::cli::cluster::AdminConnection;
-use crate::cli::exit::{note, status_text};
 use crate::cli::output::count_of;
 
 /// The status of a cluster is needed most when nodes hang, and must not wait long for their lag.
@@ -29,7 +28,7 @@ pub(super) struct MirrorSummary {
     /// Written at the source after a promotion.
     late_records: u64,
     #[serde(flatten)]
-    pub(super) lag: Lag,
+    pub(super) lag: Option<Lag>,
 }
 
 impl From<&Mirror> for MirrorSummary {
@@ -46,7 +45,7 @@ impl From<&Mirror> for MirrorSummary {
             promoted_topics: count(TopicState::Stopped),
             failed_topics: count(TopicState::Failed),
             late_records: late.fold(0, u64::saturating_add),
-            lag: Lag::of(topics),
+            lag: Lag::of_mirror(mirror),
         }
     }
 }
@@ -74,7 +73,7 @@ impl MirrorSummary {
                 "mirror {name} is {}: {}, lag {}",
                 self.phase,
                 count_of(self.topics - self.promoted_topics, "topic"),
-                self.lag
+                self.lag?
             ),
         };
         Some(escape(&line).into_owned())
@@ -91,25 +90,22 @@ pub(in crate::cli) struct MirrorsStatus {
 }
 
 impl MirrorsStatus {
-    /// A failure is only a note, because the rest of the status is still of use.
-    pub(in crate::cli) async fn fetch(connection: &AdminConnection) -> Self {
+    pub(in crate::cli) async fn fetch(connection: &AdminConnection) -> Result<Self, Status> {
         let mut client = connection.mirrors.clone();
         let answer = client.describe_mirrors(request_for(""));
-        let why = match tokio::time::timeout(STATUS_TIMEOUT, answer).await {
+        match tokio::time::timeout(STATUS_TIMEOUT, answer).await {
             Ok(Ok(response)) => {
                 let response = response.into_inner();
-                return Self {
+                Ok(Self {
                     mirrors: response.mirrors.iter().map(Into::into).collect(),
                     fenced_topics: response.fenced_topics,
-                };
+                })
             }
             // The node runs a release without mirrors.
-            Ok(Err(status)) if status.code() == Code::Unimplemented => return Self::default(),
-            Ok(Err(status)) => status_text(&status),
-            Err(_elapsed) => "no answer in time".to_owned(),
-        };
-        note(&format!("the state of the mirrors is unknown: {why}"));
-        Self::default()
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Self::default()),
+            Ok(Err(status)) => Err(status),
+            Err(_elapsed) => Err(Status::deadline_exceeded("no answer in time")),
+        }
     }
 
     pub(in crate::cli) fn lines(&self) -> impl Iterator<Item = String> {
