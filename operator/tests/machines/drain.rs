@@ -1,5 +1,7 @@
 //! Machines are drained through the Eviction API, as `kubectl drain` does.
 
+use std::time::Instant;
+
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
@@ -23,7 +25,21 @@ async fn two_drains_at_once_never_take_a_second_replica() {
     for machine in &machines {
         test.machines.cordon(machine).await;
     }
-    tokio::join!(drain(&test, 0), drain(&test, 1));
+    let mut drains: [Drain; 2] = tokio::join!(drain(&test, 0), drain(&test, 1)).into();
+    drains.sort_by_key(|it| it.evicted_at);
+    let [first, second] = &drains;
+    let is_back = |pod: &Pod| {
+        let machine = pod.spec.as_ref().and_then(|it| it.node_name.as_ref());
+        is_ready(pod) && machine.is_some_and(|it| !machines.contains(it))
+    };
+    assert!(
+        second.other_pod.as_ref().is_some_and(is_back),
+        "node {} was evicted before the other one was back",
+        second.node
+    );
+    // The first status may have waited for an election, and been overtaken by the second eviction.
+    first.assert_only_one_is_missing(&[first.node, second.node]);
+    second.assert_only_one_is_missing(&[second.node]);
     for (node, machine) in (0..2).zip(&machines) {
         test.await_moved(node, machine).await;
     }
@@ -63,18 +79,42 @@ async fn without_an_operator_only_one_pod_can_be_evicted() {
     test.end().await;
 }
 
-/// Evicts a node's pod as soon as that is allowed. Then the replicas of all other nodes must be in sync.
-async fn drain(test: &MachineTest, node: u8) {
+/// The eviction of a node's pod, and what was seen after it.
+struct Drain {
+    node: u8,
+    evicted_at: Instant,
+    /// The pod of the other node that is drained.
+    other_pod: Option<Pod>,
+    status: Value,
+}
+
+impl Drain {
+    /// Each partition may lack one replica in its ISR, and only on these nodes.
+    fn assert_only_one_is_missing(&self, nodes: &[u8]) {
+        for partition in self.status["unhealthy"].as_array().expect("partitions") {
+            let (mut missing, isr) = (ids(partition, "replicas"), ids(partition, "isr"));
+            missing.retain(|it| !isr.contains(it));
+            assert!(
+                missing.len() <= 1 && missing.iter().all(|it| nodes.contains(it)),
+                "a node was evicted too early; after the eviction of node {}: {partition}",
+                self.node
+            );
+        }
+    }
+}
+
+/// Evicts the pod of node 0 or 1 as soon as that is allowed.
+async fn drain(test: &MachineTest, node: u8) -> Drain {
     test.until("the pod is evicted", async || evict(test, node).await)
         .await;
-    let status = test.status().await;
-    for partition in status["unhealthy"].as_array().expect("partitions") {
-        let (replicas, isr) = (ids(partition, "replicas"), ids(partition, "isr"));
-        let mut missing = replicas.iter().filter(|it| !isr.contains(it));
-        assert!(
-            missing.all(|it| *it == node),
-            "node {node} was evicted too early: {partition}"
-        );
+    let evicted_at = Instant::now();
+    let (pods, other) = (test.namespace.api::<Pod>(), test.environment.pod(1 - node));
+    let (other_pod, status) = tokio::join!(pods.get_opt(&other), test.status());
+    Drain {
+        node,
+        evicted_at,
+        other_pod: other_pod.expect("the API server answers"),
+        status,
     }
 }
 
