@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::record::batch::NO_TIMESTAMP;
+use chronik_client::BrokerConnection;
 use chronik_core::log::Log;
 use chronik_core::metadata::mirror::{LogReset, PartitionFailure};
 use tokio::time::Instant;
 
 use super::comparison::{Comparison, Verdict};
-use super::probes::{ProbeConnection, Probes, SourcePartition};
+use super::probes::{Probes, SourcePartition};
 use super::proposals::Proposal;
 use super::slot::{Cursor, Phase, Slot, Suspicion};
 use super::{Setback, Shared};
@@ -76,11 +77,11 @@ impl Check {
         }))
     }
 
-    pub(super) async fn run(self, connection: &ProbeConnection) -> Result<Verdict, Setback> {
+    pub(super) async fn run(self, connection: Arc<BrokerConnection>) -> Result<Verdict, Setback> {
         let probes = Probes {
             log: self.log,
             partition: self.partition,
-            connection: connection.get().await?,
+            connection,
         };
         let verdict = self.comparison.run(&probes).await?;
         // What is fetched later has a proof of its own.
@@ -101,6 +102,11 @@ impl Checked {
         now: Instant,
     ) -> Result<Phase, Setback> {
         let Self { epoch, end, .. } = self;
+        let continues = matches!(
+            verdict,
+            Verdict::Continues(_) | Verdict::ContinuesWithin(_) | Verdict::ContinuesAt(_)
+        );
+        slot.partition.set_matches_source(epoch, continues)?;
         let cursor = Cursor {
             attempt: self.attempt,
             epoch,

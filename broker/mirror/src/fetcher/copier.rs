@@ -181,7 +181,7 @@ impl Copier {
             let probes = Arc::clone(&connections.probes);
             let timeout = self.shared.options.request_timeout;
             self.tasks.spawn(async move {
-                let verdict = within(timeout, check.run(&probes)).await;
+                let verdict = probes.lend(timeout, |it| check.run(it)).await;
                 drop(permit);
                 Event::Checked(id, about, verdict)
             });

@@ -18,7 +18,7 @@ use super::session::{FETCH_BY_NAME, FetchSession, Position, Wanted};
 use super::slot::{Phase, Slot, Slots};
 use super::throttle::fetch_bytes;
 use super::{Setback, Shared};
-use crate::source::within;
+use crate::source::{existing_mirror, within};
 
 /// How many partitions of a broker are checked at the same time.
 const MAX_CHECKS: usize = 32;
@@ -40,10 +40,12 @@ impl Connections {
     pub(super) async fn open(shared: &Shared, mirror: &str, broker: i32) -> Result<Self, Setback> {
         let context = &shared.context;
         let open = async {
-            let source = (context.sources.named(&context.metadata.image(), mirror)).await?;
+            let mirror = existing_mirror(&context.metadata.image(), mirror)?;
+            let sources = Arc::clone(&context.sources);
+            let source = sources.of(&mirror).await?;
             Ok(Self {
                 fetches: Arc::new(source.client().own_connection(broker).await?),
-                probes: Arc::new(ProbeConnection::new(source, broker)),
+                probes: Arc::new(ProbeConnection::new(sources, mirror, broker)),
                 checks: Arc::new(Semaphore::new(MAX_CHECKS)),
             })
         };

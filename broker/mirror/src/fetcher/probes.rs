@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use chronik_base::io::blocking;
 use chronik_base::record::batch::BatchHeader;
 use chronik_client::BrokerConnection;
 use chronik_core::log::{FetchIsolation, Log, LogReadRequest, ReadError};
+use chronik_core::metadata::mirror::Mirror;
 use chronik_protocol::{ErrorCode, StrBytes, message};
 use kafka_wire::fetch_request::FetchPartition;
 use kafka_wire::fetch_response::PartitionData;
@@ -16,12 +18,13 @@ use kafka_wire::metadata_request::MetadataRequestTopic;
 use kafka_wire::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::{FetchRequest, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest};
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 use super::Setback;
 use super::comparison::{Logs, SourceRead};
 use super::session::{FETCH_BY_NAME, TopicKey, push_partition, topic_key};
-use crate::source::Source;
 use crate::source::leaders::refusal;
+use crate::source::{SourceError, Sources};
 
 /// The special timestamps of ListOffsets, and the version that has the second (KIP-405).
 const EARLIEST: i64 = -2;
@@ -29,6 +32,8 @@ const EARLIEST_LOCAL: i64 = -4;
 const LIST_EARLIEST_LOCAL: i16 = 8;
 /// How often a fetch is sent if a quota makes the source leave its response empty.
 const THROTTLED_ATTEMPTS: usize = 8;
+/// A log that began above this offset would overflow when it grows.
+const MAX_SOURCE_OFFSET: i64 = 1 << 62;
 
 /// A partition as the source knows it, in one leader epoch.
 #[derive(Debug, Clone)]
@@ -47,26 +52,47 @@ impl SourcePartition {
 
 /// A second connection to a broker, so that checks don't wait behind a fetch.
 pub(super) struct ProbeConnection {
-    source: Arc<Source>,
+    sources: Arc<Sources>,
+    mirror: Arc<Mirror>,
     broker: i32,
     connection: Mutex<Option<Arc<BrokerConnection>>>,
 }
 
 impl ProbeConnection {
-    pub(super) fn new(source: Arc<Source>, broker: i32) -> Self {
+    pub(super) fn new(sources: Arc<Sources>, mirror: Arc<Mirror>, broker: i32) -> Self {
         Self {
-            source,
+            sources,
+            mirror,
             broker,
             connection: Mutex::default(),
         }
     }
 
-    pub(super) async fn get(&self) -> Result<Arc<BrokerConnection>, Setback> {
+    /// Gives `work` the connection for a limited time. If that is not enough, the next call opens
+    /// another one, because a firewall may have dropped this one silently while it was idle.
+    pub(super) async fn lend<T, F: Future<Output = Result<T, Setback>>>(
+        &self,
+        limit: Duration,
+        work: impl FnOnce(Arc<BrokerConnection>) -> F,
+    ) -> Result<T, Setback> {
+        let outcome = timeout(limit, async { work(self.get().await?).await }).await;
+        outcome.unwrap_or_else(|_| {
+            // The lock is held for long only while the connection is being replaced.
+            if let Ok(mut connection) = self.connection.try_lock() {
+                *connection = None;
+            }
+            Err(SourceError::Silent(limit).into())
+        })
+    }
+
+    async fn get(&self) -> Result<Arc<BrokerConnection>, Setback> {
         let mut connection = self.connection.lock().await;
         if let Some(open) = connection.as_ref().filter(|it| !it.is_closed()) {
             return Ok(Arc::clone(open));
         }
-        let opened = self.source.client().own_connection(self.broker).await?;
+        // The credentials may have changed since the link was opened (mirroring rule 18).
+        let source = self.sources.of(&self.mirror).await?;
+        let opened = source.client().own_connection(self.broker).await?;
         Ok(Arc::clone(connection.insert(Arc::new(opened))))
     }
 }
@@ -301,9 +327,76 @@ pub(super) fn wire_size(bytes: usize) -> i32 {
 }
 
 fn source_offset(offset: i64) -> Result<Offset, Setback> {
-    Offset::try_from(offset).map_err(|_| Setback(format!("the source names the offset {offset}")))
+    if !(0..=MAX_SOURCE_OFFSET).contains(&offset) {
+        return Err(Setback(format!("the source names the offset {offset}")));
+    }
+    Ok(Offset::new(offset))
 }
 
 fn left_out() -> Setback {
     Setback::new("the source has left the partition out of its response")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use chronik_client::NetworkClient;
+    use chronik_core::metadata::testing::Cluster;
+    use chronik_core::metadata::testing::mirror::create_mirror;
+    use futures::FutureExt;
+    use futures::future::BoxFuture;
+
+    use super::*;
+    use crate::groups::tests::source::FakeSource;
+    use crate::source::{SourceConnector, existing_mirror};
+
+    const LIMIT: Duration = Duration::from_secs(30);
+
+    /// Settings that can change. `used` is the revision of the last client.
+    #[derive(Default)]
+    struct Settings {
+        source: FakeSource,
+        revision: AtomicU64,
+        used: AtomicU64,
+    }
+
+    impl SourceConnector for Settings {
+        fn client<'a>(
+            &'a self,
+            mirror: &'a str,
+        ) -> BoxFuture<'a, Result<Arc<NetworkClient>, SourceError>> {
+            let revision = self.revision.load(Ordering::Relaxed);
+            self.used.store(revision, Ordering::Relaxed);
+            self.source.client(mirror)
+        }
+
+        fn revision<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<u64, SourceError>> {
+            ready(Ok(self.revision.load(Ordering::Relaxed))).boxed()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn mirror_rule_18_a_silent_connection_is_replaced_by_one_with_the_current_settings() {
+        let (settings, mut cluster) = (Arc::new(Settings::default()), Cluster::of(1));
+        cluster.done(create_mirror("m", "t"));
+        let mirror = existing_mirror(&cluster.image(), "m").unwrap();
+        let probes = ProbeConnection::new(Sources::new(settings.clone(), "own"), mirror, 0);
+        let lent = async || probes.lend(LIMIT, |it| ready(Ok(it))).await.unwrap();
+        let first = lent().await;
+        settings.revision.store(1, Ordering::Relaxed);
+        assert!(Arc::ptr_eq(&first, &lent().await));
+
+        let silent: Result<(), _> = probes.lend(LIMIT, |_| pending()).await;
+        assert_eq!(silent, Err(SourceError::Silent(LIMIT).into()));
+        assert!(!Arc::ptr_eq(&first, &lent().await));
+        assert_eq!(settings.used.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn mirror_rule_9_no_log_begins_where_it_could_not_grow() {
+        assert_eq!(source_offset(0), Ok(Offset::FIRST));
+        assert!(source_offset(-1).is_err() && source_offset(i64::MAX - 1).is_err());
+    }
 }

@@ -135,8 +135,7 @@ impl Sources {
         image: &Image,
         name: &str,
     ) -> Result<Arc<Source>, SourceError> {
-        let deleted = || SourceError::Settings(format!("the mirror {name} no longer exists"));
-        self.of(image.mirror(name).ok_or_else(deleted)?).await
+        self.of(&*existing_mirror(image, name)?).await
     }
 
     /// Closes the connections of mirrors that no longer exist.
@@ -165,6 +164,12 @@ impl Sources {
             cluster_id: id,
         }))
     }
+}
+
+/// The mirror that has this name in the image.
+pub(crate) fn existing_mirror(image: &Image, name: &str) -> Result<Arc<Mirror>, SourceError> {
+    let deleted = || SourceError::Settings(format!("the mirror {name} no longer exists"));
+    image.mirror(name).cloned().ok_or_else(deleted)
 }
 
 /// Gives the source a limited time for something.
