@@ -118,6 +118,28 @@ fn mirror_rule_8_a_value_that_a_divergent_record_has_superseded_comes_back() {
     assert_eq!(east.cluster[0].consume_all(TOPIC), "copied\nafter\n");
 }
 
+#[tokio::test]
+async fn mirror_rule_24_a_failover_is_undone_by_following_the_old_source_again() {
+    let (east, west) = (Site::start("east", 1), Site::start("west", 1));
+    east.cluster[0].create_topic(TOPIC, 1, 1);
+    import_into_each(&east, 1, "copied");
+    west.copy(&east, "");
+    west.mirror("failover", "--all --yes").expect_success();
+    wait_until("west to take a write", || {
+        west.run(&format!("produce {TOPIC}"), "drill\n").code == 0
+    });
+    import_into_each(&east, 1, "later");
+
+    let diverged = west.mirror("create", "--topics .* --fail-back --wait --timeout 20s");
+    assert!(diverged.stderr.contains("has failed"), "{diverged:?}");
+    let dir = TempDir::new().unwrap();
+    let flags = format!("--truncate --yes --save-to {}", dir.path().display());
+    west.mirror("recover", &flags).expect_success();
+    west.catch_up();
+    assert_eq!(west.cluster[0].consume_all(TOPIC), "copied\nlater\n");
+    expect_same_logs(&east, &west, TOPIC).await;
+}
+
 fn import_into_each(site: &Site, partitions: i32, value: &str) {
     let mut records = String::new();
     for partition in 0..partitions {

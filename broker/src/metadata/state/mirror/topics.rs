@@ -117,11 +117,12 @@ impl State {
             }
             self.update_partitions_of(id, |_, partition| {
                 partition.leader_epoch = partition.leader_epoch.next();
-                partition.change_marks(|marks| {
-                    (marks.is_mirror, marks.takeover, marks.fence) = (true, None, None);
-                });
+                // The takeover stays, because it tells this cluster's records from the source's.
+                partition.change_marks(|marks| (marks.is_mirror, marks.fence) = (true, None));
             })?;
             self.add_mirror_topic(mirror, id, Some(id));
+            let mirrors = &mut self.image.mirrors;
+            mirrors.change(&mirror.name, |it| it.has_adopted = true);
         }
         Ok(())
     }

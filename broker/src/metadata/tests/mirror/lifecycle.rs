@@ -242,7 +242,8 @@ fn mirror_rule_24_a_mirror_that_is_begun_again_copies_only_the_old_topics_that_i
         done(&mut cluster, MirrorChange::AdoptTopics(topics(&[1])));
         assert_eq!(cluster.partition("t").leader_epoch, epoch.next());
     }
-    assert!(marks(&cluster).is_mirror && marks(&cluster).takeover.is_none());
+    assert!(marks(&cluster).is_mirror);
+    assert_eq!(marks(&cluster).takeover.map(|it| it.epoch), Some(epoch));
     let ends = Some(Arc::default());
     assert_eq!(state(&cluster, 1), MirrorState::Mirroring);
     assert_eq!(state(&cluster, 2), MirrorState::Stopped { at_ms: 5, ends });

@@ -151,7 +151,7 @@ fn assert_marks(image: &Image, id: TopicPartition, partition: &PartitionRegistra
         return;
     };
     assert_ne!(*marks, MirrorMarks::default());
-    assert!(!marks.is_mirror || (marks.takeover.is_none() && marks.fence.is_none()));
+    assert!(!marks.is_mirror || marks.fence.is_none());
     assert!(
         marks
             .takeover
