@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::ids::{NodeId, Offset, TopicPartition};
 use chronik_core::stream::ReplicaManager;
 use tonic::{Request, Response, Status};
 
@@ -33,6 +33,26 @@ impl HighWatermarks {
         leader: NodeId,
         partitions: &[TopicPartition],
     ) -> Result<Vec<Option<i64>>, Status> {
+        let found = self.call(leader, partitions).await?;
+        Ok(found.iter().map(|it| it.offset).collect())
+    }
+
+    /// Like `ask`, for mirror partitions. One is also `None` until the leader has found that the source
+    /// continues its log (mirroring rule 14).
+    pub async fn ask_matched(
+        &self,
+        leader: NodeId,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Option<i64>>, Status> {
+        let found = self.call(leader, partitions).await?;
+        Ok(found.iter().map(|it| it.matched_offset).collect())
+    }
+
+    async fn call(
+        &self,
+        leader: NodeId,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<proto::HighWatermark>, Status> {
         let request = proto::Partitions {
             partitions: partitions.iter().map(encode_partition).collect(),
         };
@@ -41,20 +61,15 @@ impl HighWatermarks {
                 .get_high_watermarks(request)
                 .await
         };
-        let response = self.peers.call(leader, call).await?;
-        Ok(response
-            .high_watermarks
-            .iter()
-            .map(|it| it.offset)
-            .collect())
+        Ok(self.peers.call(leader, call).await?.high_watermarks)
     }
 
-    fn own(&self, partition: &proto::Partition) -> Option<i64> {
-        let offsets = self
-            .partitions
-            .get(&decode_partition(partition)?)?
-            .latest_offsets();
-        Some(offsets.ok()?.high_watermark.get())
+    fn own(&self, partition: &proto::Partition) -> Option<proto::HighWatermark> {
+        let partition = self.partitions.get(&decode_partition(partition)?)?;
+        Some(proto::HighWatermark {
+            offset: Some(partition.latest_offsets().ok()?.high_watermark.get()),
+            matched_offset: partition.matched_high_watermark().map(Offset::get),
+        })
     }
 }
 
@@ -65,9 +80,7 @@ impl PartitionLeaders for HighWatermarks {
         request: Request<proto::Partitions>,
     ) -> Result<Response<proto::HighWatermarks>, Status> {
         let partitions = request.get_ref().partitions.iter();
-        let high_watermarks = partitions.map(|it| proto::HighWatermark {
-            offset: self.own(it),
-        });
+        let high_watermarks = partitions.map(|it| self.own(it).unwrap_or_default());
         Ok(Response::new(proto::HighWatermarks {
             high_watermarks: high_watermarks.collect(),
         }))

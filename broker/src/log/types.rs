@@ -23,6 +23,8 @@ pub enum AppendOrigin {
     TransactionalCoordinator(Verification),
     /// A transaction coordinator, or an administrator, with markers of this version (KIP-1228).
     Marker(TransactionVersion),
+    /// Like `Marker`, but refused unless it ends an open transaction (mirroring rule 20).
+    EndingMarker(TransactionVersion),
 }
 
 impl AppendOrigin {
@@ -34,16 +36,18 @@ impl AppendOrigin {
         match self {
             Self::TransactionalClient { verification, .. }
             | Self::TransactionalCoordinator(verification) => verification,
-            Self::Client | Self::Coordinator | Self::Marker(_) => Verification::NotAsked,
+            Self::Client | Self::Coordinator | Self::Marker(_) | Self::EndingMarker(_) => {
+                Verification::NotAsked
+            }
         }
     }
 
     /// Whether the rules of [`TransactionVersion::V2`] apply.
     pub(super) fn is_version_2(self) -> bool {
         match self {
-            Self::TransactionalClient { version, .. } | Self::Marker(version) => {
-                version == TransactionVersion::V2
-            }
+            Self::TransactionalClient { version, .. }
+            | Self::Marker(version)
+            | Self::EndingMarker(version) => version == TransactionVersion::V2,
             Self::Client | Self::Coordinator | Self::TransactionalCoordinator(_) => false,
         }
     }

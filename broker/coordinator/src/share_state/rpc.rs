@@ -82,7 +82,10 @@ impl ShareGroups for ShareCoordinator {
         let partition = decode_partition(request.get_ref())
             .ok_or_else(|| Status::invalid_argument("the partition is malformed"))?;
         let offset = self.own_high_watermark(partition).map(Offset::get);
-        Ok(Response::new(proto::HighWatermark { offset }))
+        Ok(Response::new(proto::HighWatermark {
+            offset,
+            matched_offset: None,
+        }))
     }
 }
 

@@ -135,18 +135,22 @@ impl MirrorPeers for MirrorPeerService {
     ) -> Result<Response<FenceReports>, Status> {
         let replicas = self.replicas(request.into_inner()).await;
         let led = replicas.iter().filter(|it| it.led_epoch().is_some());
-        let partitions = led.map(|partition| {
+        let partitions = led.filter_map(|partition| {
             let fence = match partition.write_fence() {
                 None => Fence::None,
                 Some(WriteFence::Draining) => Fence::Draining,
                 Some(WriteFence::Closed) => Fence::Closed,
             };
-            FenceReport {
+            // In this order, because the log can grow only while a transaction is open.
+            let has_open_transaction = partition.has_open_transaction();
+            let is_confirmed =
+                fence != Fence::Closed || has_open_transaction || partition.has_settled();
+            is_confirmed.then(|| FenceReport {
                 topic_id: topic_id_of(partition),
                 index: partition.index().get(),
                 fence: fence.into(),
-                has_open_transaction: partition.has_open_transaction(),
-            }
+                has_open_transaction,
+            })
         });
         Ok(Response::new(FenceReports {
             partitions: partitions.collect(),

@@ -94,7 +94,7 @@ pub async fn reverse<T: Transport, U: Transport>(
     };
     let (mirror, spec) = steps.check().await?;
     let mut fenced = steps.names(&mirror, |it| it.state() != TopicState::Stopped);
-    let promoted = match steps.fence_and_promote(&mirror, &mut fenced).await {
+    let promoted = match steps.fence_and_promote(&mut fenced).await {
         Ok(promoted) => promoted,
         Err(error) => return Err(steps.roll_back(error, &fenced).await),
     };
@@ -248,15 +248,12 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
     /// Adds the topics that join the promotion to `fenced`.
     async fn fence_and_promote(
         &self,
-        mirror: &Mirror,
         fenced: &mut BTreeSet<String>,
     ) -> Result<Promoted, ReversalError> {
         (self.progress)(Progress::Fencing);
-        // The promotion of an earlier run relies on the closed fence.
-        if !is_verifying(mirror) {
-            self.drain(fenced).await?;
-        }
-        self.set_fence(fenced, Fence::Closed).await?;
+        self.drain(fenced, Fence::Draining).await?;
+        // A transaction may have reached a partition between the two steps.
+        self.drain(fenced, Fence::Closed).await?;
         let Some(running) = Running::begin(&self.destination, self.promotion(false)).await? else {
             return Ok(Promoted::default());
         };
@@ -273,11 +270,11 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
         }
     }
 
-    /// Stops all writes but those of transactions that have begun, and waits for their end.
-    async fn drain(&self, topics: &BTreeSet<String>) -> Result<(), ReversalError> {
+    /// Sets a fence, and waits for the end of the transactions that it lets write.
+    async fn drain(&self, topics: &BTreeSet<String>, fence: Fence) -> Result<(), ReversalError> {
         let deadline = Instant::now() + self.reversal.timeout;
         loop {
-            let open_transactions = self.set_fence(topics, Fence::Draining).await?;
+            let open_transactions = self.set_fence(topics, fence).await?;
             if open_transactions == 0 {
                 return Ok(());
             }

@@ -42,7 +42,7 @@ impl MirrorService {
         }
         let differing = topics
             .iter()
-            .filter(|topic| topic.partitions.iter().any(|it| it.write_fence() != fence));
+            .filter(|topic| topic.partitions.iter().any(|it| !it.meets_fence(fence)));
         let differing: Vec<TopicId> = differing.map(|it| it.id).collect();
         if !differing.is_empty() {
             let command = Command::Mirror(MirrorCommand::Fence {
@@ -75,7 +75,8 @@ impl MirrorService {
             let mut pending = Vec::new();
             for topic in ids.iter().filter_map(|id| image.topic_by_id(*id)) {
                 for (id, _) in topic.indexed() {
-                    if reports.get(&id).is_none_or(|it| it.fence() != fence) {
+                    let reported = reports.get(&id).map(proto::FenceReport::fence);
+                    if reported != Some(fence) && reported != Some(Fence::Closed) {
                         pending.push(format!("{}-{}", topic.name, id.partition));
                     }
                 }
@@ -89,7 +90,7 @@ impl MirrorService {
             }
             if Instant::now() >= deadline {
                 return Err(Status::deadline_exceeded(format!(
-                    "{attempt}: the fence is set, but no leader of {} has confirmed it; see: chronik cluster status",
+                    "{attempt}: the fence is set, but the leader or the in-sync replicas of {} have not confirmed it; see: chronik cluster status",
                     some_of(pending)
                 )));
             }

@@ -38,6 +38,11 @@ impl Log {
         Ok(())
     }
 
+    /// Whether `finish_takeover` may still append something.
+    pub(crate) fn owes_takeover(&self) -> bool {
+        self.state.lock().unwritten_takeover().is_some()
+    }
+
     /// Like `finish_takeover`, for a log that accepts appends.
     pub(super) fn write_takeover(&self, state: &mut LogState, epoch: LeaderEpoch) {
         let batches = self.takeover_batches(state);

@@ -41,6 +41,11 @@ impl ProducerStateManager {
             if let (Some(known), Some(marker)) = (known, marker) {
                 check_marker(known, header.producer_epoch, marker, origin)?;
             }
+            if matches!(origin, AppendOrigin::EndingMarker(_))
+                && known.is_none_or(|it| it.transaction_start.is_none())
+            {
+                return Err(AppendError::NotInTransaction(producer_id));
+            }
             return Ok(BatchCheck::New);
         }
         if origin.is_client()

@@ -39,7 +39,7 @@ pub struct Takeover {
 pub enum WriteFence {
     /// Only transactions that have begun may write.
     Draining,
-    /// Only transactions that are open in the partition may write.
+    /// Only transactions that are open in the partition may write, or get a marker.
     Closed,
 }
 
@@ -74,6 +74,13 @@ impl PartitionRegistration {
 
     pub fn write_fence(&self) -> Option<WriteFence> {
         self.mirror.as_ref()?.fence
+    }
+
+    /// Whether setting this fence changes nothing. A closed fence never goes back to draining, because
+    /// a promotion may rely on it.
+    pub fn meets_fence(&self, wanted: Option<WriteFence>) -> bool {
+        let fence = self.write_fence();
+        fence == wanted || (fence == Some(WriteFence::Closed) && wanted.is_some())
     }
 
     /// Changes the marks. Those that say nothing are removed.

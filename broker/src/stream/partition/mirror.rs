@@ -48,8 +48,36 @@ impl Partition {
             high_watermark: offsets.high_watermark,
             last_stable: offsets.last_stable,
             last_epoch,
-            has_minimum_isr: self.may_copy(leader),
+            has_minimum_isr: self.is_followed_by_isr(leader),
         })
+    }
+
+    /// Records whether the source's log continues this one (mirroring rule 7). Fails unless this node
+    /// leads in `epoch`, and holds only for that epoch.
+    pub fn set_matches_source(
+        &self,
+        epoch: LeaderEpoch,
+        matches: bool,
+    ) -> Result<(), PartitionError> {
+        let mut state = self.state.lock();
+        state.mirror_leader_in(epoch)?;
+        if let Some(mirror) = &mut state.mirror {
+            mirror.matches_source_in = matches.then_some(epoch);
+        }
+        Ok(())
+    }
+
+    /// The high watermark, if this node leads the partition as a mirror, and knows that the offsets
+    /// below it name the same records at the source (mirroring rule 14).
+    pub fn matched_high_watermark(&self) -> Option<Offset> {
+        let matched_epoch = || {
+            let state = self.state.lock();
+            let (epoch, _) = state.mirror_leader().ok()?;
+            (state.mirror.as_ref()?.matches_source_in).filter(|it| *it == epoch)
+        };
+        let epoch = matched_epoch()?;
+        let offsets = self.latest_offsets().ok()?;
+        (matched_epoch() == Some(epoch)).then_some(offsets.high_watermark)
     }
 
     /// Appends all that it can of the raw records of a Fetch response, and returns before they are
@@ -132,7 +160,7 @@ impl Partition {
         append: impl FnOnce() -> Result<T, AppendError>,
     ) -> Result<T, PartitionError> {
         let _gate = self.append_gate.read();
-        if !self.may_copy(self.state.lock().mirror_leader_in(epoch)?) {
+        if !self.is_followed_by_isr(self.state.lock().mirror_leader_in(epoch)?) {
             return Err(PartitionError::NotEnoughReplicas);
         }
         append().map_err(|error| {
@@ -143,9 +171,9 @@ impl Partition {
         })
     }
 
-    /// A member of the ISR may have batches beyond this log's end. The source's epochs could not tell
-    /// them from those that it sends now, so each member has to drop them first (mirroring rule 4).
-    fn may_copy(&self, leader: &LeaderRole) -> bool {
+    /// Whether the ISR has its minimum, and each member has dropped its batches beyond this log's end.
+    /// The source's epochs could not tell them from those that it sends now (mirroring rule 4).
+    pub(super) fn is_followed_by_isr(&self, leader: &LeaderRole) -> bool {
         let isr = &leader.isr;
         let mut members = isr.replicas().filter(|node| isr.is_member(*node));
         isr.has_minimum()

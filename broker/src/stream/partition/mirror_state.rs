@@ -19,6 +19,8 @@ pub(super) struct MirrorState {
     pub(super) truncation: Option<(LeaderEpoch, Offset)>,
     /// The epoch history of the leader, at the start of its newest session.
     pub(super) leader_epochs: Vec<EpochEntry>,
+    /// The epoch in which this node, as the leader, has found that the source continues the log.
+    pub(super) matches_source_in: Option<LeaderEpoch>,
 }
 
 impl MirrorState {

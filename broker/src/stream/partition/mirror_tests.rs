@@ -19,7 +19,8 @@ use crate::metadata::mirror::{
 use crate::metadata::testing::mirror::{change_mirror, create_mirror, new_mirror_topic};
 use crate::metadata::{Command, MetadataPlane as _, PartitionRegistration};
 use crate::stream::testing::{
-    TestNode, append, append_mirrored, batch, follow, lead, read, registration, stored_batch,
+    TestNode, append, append_mirrored, batch, follow, lead, lead_with, read, registration,
+    stored_batch,
 };
 use crate::stream::{PartitionError, finish_mirror_resets};
 use crate::wal::Admission;
@@ -46,6 +47,14 @@ fn taken_over(epoch: i32) -> PartitionRegistration {
     };
     let marks = MirrorMarks {
         takeover: Some(takeover),
+        ..MirrorMarks::default()
+    };
+    with_marks(epoch, marks)
+}
+
+fn fenced(epoch: i32, fence: WriteFence) -> PartitionRegistration {
+    let marks = MirrorMarks {
+        fence: Some(fence),
         ..MirrorMarks::default()
     };
     with_marks(epoch, marks)
@@ -213,6 +222,24 @@ fn mirror_rule_12_clients_and_coordinators_cannot_change_a_mirror() {
 }
 
 #[test]
+fn mirror_rule_14_a_log_matches_the_source_only_in_the_epoch_of_its_check() {
+    let node = TestNode::stepped();
+    let partition = mirror(&node);
+    let set = |epoch, matches| partition.set_matches_source(LeaderEpoch::new(epoch), matches);
+    assert_eq!(partition.matched_high_watermark(), None);
+    for matches in [true, false, true] {
+        set(20, matches).expect("it leads");
+        let expected = matches.then_some(Offset::new(6));
+        assert_eq!(partition.matched_high_watermark(), expected);
+    }
+    lead(&partition, &taken_over(10_020));
+    assert_eq!(partition.matched_high_watermark(), None);
+    lead(&partition, &mirroring(10_021));
+    set(20, true).expect_err("the check is from before the fail-back");
+    assert_eq!(partition.matched_high_watermark(), None);
+}
+
+#[test]
 fn mirror_rule_16_a_reader_that_is_ahead_waits_until_the_takeover() {
     let node = TestNode::stepped();
     let partition = mirror(&node);
@@ -225,13 +252,7 @@ fn mirror_rule_16_a_reader_that_is_ahead_waits_until_the_takeover() {
 fn mirror_rule_20_a_fence_lets_transactions_end_and_nothing_else_write() {
     let node = TestNode::stepped();
     let partition = node.partition("t");
-    let fence = |epoch, fence| {
-        let marks = MirrorMarks {
-            fence: Some(fence),
-            ..MirrorMarks::default()
-        };
-        lead(&partition, &with_marks(epoch, marks));
-    };
+    let fence = |epoch, fence| lead(&partition, &fenced(epoch, fence));
     let write = |producer, sequence| {
         let origin = AppendOrigin::TransactionalClient {
             verification: Verification::Disabled,
@@ -246,13 +267,56 @@ fn mirror_rule_20_a_fence_lets_transactions_end_and_nothing_else_write() {
     fence(2, WriteFence::Closed);
     assert!(is_fenced(write(2, 0)));
     write(1, 1).expect("its transaction is open");
-    append_marker(&partition, 1).expect("a marker always passes");
+    append_marker(&partition, 1).expect("it ends an open transaction");
     assert!(is_fenced(write(1, 2)));
     assert!(partition.has_open_transaction(), "until it is committed");
     node.flush();
     assert!(!partition.has_open_transaction());
     lead(&partition, &registration(3, &[0], &[0]));
     append(&partition, batch(1), Acks::All).expect("the fence is lifted");
+}
+
+#[test]
+fn mirror_rule_20_a_marker_that_ends_nothing_waits_until_a_closed_fence_is_lifted() {
+    let node = TestNode::stepped();
+    let partition = node.partition("t");
+    lead(&partition, &fenced(1, WriteFence::Draining));
+    append_marker(&partition, 1).expect("the fence is not closed");
+    lead(&partition, &fenced(2, WriteFence::Closed));
+    // A marker that is repeated, and one of a transaction that has written nothing here.
+    for producer in [1, 2] {
+        let outcome = append_marker(&partition, producer);
+        assert!(matches!(outcome, Err(PartitionError::WritesFenced)));
+    }
+    assert_eq!(partition.offsets().log_end.get(), 1);
+    lead(&partition, &registration(3, &[0], &[0]));
+    append_marker(&partition, 2).expect("the fence is lifted");
+    assert_eq!(partition.offsets().log_end.get(), 2);
+}
+
+#[test]
+fn mirror_rule_20_a_fenced_log_settles_when_no_election_can_change_it() {
+    let node = TestNode::stepped();
+    let partition = node.partition("t");
+    append(&partition, batch(1), Acks::Leader).expect("appended");
+    lead(&partition, &fenced(1, WriteFence::Closed));
+    assert!(!partition.has_settled(), "a batch is not committed");
+    node.flush();
+    assert!(partition.has_settled());
+    let (log, epoch) = (partition.log(), LeaderEpoch::new(1));
+    log.require_takeover(epoch, None);
+    assert!(!partition.has_settled(), "a takeover may append records");
+    log.finish_takeover(epoch).expect("there is room");
+    let with_follower = |epoch, isr| PartitionRegistration {
+        mirror: fenced(epoch, WriteFence::Closed).mirror,
+        ..registration(epoch, &[0, 1], isr)
+    };
+    lead(&partition, &with_follower(2, &[0, 1]));
+    assert!(!partition.has_settled(), "the follower may have more");
+    lead_with(&partition, &with_follower(3, &[0]), 2);
+    assert!(!partition.has_settled(), "it may still be elected");
+    lead(&partition, &with_follower(4, &[0]));
+    assert!(partition.has_settled());
 }
 
 #[test]

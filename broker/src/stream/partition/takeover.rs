@@ -20,6 +20,17 @@ impl Partition {
         self.log.has_unstable_transaction()
     }
 
+    /// Whether this node leads a fenced partition, and each replica that can be elected has exactly its
+    /// log. Until then a follower may have batches of an earlier leader, which its election would commit.
+    pub fn has_settled(&self) -> bool {
+        let state = self.state.lock();
+        let is_followed = state.leader().is_some_and(|it| self.is_followed_by_isr(it));
+        // A full disk may have delayed the records of an earlier takeover.
+        is_followed
+            && !self.log.owes_takeover()
+            && state.high_watermark == self.log.offsets().log_end
+    }
+
     /// Aborts the source's open transactions, if this node leads after a takeover and has not done so.
     /// The caller holds `append_gate`.
     pub(super) fn finish_takeover(&self) {
@@ -38,7 +49,7 @@ impl Partition {
 }
 
 /// Checks whether a partition with these marks takes an append. Returns true if the append may only
-/// join an open transaction. The request is then changed so that the log refuses it otherwise.
+/// join or end an open transaction. The request is then changed so that the log refuses it otherwise.
 pub(super) fn check_marks(
     marks: &MirrorMarks,
     request: &mut AppendRequest,
@@ -49,8 +60,14 @@ pub(super) fn check_marks(
     let Some(fence) = marks.fence else {
         return Ok(false);
     };
-    if matches!(request.origin, AppendOrigin::Marker(_)) {
-        return Ok(false);
+    if let AppendOrigin::Marker(version) = request.origin {
+        // Any other marker would move the log's end after a promotion has verified it. Its coordinator
+        // repeats it, so it still fences its producer if the fence is lifted.
+        let is_closed = fence == WriteFence::Closed;
+        if is_closed {
+            request.origin = AppendOrigin::EndingMarker(version);
+        }
+        return Ok(is_closed);
     }
     if !BatchHeader::read(&request.records).is_ok_and(|header| header.is_transactional()) {
         return Err(PartitionError::WritesFenced);

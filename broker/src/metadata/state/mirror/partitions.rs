@@ -85,7 +85,7 @@ impl State {
                 self.ordinary_topic(id)?;
             }
             self.update_partitions_of(id, |_, partition| {
-                if partition.write_fence() != fence {
+                if !partition.meets_fence(fence) {
                     partition.leader_epoch = partition.leader_epoch.next();
                     partition.change_marks(|marks| marks.fence = fence);
                 }

@@ -177,6 +177,9 @@ fn mirror_rule_20_a_fence_changes_in_a_new_epoch_and_covers_new_partitions() {
         assert_eq!(partition.mirror.is_some(), wanted.is_some());
         assert_eq!(partition.leader_epoch.get(), epoch);
     }
+    // A late request of a reversal that was interrupted.
+    cluster.done(fence(&[3], draining));
+    assert_eq!(cluster.partition("plain").write_fence(), closed);
     cluster.done(Command::CreatePartitions {
         topic: Cluster::topic_id(3),
         existing: PartitionIndex::new(1),
