@@ -93,13 +93,14 @@ impl Run {
         partition: &PartitionHistory,
         log: &CommittedLog,
     ) -> Result<(), String> {
-        let outcomes = self.outcomes.lock();
+        let (outcomes, shared_ids) = (self.outcomes.lock(), self.shared_ids.lock());
         let mut offsets = BTreeMap::new();
         for (offset, entry, outcome) in log.records() {
-            // As in Kafka, a producer is forgotten with its last batch.
+            // As in Kafka, a producer is forgotten with its last batch. A takeover forgets shared ids.
             if let Some(earlier) = offsets.insert(&entry.value, offset)
                 && !entry.value.is_empty()
                 && earlier >= partition.deleted_end
+                && !shared_ids.contains(&entry.header.producer_id)
             {
                 return Err(format!("{entry} is at the offsets {earlier} and {offset}"));
             }

@@ -1,6 +1,7 @@
 //! What is known about one partition in both clusters. These rules must hold:
 //! - Both have the same batches at the same offsets, unless a takeover or an unclean election has
-//!   parted them (mirroring rules 1 and 2). Nothing is copied after the point where they part (rule 7).
+//!   parted them (mirroring rules 1 and 2). `reverse` never does (rule 20).
+//! - Nothing is copied after the point where they part (rule 7).
 //! - An acknowledged record is committed in the cluster that has acknowledged it (rule 23).
 //! - Only a failover or an unclean election loses acknowledged records (rules 21 and 24).
 
@@ -66,7 +67,7 @@ pub(super) struct PartitionHistory {
     pub(super) id: TopicPartition,
     pub(super) topic: TopicPlan,
     pub(super) sides: [SideHistory; 2],
-    /// True from a takeover or an unclean election until the logs agree again.
+    /// True from a takeover without a fence, or an unclean election, until the logs agree again.
     pub(super) may_part: bool,
     /// The first offset at which the logs are known to differ.
     pub(super) parted_at: Option<i64>,
@@ -173,8 +174,10 @@ impl PartitionHistory {
             (Some(there), None) if there.is_same(&entry) => {}
             // A divergence among deleted records can't be detected.
             (Some(_), _) if self.may_part && offset < self.at(other).log_start => {
-                let deleted = self.at_mut(other).log.entries.remove_entry(&offset);
-                self.drop_acks(other, &deleted.into_iter().collect())?;
+                let deleted = self.at_mut(other).log.entries.remove(&offset);
+                self.drop_acks(other, |ack| {
+                    ack.offset == offset && deleted.as_ref().is_some_and(|it| ack.is_of(it))
+                })?;
             }
             (Some(_), parted_at) if self.may_part => {
                 self.parted_at = Some(parted_at.map_or(offset, |it| it.min(offset)));
@@ -192,25 +195,36 @@ impl PartitionHistory {
     /// Forgets what a side has from `end` on.
     pub(super) fn truncate(&mut self, side: Side, end: i64) -> Result<(), String> {
         let history = self.at_mut(side);
-        let mut dropped = history.log.truncate(end);
+        let old_end = history.log.end;
+        let dropped = history.log.truncate(end);
         history.log_start = history.log_start.min(end);
         history.checked.clear();
         let [east, west] = &self.sides;
         self.parted_at = east.log.first_difference(&west.log);
-        if self.is_compacted() {
-            // Rule 8: such a log is copied again, so only what diverges is lost.
-            let other = &self.at(side.other()).log;
-            dropped.retain(|offset, entry| match other.entries.get(offset) {
-                Some(there) => !there.is_same(entry),
-                None => *offset >= other.end,
+        if !self.is_compacted() {
+            return self.drop_acks(side, |ack| {
+                dropped.get(&ack.offset).is_some_and(|it| ack.is_of(it))
             });
         }
-        self.drop_acks(side, &dropped)
+        // Rule 8: such a log is copied again, so only what diverges is lost.
+        let other = self.at(side.other()).log.clone();
+        self.drop_acks(side, |ack| {
+            // Compaction may have removed the record before the checker saw it.
+            let was_here = match dropped.get(&ack.offset) {
+                Some(entry) => ack.is_of(entry),
+                None => (end..old_end).contains(&ack.offset),
+            };
+            let is_there = match (other.entries.get(&ack.offset), dropped.get(&ack.offset)) {
+                (Some(there), Some(entry)) => there.is_same(entry),
+                (Some(there), None) => ack.is_of(there),
+                (None, _) => ack.offset < other.end,
+            };
+            was_here && !is_there
+        })
     }
 
-    fn drop_acks(&mut self, side: Side, dropped: &BTreeMap<i64, Entry>) -> Result<(), String> {
-        let is_dropped = |ack: &mut Ack| dropped.get(&ack.offset).is_some_and(|it| ack.is_of(it));
-        let lost: Vec<_> = self.acks.extract_if(.., is_dropped).collect();
+    fn drop_acks(&mut self, side: Side, is_lost: impl Fn(&Ack) -> bool) -> Result<(), String> {
+        let lost: Vec<_> = self.acks.extract_if(.., |ack| is_lost(ack)).collect();
         match lost.iter().find(|ack| !self.may_lose(side, ack)) {
             Some(Ack { offset, value, .. }) => Err(format!(
                 "{value:?} was acknowledged at offset {offset}, and is lost"
@@ -248,6 +262,59 @@ impl PartitionHistory {
             Losses::None => false,
             Losses::Any => true,
             Losses::SentBefore(time) => ack.sent_at < time,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::ids::PartitionIndex;
+    use chronik_core::metadata::testing::Cluster;
+
+    use super::*;
+
+    /// Both sides end at offset 3. Compaction has removed the acknowledged record at offset 1, which
+    /// the checker has never seen.
+    fn with_unseen_record() -> PartitionHistory {
+        let id = TopicPartition {
+            topic: Cluster::topic_id(1),
+            partition: PartitionIndex::new(0),
+        };
+        let topic = TopicPlan {
+            name: "table".to_owned(),
+            partitions: 1,
+            replicas: 1,
+            cleanup: CleanupPolicy::Compaction,
+            segment_ms: None,
+        };
+        let mut history = PartitionHistory::new(id, topic);
+        for side in &mut history.sides {
+            side.log.end = 3;
+        }
+        let ack = Ack {
+            offset: 1,
+            key: "key".into(),
+            value: "value".into(),
+            sent_at: Instant::now(),
+        };
+        history
+            .record_ack(Side::West, ack)
+            .expect("it is committed");
+        history
+    }
+
+    #[test]
+    fn a_record_that_was_never_seen_is_lost_when_both_sides_have_dropped_its_offset() {
+        for may_lose in [false, true] {
+            let mut history = with_unseen_record();
+            if may_lose {
+                history.allow_losses(Side::West);
+            }
+            history.truncate(Side::East, 0).expect("the mirror has it");
+            history.truncate(Side::West, 2).expect("it is below");
+            assert_eq!(history.acks.len(), 1);
+            assert_eq!(history.truncate(Side::West, 0).is_ok(), may_lose);
+            assert!(history.acks.is_empty());
         }
     }
 }

@@ -22,7 +22,8 @@ impl Run {
                 let is_elected = self.elect_uncleanly().await.is_some();
                 self.trace.count("unclean elections", is_elected.into());
                 self.nemesis(Side::East).end_faults();
-                self.wait_for_agreement(Side::East).await?;
+                self.wait_for_agreement(Side::East, |it| it.may_part)
+                    .await?;
                 self.wait_for_lost_markers().await
             }
             Mishap::RecreatedTopic => self.recreate_topic().await,

@@ -24,7 +24,7 @@ mod site;
 mod tests;
 mod writers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -44,7 +44,7 @@ use self::group::{GroupHistory, MemberHandle};
 use self::history::PartitionHistory;
 use self::observer::{Observer, observe};
 pub(super) use self::plan::MirrorPlan;
-use self::plan::{Round, SCRATCH_TOPIC};
+use self::plan::{Round, SCRATCH_TOPIC, Takeover};
 use self::reader::Reader;
 use self::site::Side;
 pub(super) use self::site::{Site, Uplink};
@@ -78,6 +78,8 @@ struct Run {
     partitions: Mutex<Vec<PartitionHistory>>,
     /// What writers were told about their transactions, for each value in them.
     outcomes: Mutex<BTreeMap<Bytes, TransactionResult>>,
+    /// The producer ids that have moved to a side that has given them out too.
+    shared_ids: Mutex<BTreeSet<i64>>,
     group: Mutex<GroupHistory>,
 }
 
@@ -147,6 +149,7 @@ impl Run {
             stop: CancellationToken::new(),
             partitions: Mutex::default(),
             outcomes: Mutex::default(),
+            shared_ids: Mutex::default(),
             group: Mutex::default(),
         })
     }
@@ -250,8 +253,9 @@ impl Run {
         let ((), successor) =
             tokio::try_join!(biased; self.cause_faults(round.faults), move_group)?;
 
+        let is_fenced = matches!(round.takeover, Takeover::Reverse { .. });
         for partition in self.partitions.lock().iter_mut() {
-            partition.may_part = true;
+            partition.may_part |= !is_fenced;
         }
         tokio::select! {
             biased;
@@ -260,24 +264,31 @@ impl Run {
         }
         let successor = successor.unwrap_or_else(|| MemberHandle::start(self, number + 1));
         step("the group is not promoted", successor.admitted()).await?;
-        self.wait_for_agreement(source.other()).await?;
+        self.wait_for_agreement(source.other(), |_| true).await?;
         step("a member cannot leave", member.leave()).await?;
         *member = successor;
         Ok(())
     }
 
-    /// Waits until the mirror has copied new records in each partition, and has dropped its own.
-    async fn wait_for_agreement(&self, source: Side) -> Result<(), String> {
+    /// Waits until the mirror has copied new records in these partitions, and has dropped its own.
+    async fn wait_for_agreement(
+        &self,
+        source: Side,
+        is_awaited: fn(&PartitionHistory) -> bool,
+    ) -> Result<(), String> {
         self.observe();
-        let end_of = |partition: &PartitionHistory| partition.at(source).log.end;
-        let ends: Vec<_> = self.partitions.lock().iter().map(end_of).collect();
+        let end_of = |it: &PartitionHistory| {
+            (is_awaited(it) && it.topic.name != SCRATCH_TOPIC).then_some(it.at(source).log.end)
+        };
+        let mut ends: Vec<_> = self.partitions.lock().iter().map(end_of).collect();
         wait_for(|| {
             let mut problem = None;
-            for (partition, end) in self.partitions.lock().iter_mut().zip(&ends) {
-                if !partition.may_part || partition.topic.name == SCRATCH_TOPIC {
+            for (partition, awaited) in self.partitions.lock().iter_mut().zip(&mut ends) {
+                let Some(end) = *awaited else {
                     continue;
-                }
-                if partition.has_copied(source, *end) {
+                };
+                if partition.has_copied(source, end) {
+                    *awaited = None;
                     partition.require_agreement();
                     continue;
                 }

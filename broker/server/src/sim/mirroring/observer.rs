@@ -4,6 +4,7 @@
 //! - A log start passes only what an administrator has deleted (rule 9).
 //! - No leader has a batch of a higher epoch than its own (rule 5).
 //! - A partition fails only where the logs part, and a topic only if it is deleted (rules 7 and 12).
+//! - A fenced source commits nothing beyond the end at which it was promoted (rule 20).
 
 use std::sync::Arc;
 
@@ -29,7 +30,13 @@ pub(super) fn observe(
         observer.check_replicas(partition)?;
     }
     for observer in observers {
-        observer.find_late_records(partition);
+        if let Some(late) = observer.find_late_record(partition)
+            && !partition.may_part
+        {
+            return Err(format!(
+                "the fenced source has committed {late} after the promotion"
+            ));
+        }
         observer.check_failures(partition)?;
     }
     Ok(())
@@ -209,8 +216,8 @@ impl<'a> Observer<'a> {
             .ok()
     }
 
-    /// Notices what the source has committed beyond the end at which a partition was promoted.
-    fn find_late_records(&self, partition: &mut PartitionHistory) -> Option<()> {
+    /// The first record that the source has committed beyond the end at which a partition was promoted.
+    fn find_late_record(&self, partition: &mut PartitionHistory) -> Option<Entry> {
         let (image, id) = (self.image.as_ref()?, partition.id);
         let MirrorState::Stopped { ends, .. } = &image.mirror_topic(id.topic)?.state else {
             return None;
@@ -218,15 +225,16 @@ impl<'a> Observer<'a> {
         let end = ends.as_ref()?.get(id.partition.get() as usize)?.get();
         let takeover = image.partition(&id)?.mirror.as_ref()?.takeover?;
         let (offset, entry) = (partition.at(self.side.other()).log.entries.range(end..)).next()?;
-        if entry.header.leader_epoch < takeover.epoch.get() && !partition.has_late_records {
+        let late = (entry.header.leader_epoch < takeover.epoch.get()).then(|| entry.clone())?;
+        if !partition.has_late_records {
             let trace = &self.cluster.env.trace;
-            note!(trace, "{partition} was promoted before {entry} at {offset}");
-            let is_marker = entry.header.is_control();
+            note!(trace, "{partition} was promoted before {late} at {offset}");
+            let is_marker = late.header.is_control();
             trace.count("late markers", is_marker.into());
             trace.count("late records", (!is_marker).into());
             partition.has_late_records = true;
         }
-        Some(())
+        Some(late)
     }
 
     /// Checks that the mirror has stopped a partition only for a reason.

@@ -135,10 +135,7 @@ impl Writer {
                 Some(run.source_writers.read().await)
             };
             let side = self.side();
-            if self.has_ambiguous_id() {
-                self.producer = None;
-                return None;
-            }
+            self.note_shared_id();
             let result = self.produce(side, write).await;
             drop(permit);
             match result {
@@ -156,23 +153,32 @@ impl Writer {
         }
     }
 
-    /// Whether it has moved since it was last asked, to a side that has given out its producer id too.
-    /// Then it has to restart (rule 19).
-    fn has_ambiguous_id(&mut self) -> bool {
+    /// Notes its producer id if it has moved to a side that has given out that id too (rule 19).
+    fn note_shared_id(&mut self) {
         let Some(image) = self.run.cluster(self.side()).newest_image() else {
-            return false;
+            return;
         };
         let round = self.round();
         let has_moved = std::mem::replace(&mut self.last_round, round) != round;
         let ids = self.producer.zip(image.ambiguous_producer_ids());
-        has_moved && ids.is_some_and(|((id, _), end)| id < end.get())
+        if let Some(((id, _), end)) = ids
+            && has_moved
+            && id < end.get()
+        {
+            self.run.count("moves with shared ids");
+            self.run.shared_ids.lock().insert(id);
+        }
     }
 
-    /// An idempotent writer gets no error, unless its records or its state are lost for a reason.
+    /// An idempotent writer gets no error, unless its records or its state are lost for a reason, or
+    /// another writer may have its id.
     fn check_refusal(&self, side: Side, id: TopicPartition, code: i16) {
         let (name, producer) = (&self.name, self.producer.map_or(0, |(id, _)| id));
         note!(self.run.trace, "{name} gets error {code} from {side:?}");
         self.run.count("writers that start again");
+        if self.run.shared_ids.lock().contains(&producer) {
+            return;
+        }
         self.run.check_partition(id, |partition| {
             // Rule 9 drops the producers with the log, and compaction may have removed their batches.
             let has_gaps = partition.deleted_end > 0 || partition.is_compacted();
