@@ -9,6 +9,7 @@ use chronik_core::metadata::ListenerId;
 
 use crate::authentication::Reauthentication;
 use crate::authorization::DecisionCache;
+use crate::common::refused_batches::RefusedBatches;
 use crate::diagnostics::{ClientTracker, Diagnostics};
 use crate::throttling::ConnectionThrottle;
 
@@ -29,6 +30,7 @@ pub struct Session {
     pub(super) reauthentication: Option<Reauthentication>,
     pub(super) decisions: DecisionCache,
     pub(super) throttle: ConnectionThrottle,
+    pub(super) refused_batches: RefusedBatches,
     /// `None` unless the web console is on.
     pub(super) tracker: Option<ClientTracker>,
 }
@@ -44,6 +46,7 @@ impl Session {
             reauthentication: None,
             decisions: DecisionCache::default(),
             throttle: ConnectionThrottle::default(),
+            refused_batches: RefusedBatches::default(),
             tracker: None,
         }
     }

@@ -18,6 +18,7 @@ mod region;
 mod remote;
 mod restart;
 mod retention;
+mod retry;
 mod takeover;
 mod truncate;
 

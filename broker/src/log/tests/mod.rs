@@ -23,6 +23,7 @@ mod read_ahead;
 mod record_age;
 mod recovery;
 mod regions;
+mod retries;
 mod takeover;
 mod transaction_model;
 mod transactions;

@@ -5,6 +5,7 @@
 
 mod mirrored;
 mod records;
+mod retry;
 
 use std::cell::RefCell;
 
@@ -17,6 +18,7 @@ use chronik_base::record::{Compression, EndTransactionMarker, TimestampType};
 pub use mirrored::{BatchRun, MirrorRules, MirrorStop, check_mirrored};
 use parking_lot::Mutex;
 use records::{RecordSummary, check_records, rebuild_batch};
+pub(super) use retry::has_same_records;
 
 use super::config::{LogConfig, TopicCompression};
 use super::error::AppendError;
@@ -203,7 +205,10 @@ fn check_header(bytes: &[u8], rules: &ValidationRules<'_>) -> Result<BatchHeader
         )));
     }
     // No setting may keep a transaction from ending.
-    let is_marker = matches!(rules.origin, AppendOrigin::Marker(_));
+    let is_marker = matches!(
+        rules.origin,
+        AppendOrigin::Marker(_) | AppendOrigin::EndingMarker(_)
+    );
     if bytes.len() > rules.config.max_message_bytes as usize && !is_marker {
         return Err(AppendError::TooLarge {
             size: bytes.len(),

@@ -49,9 +49,16 @@ pub fn epoch_above(source: LeaderEpoch) -> Option<LeaderEpoch> {
     (epoch <= MAX_RAISED_EPOCH).then_some(epoch)
 }
 
+const LOWEST_RANDOM_PRODUCER_ID: u64 = 1 << 40;
+
+/// Whether the id is from a cluster that counts from 0, so that others give it out too (rule 19).
+pub fn is_low_producer_id(id: ProducerId) -> bool {
+    id.get().unsigned_abs() < LOWEST_RANDOM_PRODUCER_ID
+}
+
 /// Turns random bits into a producer id between 2^40 and 2^53 (rule 19).
 pub fn random_first_producer_id(random: u64) -> ProducerId {
-    const LOWEST: u64 = 1 << 40;
+    const LOWEST: u64 = LOWEST_RANDOM_PRODUCER_ID;
     // JavaScript's numbers end at 2^53. The ids that follow the first have to fit too.
     const HIGHEST: u64 = (1 << 53) - LOWEST;
     ProducerId::new((LOWEST + random % (HIGHEST - LOWEST)) as i64)
@@ -77,7 +84,9 @@ pub struct Mirror {
     pub source_cluster_id: Arc<str>,
     pub spec: MirrorSpec,
     pub phase: MirrorPhase,
-    /// The ACLs and quotas that the mirror has created, and so may remove (rule 17).
+    /// Whether it has adopted a topic (rule 24). Then the source has its ACLs and quotas from here.
+    pub has_adopted: bool,
+    /// The ACLs and quotas that the mirror has created or claimed, and so may remove (rule 17).
     pub acls: Arc<BTreeSet<AclBinding>>,
     pub quotas: Arc<BTreeSet<(QuotaEntity, QuotaKey)>>,
     /// The topics for which an ACL may deny writes at the source. One that is not `Stopping` was not

@@ -204,12 +204,29 @@ impl Partition {
         epoch: LeaderEpoch,
         origin: AppendOrigin,
     ) -> Result<LogAppendInfo, PartitionError> {
+        let admission = self.log.admit(records.len()).await;
+        let request = AppendRequest {
+            records,
+            acks: Acks::All,
+            origin,
+            admission,
+            may_block: true,
+        };
+        let Offloadable::Done(receipt) = self.append_in_epoch(Some(epoch), request)? else {
+            unreachable!("an append that may block gives no records back")
+        };
+        self.acked(&receipt, Acks::All).await?;
+        Ok(receipt.appended)
+    }
+
+    /// Waits for what `when_acked` reports, without a time limit, and also while the ISR is too small.
+    pub async fn acked(&self, receipt: &AppendReceipt, acks: Acks) -> Result<(), PartitionError> {
         struct OneshotWaiter(Mutex<Option<oneshot::Sender<Result<(), PartitionError>>>>);
 
         impl AckWaiter for OneshotWaiter {
             fn settled(&self, _slot: u32, outcome: Result<(), PartitionError>) {
                 if let Some(sender) = self.0.lock().take() {
-                    // Fails if the coordinator no longer waits.
+                    // Fails if the caller no longer waits.
                     let _ = sender.send(outcome);
                 }
             }
@@ -223,22 +240,10 @@ impl Partition {
             }
         }
 
-        let admission = self.log.admit(records.len()).await;
-        let request = AppendRequest {
-            records,
-            acks: Acks::All,
-            origin,
-            admission,
-            may_block: true,
-        };
-        let Offloadable::Done(receipt) = self.append_in_epoch(Some(epoch), request)? else {
-            unreachable!("an append that may block gives no records back")
-        };
         let (sender, receiver) = oneshot::channel();
         let waiter = Arc::new(OneshotWaiter(Mutex::new(Some(sender))));
-        self.when_acked(&receipt, Acks::All, waiter, 0);
+        self.when_acked(receipt, acks, waiter, 0);
         // The sender is dropped without an outcome only if this partition is dropped.
-        receiver.await.unwrap_or(Err(PartitionError::NotLeader))?;
-        Ok(receipt.appended)
+        receiver.await.unwrap_or(Err(PartitionError::NotLeader))
     }
 }

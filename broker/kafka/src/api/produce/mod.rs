@@ -8,6 +8,7 @@ mod batch;
 mod delayed_produce;
 mod mirror;
 mod response;
+mod shared_ids;
 mod transaction;
 
 use std::collections::VecDeque;
@@ -29,6 +30,7 @@ pub use self::delayed_produce::DelayedProduce;
 use self::delayed_produce::{AckCountdown, AppendedRequest};
 use self::mirror::PendingForward;
 use self::response::{PartitionOutcome, failed_check_response, rejected_response};
+use self::shared_ids::SharedIdBatch;
 use crate::RequestContext;
 use crate::common::errors::ToErrorCode;
 use crate::common::replica_lookup::find_replica;
@@ -45,8 +47,8 @@ const MIN_FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// Handles a Produce request. The records are usually appended before this returns. If the WAL is
-/// full, if a batch takes long to decompress, or if it is a transaction's first batch in its
-/// partition, the returned future appends the remaining records.
+/// full, if a batch takes long to decompress, if it is a transaction's first batch in its partition,
+/// or if it has to be compared with a stored one, the returned future appends the remaining records.
 pub fn handle(
     context: RequestContext,
     body: Bytes,
@@ -111,6 +113,7 @@ struct RequestAppender {
     outcomes: SmallVec<[PartitionOutcome; 1]>,
     countdown: Arc<AckCountdown>,
     forwards: Vec<PendingForward>,
+    shared_ids: Vec<SharedIdBatch>,
 }
 
 /// A batch that has passed the checks of the request.
@@ -122,6 +125,10 @@ struct PartitionBatch {
     origin: AppendOrigin,
     /// Whether appending the batch would block the network thread for too long.
     is_slow: bool,
+    /// Whether another producer may have its producer id.
+    may_share_id: bool,
+    /// Set if that is so, and the log has a batch with the same sequences.
+    original: Option<Box<AppendReceipt>>,
 }
 
 impl PartitionBatch {
@@ -172,6 +179,7 @@ impl RequestAppender {
             outcomes: SmallVec::new(),
             countdown: AckCountdown::new(),
             forwards: Vec::new(),
+            shared_ids: Vec::new(),
         }
     }
 
@@ -191,6 +199,7 @@ impl RequestAppender {
         let records = self.partitions.next()?;
         let topic = self.advance_topic();
         let checked = self.check(&self.topics[topic].0, &records);
+        let checked = checked.and_then(|batch| self.check_shared_id(batch));
         Some(checked.map_err(|error| failed_check_response(records.index, error)))
     }
 
@@ -229,6 +238,8 @@ impl RequestAppender {
             acks,
             origin: AppendOrigin::Client,
             is_slow: false,
+            may_share_id: false,
+            original: None,
         })
     }
 
@@ -245,38 +256,39 @@ impl RequestAppender {
         Ok((batch.bytes, acks))
     }
 
-    /// Appends a batch. Returns it if that would take long, unless it is known to be slow.
-    fn append(&mut self, batch: PartitionBatch, admission: Admission) -> Option<PartitionBatch> {
-        let PartitionBatch {
-            index,
-            partition,
+    /// Appends a batch. Returns it if that would take long, unless it is known to be slow, and if it
+    /// has to be compared with its `original`.
+    fn append(
+        &mut self,
+        mut batch: PartitionBatch,
+        admission: Admission,
+    ) -> Option<PartitionBatch> {
+        // The log copies records that have another reference.
+        let records = if batch.may_share_id {
+            batch.records.clone()
+        } else {
+            std::mem::take(&mut batch.records)
+        };
+        let appended = batch.partition.append(AppendRequest {
             records,
-            acks,
-            origin,
-            is_slow,
-        } = batch;
-        let appended = partition.append(AppendRequest {
-            records,
-            acks,
-            origin,
+            acks: batch.acks,
+            origin: batch.origin,
             admission,
-            may_block: is_slow,
+            may_block: batch.is_slow,
         });
         let accepted = match appended {
             Ok(Offloadable::NeedsOffload(records)) => {
-                return Some(PartitionBatch {
-                    index,
-                    partition,
-                    records,
-                    acks,
-                    origin,
-                    is_slow: true,
-                });
+                (batch.records, batch.is_slow) = (records, true);
+                return Some(batch);
+            }
+            Ok(Offloadable::Done(receipt)) if receipt.appended.duplicate && batch.may_share_id => {
+                batch.original = Some(Box::new(receipt));
+                return Some(batch);
             }
             Ok(Offloadable::Done(receipt)) => Ok(receipt),
             Err(error) => Err(error),
         };
-        self.add_outcome(index, partition, acks, accepted);
+        self.add_outcome(batch.index, batch.partition, batch.acks, accepted);
         None
     }
 
@@ -320,7 +332,12 @@ impl RequestAppender {
     async fn append_remaining(mut self, batch: PartitionBatch) -> DelayedProduce {
         let broker = Arc::clone(&self.context.broker);
         let mut next = Some(batch);
-        while let Some(batch) = next {
+        while let Some(mut batch) = next {
+            if let Some(original) = batch.original.take() {
+                self.confirm_duplicate(batch, *original).await;
+                next = self.next_batch();
+                continue;
+            }
             let admission = batch.partition.log().admit(batch.records.len()).await;
             let slow = if batch.is_slow {
                 let append = move || {
@@ -342,6 +359,7 @@ impl RequestAppender {
     fn finish(self) -> DelayedProduce {
         // Not at the response, because the next request may start before that.
         self.context.throttle.finish();
+        self.remember_refused_batches();
         let timeout = if self.needs_followers {
             self.timeout
         } else {

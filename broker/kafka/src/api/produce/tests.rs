@@ -1,5 +1,7 @@
 //! Tests Produce with a real log and WAL. The test decides when the WAL is flushed.
 
+mod shared_ids;
+
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Wake, Waker};

@@ -31,7 +31,7 @@ use crate::proto::Severity;
 pub(crate) fn producer_note(image: &Image) -> Option<String> {
     let below = image.ambiguous_producer_ids()?;
     Some(format!(
-        "the state of producer ids below {below} is cleared, because this cluster has given them out too; restart the producers that move here with such an id, or they may write their last batches twice, and they or a local producer with the same id may lose records"
+        "the state of producer ids below {below} is cleared, because this cluster has given them out too; restart the producers that move here with such an id, or they may write their last batches twice; two producers with one id in one partition may get errors, and write records twice or out of order, and a batch that equals a recent one of the other producer is stored only once"
     ))
 }
 
