@@ -35,6 +35,9 @@ public class MovingApplication {
             config.put("group.id", args[3]);
             config.put("group.protocol", args[4]);
             config.put("auto.offset.reset", "earliest");
+            if (args.length > 5) {
+                config.put("isolation.level", args[5]);
+            }
             consume(config, args[2]);
         }
     }

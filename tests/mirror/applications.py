@@ -1,9 +1,9 @@
 """Producers and consumers of three client libraries, each a process that runs until its standard input ends.
 
-| arguments                              | prints a line for each record |
-| -------------------------------------- | ----------------------------- |
-| produce BOOTSTRAP TOPIC NAME RATE      | ack NAME-NUMBER MILLISECONDS  |
-| consume BOOTSTRAP TOPIC GROUP PROTOCOL | record VALUE                  |
+| arguments                                          | prints a line for each record |
+| -------------------------------------------------- | ----------------------------- |
+| produce BOOTSTRAP TOPIC NAME RATE                  | ack NAME-NUMBER MILLISECONDS  |
+| consume BOOTSTRAP TOPIC GROUP PROTOCOL [ISOLATION] | record VALUE                  |
 
 Producers are idempotent. Consumers commit automatically, and when they close. A line that begins with "error" is a
 failure that the application has to handle; one with "warning" is a problem from which the library recovers.

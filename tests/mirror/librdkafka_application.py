@@ -25,8 +25,9 @@ def produce(is_running, bootstrap, topic, name, rate):
     producer.flush()
 
 
-def consume(is_running, bootstrap, topic, group, protocol):
+def consume(is_running, bootstrap, topic, group, protocol, isolation="read_committed"):
     settings = {"group.id": group, "group.protocol": protocol, "auto.offset.reset": "earliest"}
+    settings["isolation.level"] = isolation
     consumer = Consumer({"bootstrap.servers": bootstrap, "error_cb": report_error, **settings})
     consumer.subscribe([topic])
     while is_running():

@@ -41,10 +41,13 @@ func produce(bootstrap, topic, name string, rate int) {
 	check(client.Flush(context.Background()))
 }
 
-func consume(bootstrap, topic, group, protocol string) {
+func consume(bootstrap, topic, group, protocol string, readsCommitted bool) {
 	options := []kgo.Opt{kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.BlockRebalanceOnPoll()}
 	if protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
+	}
+	if readsCommitted {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	// By default it commits only what the poll before the last has returned.
 	options = append(options, kgo.GreedyAutoCommit())

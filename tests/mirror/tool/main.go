@@ -14,7 +14,7 @@ import (
 const usage = `tool load BOOTSTRAP RECORDS SECONDS
 tool compare SOURCE DESTINATION TOPIC...
 tool produce BOOTSTRAP TOPIC NAME RATE
-tool consume BOOTSTRAP TOPIC GROUP PROTOCOL`
+tool consume BOOTSTRAP TOPIC GROUP PROTOCOL [ISOLATION]`
 
 func main() {
 	switch args := os.Args[1:]; {
@@ -24,8 +24,8 @@ func main() {
 		compare(args[1], args[2], args[3:])
 	case len(args) == 5 && args[0] == "produce":
 		produce(args[1], args[2], args[3], number(args[4]))
-	case len(args) == 5 && args[0] == "consume":
-		consume(args[1], args[2], args[3], args[4])
+	case (len(args) == 5 || len(args) == 6) && args[0] == "consume":
+		consume(args[1], args[2], args[3], args[4], len(args) == 6 && args[5] == "read_committed")
 	default:
 		fail("%s", usage)
 	}

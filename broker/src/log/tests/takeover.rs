@@ -144,6 +144,20 @@ fn mirror_rule_19_without_an_ambiguous_id_nothing_is_cleared() {
     assert_eq!(producers(&log), [(10, false)]);
 }
 
+/// `tests/mirror/test_reset_record.py` has real consumers read across the same bytes.
+#[test]
+fn mirror_rule_19_the_reset_has_the_bytes_that_clients_are_tested_with() {
+    let node = Node::start(SimDisk::new());
+    let log = mirrored_log(&node);
+    take_over(&log, 0, AMBIGUOUS);
+    flush(&node);
+    let (_, batch) = &batches_of(&log)[5];
+    // Without the base offset, the length and the leader epoch.
+    let expected = include_str!("reset_batch.hex").split_whitespace();
+    let expected = expected.map(|byte| u8::from_str_radix(byte, 16).expect("hexadecimal"));
+    assert_eq!(batch[16..], expected.collect::<Vec<_>>());
+}
+
 #[test]
 fn mirror_rule_19_a_truncated_reset_is_undone() {
     let node = Node::start(SimDisk::new());
