@@ -207,7 +207,10 @@ mod tests {
         let options = worker.options();
         let events = async {
             sleep(options.late_write_interval + options.source_timeout / 2).await;
-            node.command(Command::DeleteTopic(Cluster::topic_id(1)));
+            // Only in the metadata, because the log's removal would wait for the stepped WAL.
+            let deletion = Command::DeleteTopic(Cluster::topic_id(1));
+            let outcome = node.plane.propose(deletion).await.unwrap();
+            assert!(outcome.refused().is_none(), "{outcome:?}");
             sleep(options.source_timeout).await;
             assert_eq!(worker.report.lock().encode().findings.len(), 1);
             sleep(options.late_write_interval).await;
