@@ -133,6 +133,21 @@ impl ShareGroups {
         self.carry_out(group, change).await
     }
 
+    /// Deletes a group of any type that the source of the mirror with this id has lacked for the
+    /// retention time, with its share state (mirroring rule 14).
+    pub async fn expire_mirrored(&self, mirror: u64, group: &Arc<str>) -> Result<(), GroupError> {
+        let expire =
+            |reply| GroupRequest::Mirror(MirrorRequest::Expire(mirror, Arc::clone(group), reply));
+        // The first request may only begin to delete the state.
+        for _ in 0..2 {
+            match self.groups.request_with_timeout(group, expire).await?? {
+                Some(change) => self.carry_out(group, change).await?,
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
     async fn carry_out(&self, group: &Arc<str>, change: StateChange) -> Result<(), GroupError> {
         let time_left = change
             .deadline

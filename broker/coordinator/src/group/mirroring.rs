@@ -87,7 +87,7 @@ impl MirroredGroups {
         self.role(group, mirror) == Some(MirrorRole::Promoted)
     }
 
-    /// Whether the group's offsets follow a source's. They don't expire then (rule 14).
+    /// Whether the group's offsets follow a source's. Only a mirror lets them expire then (rule 14).
     pub(super) fn is_mirrored(&self, group: &str) -> bool {
         self.holding(group)
             .any(|mirror| self.role(group, mirror.id).is_some())

@@ -51,7 +51,7 @@ pub use self::records::{Assignment, CommittedOffset, OffsetKey};
 use self::shard::GroupCoordinatorShard;
 pub use self::shard::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
-    LocalGroup, MirrorRequest, MirroredOffsets, ShareGroupRequest, StableOffsets,
+    LocalGroup, MirrorRequest, MirroredOffsets, Presence, ShareGroupRequest, StableOffsets,
 };
 use super::high_watermarks::HighWatermarks;
 use crate::context::CoordinatorContext;

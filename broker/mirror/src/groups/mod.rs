@@ -4,17 +4,19 @@
 //! In reading order:
 //! - [`GroupSync`] starts the rounds of each mirror
 //! - `round` reads a group with `source`, decides with `plan`, and passes the result to the group's shard
+//! - `expiry` deletes the groups that the source has not had for a long time
 //! - `status` keeps the results
 //!
 //! The shard has the last word: it refuses offsets for a group that has become active meanwhile.
 
 mod error;
+mod expiry;
 mod plan;
 mod round;
 mod source;
 mod status;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

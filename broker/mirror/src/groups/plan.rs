@@ -41,7 +41,7 @@ pub(super) enum Obstacle {
     Recreated,
     #[error("the partition has diverged from the source")]
     Diverged,
-    #[error("the partition's leader has not reported its high watermark")]
+    #[error("the partition's leader has not confirmed that its log matches the source's")]
     NoHighWatermark,
     #[error("the records up to the source's offset are not mirrored yet")]
     Clamped,

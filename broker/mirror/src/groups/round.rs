@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use super::GroupSync;
 use super::error::GroupSyncError;
+use super::expiry::Expiry;
 use super::plan::{GroupPlan, Obstacle, SourceGroup, SourceIds, Topics, plan_group};
 use super::source::{GroupReader, ListedGroup};
 use super::status::{GroupStatus, Report};
@@ -95,7 +96,7 @@ async fn try_run(
         }
     };
     let listing = reader.list(is_wanted).await?;
-    report.error = listing.error;
+    report.error.clone_from(&listing.error);
     let known = round.local.keys();
     let known = known.filter(|id| scope == Scope::Final || is_waiting(id));
     let ids: BTreeSet<_> = listing.groups.keys().chain(known).collect();
@@ -108,6 +109,14 @@ async fn try_run(
     }
     for step in candidates.chunks(GROUPS_PER_STEP) {
         round.copy(reader, step, report).await?;
+    }
+    if scope == Scope::All {
+        let expiry = Expiry {
+            sync,
+            mirror,
+            reader,
+        };
+        expiry.run(&round.local, &listing, report).await;
     }
     Ok(())
 }
@@ -221,7 +230,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Partitions whose leader does not answer are left out.
+    /// Partitions whose leader does not answer, or has not compared its log with the source, are left out.
     async fn high_watermarks(
         &self,
         image: &Image,
@@ -248,13 +257,10 @@ impl Round<'_> {
     async fn ask_leader(&self, leader: NodeId, ids: &[TopicPartition]) -> Vec<Option<i64>> {
         let context = &self.sync.context;
         if leader == context.node {
-            let own = |id| {
-                let offsets = context.partitions.get(id)?.latest_offsets().ok()?;
-                Some(offsets.high_watermark.get())
-            };
+            let own = |id| Some(context.partitions.get(id)?.matched_high_watermark()?.get());
             return ids.iter().map(own).collect();
         }
-        let request = self.sync.groups.high_watermarks.ask(leader, ids);
+        let request = self.sync.groups.high_watermarks.ask_matched(leader, ids);
         let response = timeout(self.sync.options.request_timeout, request).await;
         // The status of each group names the partition.
         response.ok().and_then(Result::ok).unwrap_or_default()

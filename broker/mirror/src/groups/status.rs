@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ids::PartitionIndex;
-use chronik_coordinator::group::LocalGroup;
+use chronik_coordinator::group::{LocalGroup, Presence};
 
 use super::error::GroupSyncError;
 use crate::proto;
@@ -59,8 +59,13 @@ impl GroupStatus {
         } else if let Some(reason) = &self.reason {
             reason.as_str()
         } else if !self.is_read {
-            let missing = || "the source does not list it".to_owned();
-            return error.map_or_else(missing, ToString::to_string);
+            match (error, self.local.presence) {
+                (Some(error), _) => return error.to_string(),
+                (None, Some(Presence::Missing | Presence::Expired)) => {
+                    "the source no longer lists it; it expires here after offsets.retention.minutes"
+                }
+                (None, _) => "the source does not list it",
+            }
         } else if self.is_active_at_source && self.local.waiting_members > 0 {
             "its members here wait until those at the source have left"
         } else {
@@ -118,6 +123,7 @@ impl Report {
                 is_promoted,
                 has_members,
                 waiting_members,
+                ..
             } = status.local;
             let state = if is_promoted {
                 proto::GroupState::Promoted

@@ -16,6 +16,8 @@ pub enum MirrorRole {
     Mirrored = 0,
     /// The group is active in this cluster.
     Promoted = 1,
+    /// It is mirrored, but the source no longer lists it.
+    Missing = 2,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,6 +57,7 @@ impl MirrorMark {
                 match reader.i8()? {
                     0 => Ok((mirror, MirrorRole::Mirrored)),
                     1 => Ok((mirror, MirrorRole::Promoted)),
+                    2 => Ok((mirror, MirrorRole::Missing)),
                     _ => Err(reader.malformed()),
                 }
             })?,

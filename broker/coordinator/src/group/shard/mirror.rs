@@ -12,6 +12,7 @@ use chronik_core::planted_bugs::{PlantedBug, is_planted};
 use chronik_protocol::ErrorCode;
 
 use super::GroupCoordinatorShard;
+use super::mirror_expiry::Presence;
 use crate::group::modern::{Committer, GroupError, GroupType};
 use crate::group::records::{
     CommittedOffset, CoordinatorRecord, MirrorMark, MirrorRole, OffsetKey,
@@ -30,6 +31,8 @@ pub struct LocalGroup {
     pub has_members: bool,
     /// The clients that have recently tried to join.
     pub waiting_members: usize,
+    /// `None` if it is promoted, or the mirror has stored nothing for it.
+    pub presence: Option<Presence>,
 }
 
 /// The source's offsets of a group, as they are to be stored here.
@@ -52,6 +55,11 @@ pub enum MirrorRequest {
     StartShareChange(u64, Arc<str>, StateRequest, GroupReply<StateChange>),
     /// Promotes a group, whatever its state at the source.
     Promote(u64, Arc<str>, GroupReply<()>),
+    /// Notes whether the source lacks a group.
+    SetMissing(u64, Arc<str>, bool, GroupReply<()>),
+    /// Deletes a group that is [`Presence::Expired`]. For a share group with state, it only begins to
+    /// delete that state.
+    Expire(u64, Arc<str>, GroupReply<Option<StateChange>>),
 }
 
 impl MirrorRequest {
@@ -59,7 +67,10 @@ impl MirrorRequest {
     pub(super) fn reject_write(self, error: ErrorCode) -> Option<Self> {
         match self {
             Self::List(..) => return Some(self),
-            Self::Store(_, reply) | Self::Promote(_, _, reply) => respond(reply, Err(error.into())),
+            Self::Store(_, reply) | Self::Promote(_, _, reply) | Self::SetMissing(.., reply) => {
+                respond(reply, Err(error.into()));
+            }
+            Self::Expire(.., reply) => respond(reply, Err(error.into())),
             Self::StartShareChange(_, _, _, reply) => respond(reply, Err(error.into())),
         }
         None
@@ -88,6 +99,14 @@ impl GroupCoordinatorShard {
                 }
                 self.respond_when_committed(reply, result);
             }
+            MirrorRequest::SetMissing(mirror, id, is_missing, reply) => {
+                let result = self.set_missing(mirror, &id, is_missing, now);
+                self.respond_when_committed(reply, result);
+            }
+            MirrorRequest::Expire(mirror, id, reply) => {
+                let result = self.expire_missing(mirror, &id, now);
+                self.respond_when_committed(reply, result);
+            }
             MirrorRequest::Promote(mirror, id, reply) => {
                 let result = self.check_included(mirror, &id).map(|_| {
                     self.write_roles(&id, &[mirror], MirrorRole::Promoted, now);
@@ -113,6 +132,7 @@ impl GroupCoordinatorShard {
             is_promoted: mirrored.is_promoted(id, mirror),
             has_members: self.has_members(id),
             waiting_members: mirrored.waiting_members(id),
+            presence: self.presence(mirror, id, now),
         };
         ids.into_iter()
             .filter(|id| mirrored.including(id).any(|it| it.id == mirror))
@@ -136,13 +156,13 @@ impl GroupCoordinatorShard {
         })
     }
 
-    fn is_being_deleted(&self, id: &str) -> bool {
+    pub(super) fn is_being_deleted(&self, id: &str) -> bool {
         let entry = self.groups.get(id);
         entry.is_some_and(|entry| entry.group.is_being_deleted())
     }
 
     /// Checks that the mirror may overwrite the group's offsets.
-    fn check_mirrored(&self, mirror: u64, id: &Arc<str>) -> Result<(), GroupError> {
+    pub(super) fn check_mirrored(&self, mirror: u64, id: &Arc<str>) -> Result<(), GroupError> {
         if self.check_included(mirror, id)? != MirrorPhase::Running {
             let message = "The mirror is not running.";
             return Err(GroupError::new(ErrorCode::InvalidRequest, message));
@@ -253,13 +273,23 @@ impl GroupCoordinatorShard {
         Some(record)
     }
 
-    fn set_mark(&mut self, id: &Arc<str>, value: Option<MirrorMark>) -> CoordinatorRecord {
+    pub(super) fn set_mark(
+        &mut self,
+        id: &Arc<str>,
+        value: Option<MirrorMark>,
+    ) -> CoordinatorRecord {
         self.mirrored.set_mark(id, value.clone());
         let group = Arc::clone(id);
         CoordinatorRecord::Mirror { group, value }
     }
 
-    fn write_roles(&mut self, id: &Arc<str>, mirrors: &[u64], role: MirrorRole, now: CurrentTime) {
+    pub(super) fn write_roles(
+        &mut self,
+        id: &Arc<str>,
+        mirrors: &[u64],
+        role: MirrorRole,
+        now: CurrentTime,
+    ) {
         if let Some(record) = self.set_roles(id, mirrors, role, now) {
             self.write_applied(vec![record], self.max_write_bytes());
         }
@@ -333,39 +363,6 @@ impl GroupCoordinatorShard {
             !committer.member_id.is_empty()
                 && !self.has_members(id)
                 && self.mirrored.holding(id).next().is_some()
-        }
-    }
-
-    /// Whether a group's mark keeps it from expiring.
-    pub(super) fn is_kept_by_mark(&self, id: &str, now: CurrentTime) -> bool {
-        let retention_ms = self.options.offsets_retention.as_millis() as i64;
-        self.mirrored.mark(id).is_some_and(|mark| {
-            now.wall_ms.saturating_sub(mark.timestamp_ms) < retention_ms
-                || self.mirrored.is_mirrored(id)
-        })
-    }
-
-    /// Begins the retention time of the groups that are no longer mirrored, and deletes the old marks
-    /// that have no group.
-    pub(super) fn expire_marks(&mut self, now: CurrentTime) {
-        self.mirrored.expire_waiters(now.monotonic);
-        let mut records = Vec::new();
-        for id in self.mirrored.marked_groups().cloned().collect::<Vec<_>>() {
-            if self.mirrored.is_mirrored(&id) || self.is_being_deleted(&id) {
-                continue;
-            }
-            let mut mark = self.mirrored.mark(&id).cloned().unwrap_or_default();
-            let roles_before = mark.roles.len();
-            mark.roles.retain(|_, role| *role == MirrorRole::Promoted);
-            if mark.roles.len() < roles_before {
-                mark.timestamp_ms = now.wall_ms;
-                records.push(self.set_mark(&id, Some(mark)));
-            } else if !self.groups.contains_key(&id) && !self.is_kept_by_mark(&id, now) {
-                records.push(self.set_mark(&id, None));
-            }
-        }
-        if !records.is_empty() {
-            self.write_applied(records, self.max_write_bytes());
         }
     }
 }

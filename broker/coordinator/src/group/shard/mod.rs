@@ -7,7 +7,7 @@
 //! - [`requests`]: what a shard can be asked
 //! - [`groups`], [`offsets`] and [`transactions`]: how it handles these requests
 //! - [`group`], [`modern`] and [`consumer`]: how it passes them to groups of each type
-//! - [`mirror`]: what it does for groups that a mirror includes
+//! - [`mirror`] and [`mirror_expiry`]: what it does for groups that a mirror includes
 //! - [`writes`] and [`completion`]: what it writes to the log, and what happens afterwards
 
 mod completion;
@@ -15,6 +15,7 @@ mod consumer;
 mod group;
 mod groups;
 mod mirror;
+mod mirror_expiry;
 mod modern;
 mod offsets;
 mod requests;
@@ -37,6 +38,7 @@ use uuid::Uuid;
 
 use self::group::Group;
 pub use self::mirror::{LocalGroup, MirrorRequest, MirroredOffsets};
+pub use self::mirror_expiry::Presence;
 pub use self::requests::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
     StableOffsets,

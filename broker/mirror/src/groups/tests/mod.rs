@@ -1,8 +1,12 @@
 //! Tests of the sync, with real coordinators and a source in memory. The mirror is `m`, its topic `t`.
 
+mod expiry;
 mod plan;
-mod source;
+pub(crate) mod source;
 
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use chronik_base::io::clock::Clock;
 use chronik_coordinator::group::{CommittedOffset, ConsumerHeartbeatRequest, FetchOffsetsRequest};
 use chronik_coordinator::{Coordinators, OFFSETS_TOPIC};
 use chronik_core::metadata::mirror::{MirrorChange, MirrorCommand};
@@ -20,7 +24,24 @@ use crate::source::Sources;
 
 const TICK: Duration = Duration::from_millis(10);
 
+/// Tokio's time. Its date stands still until a test moves it.
+struct TestClock {
+    start: Instant,
+    wall_ms: AtomicI64,
+}
+
+impl Clock for TestClock {
+    fn wall_ms(&self) -> i64 {
+        self.wall_ms.load(Ordering::Relaxed)
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.start.elapsed()
+    }
+}
+
 struct Fixture {
+    clock: Arc<TestClock>,
     node: Arc<TestNode>,
     source: FakeSource,
     sync: Arc<GroupSync>,
@@ -35,9 +56,15 @@ impl Fixture {
         let metadata: Arc<dyn MetadataPlane> = node.plane.clone();
         let settings = [
             ("offsets.topic.num.partitions", "2"),
+            ("offsets.retention.minutes", "1"),
             ("share.coordinator.state.topic.num.partitions", "1"),
         ];
-        let context = chronik_coordinator::testing::context(&node, metadata, &settings);
+        let mut context = chronik_coordinator::testing::context(&node, metadata, &settings);
+        let clock = Arc::new(TestClock {
+            start: Instant::now(),
+            wall_ms: context.clock.wall_ms().into(),
+        });
+        context.clock = clock.clone();
         let coordinators = Coordinators::start(&context);
         let source = FakeSource::default();
         source.0.lock().is_old = is_old;
@@ -68,6 +95,7 @@ impl Fixture {
             }
         });
         let fixture = Self {
+            clock,
             node,
             source,
             sync,
@@ -103,6 +131,14 @@ impl Fixture {
         let end = partition.offsets().log_end.get();
         append_mirrored(&partition, &[stored_batch(&batch(10), end, 3)]).unwrap();
         self.node.flush();
+        self.compare_log();
+    }
+
+    /// What the fetcher does when it finds that the source continues the log.
+    fn compare_log(&self) {
+        let partition = self.node.partitions.by_name("t", 0).unwrap();
+        let epoch = partition.led_epoch().unwrap();
+        partition.set_matches_source(epoch, true).unwrap();
     }
 
     fn set(&self, id: &'static str, offset: i64, is_active: bool) {
@@ -261,6 +297,23 @@ async fn mirror_rule_21_the_last_copy_fails_while_an_offset_of_a_stopping_topic_
     test.source.0.lock().lists_nothing = true;
     assert_eq!(test.sync.sync_now("m").await.unwrap().len(), 2);
     assert!(test.has_offset("g", 7).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn mirror_rule_24_no_offset_is_copied_before_an_adopted_log_is_compared() {
+    let test = Fixture::start(false).await;
+    let topics = vec![Cluster::topic_id(1)];
+    test.change(MirrorChange::FailOver {
+        topics: Some(topics.clone()),
+        at_ms: 0,
+    });
+    test.change(MirrorChange::AdoptTopics(topics));
+    test.set("g", 4, false);
+    test.waits_because("g", "matches the source's").await;
+    assert!(test.committed("g").await.is_none());
+    test.compare_log();
+    until(async || test.joins("g").await).await;
+    assert!(test.has_offset("g", 4).await);
 }
 
 #[tokio::test(start_paused = true)]

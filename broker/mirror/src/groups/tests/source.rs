@@ -51,7 +51,7 @@ pub(super) struct SourceState {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct FakeSource(pub(super) Arc<Mutex<SourceState>>);
+pub(crate) struct FakeSource(pub(super) Arc<Mutex<SourceState>>);
 
 impl SourceConnector for FakeSource {
     fn client<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Arc<NetworkClient>, SourceError>> {

@@ -19,6 +19,8 @@ use crate::group::{
 };
 use crate::runtime::Producer;
 
+mod expiry;
+
 impl Harness {
     /// With mirror `m` and its topic `t`.
     fn mirroring() -> Self {
