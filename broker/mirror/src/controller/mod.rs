@@ -17,6 +17,8 @@ pub(crate) mod promotion;
 mod report;
 mod security;
 pub(crate) mod security_sync;
+#[cfg(test)]
+mod security_tests;
 mod settings;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,13 +1,14 @@
 //! Decides which ACLs and quotas to create and to remove (mirroring rule 17). No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use chronik_base::security::Principal;
 use chronik_base::security::acl::{AclBinding, AclPermissionType};
 use chronik_base::security::quota::{EntityName, QuotaAlteration, QuotaEntity, QuotaKey};
 use chronik_client::admin::Quotas;
 use chronik_core::metadata::Image;
-use chronik_core::metadata::mirror::{MirrorChange, MirrorSpec};
+use chronik_core::metadata::mirror::{Mirror, MirrorChange, MirrorSpec};
 
 use super::acl_fence::is_fence;
 use crate::findings::{error, some_of, warning};
@@ -18,6 +19,7 @@ const CHANGES_PER_COMMAND: usize = 1000;
 /// What differs between the source and this cluster.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct SecurityPlan {
+    /// Also those that exist, and are claimed.
     pub(crate) create_acls: Vec<AclBinding>,
     pub(crate) delete_acls: Vec<AclBinding>,
     pub(crate) quotas: Vec<QuotaAlteration>,
@@ -28,15 +30,25 @@ pub(crate) struct SecurityPlan {
 }
 
 impl SecurityPlan {
-    /// Adds the changes of ACLs. `owned` are those that the mirror has created.
+    /// Adds the changes of ACLs. `mirror` is `None` before its creation.
     pub(crate) fn follow_acls(
         &mut self,
         image: &Image,
         spec: &MirrorSpec,
-        owned: &BTreeSet<AclBinding>,
+        mirror: Option<&Mirror>,
         source: Vec<AclBinding>,
     ) {
         let is_managed = |acl: &AclBinding| !is_skipped(spec, &acl.entry.principal);
+        let source: BTreeSet<AclBinding> = source.into_iter().collect();
+        if mirror.is_some_and(|it| it.has_adopted) {
+            let local = image.acls().iter().filter(|acl| {
+                let is_copy = image
+                    .mirrors()
+                    .any(|it| it.is_active() && it.acls.contains(acl));
+                is_managed(acl) && !source.contains(acl) && !is_copy
+            });
+            self.report_local("ACLs", local);
+        }
         let (mut wanted, mut unknown_fences) = (BTreeSet::new(), Vec::new());
         for acl in source.into_iter().filter(is_managed) {
             if is_fence(&acl) {
@@ -61,25 +73,30 @@ impl SecurityPlan {
         }
         let existing: BTreeSet<&AclBinding> = image.acls().iter().collect();
         self.included_acls = wanted.len();
-        self.delete_acls = owned
-            .difference(&wanted)
+        self.delete_acls = (mirror.into_iter())
+            .flat_map(|it| it.acls.difference(&wanted))
             .filter(|it| is_managed(it))
             .cloned()
             .collect();
+        let is_claimed = |acl: &AclBinding| {
+            mirror.is_some_and(|mirror| image.may_claim(mirror, |it| it.acls.contains(acl)))
+        };
         self.create_acls = wanted
             .into_iter()
-            .filter(|it| !existing.contains(it))
+            .filter(|it| !existing.contains(it) || is_claimed(it))
             .collect();
     }
 
-    /// Adds the changes of quotas. `owned` are those that the mirror has created.
+    /// Adds the changes of quotas. `mirror` is `None` before its creation.
     pub(crate) fn follow_quotas(
         &mut self,
         image: &Image,
         spec: &MirrorSpec,
-        owned: &BTreeSet<(QuotaEntity, QuotaKey)>,
+        mirror: Option<&Mirror>,
         source: Quotas,
     ) {
+        let none = BTreeSet::new();
+        let owned = mirror.map_or(&none, |it| &it.quotas);
         let is_managed = |entity: &QuotaEntity| match entity {
             QuotaEntity::User(EntityName::Name(user))
             | QuotaEntity::UserAndClientId(EntityName::Name(user), _) => {
@@ -99,8 +116,10 @@ impl SecurityPlan {
         for (id, value) in &listed {
             let (entity, key) = id;
             let current = image.client_quotas().get(entity, *key);
+            let is_claimed =
+                mirror.is_some_and(|mirror| image.may_claim(mirror, |it| it.quotas.contains(id)));
             match QuotaAlteration::validate(entity.clone(), key.name(), Some(*value)) {
-                Ok(alteration) if alteration.value == current => {}
+                Ok(alteration) if alteration.value == current => self.quotas.extend(is_claimed.then_some(alteration)),
                 Ok(alteration) if current.is_none() || owned.contains(id) => self.quotas.push(alteration),
                 Ok(_) => self.findings.push(warning(
                     subject(entity, *key),
@@ -118,6 +137,29 @@ impl SecurityPlan {
                 key: *key,
                 value: None,
             }));
+        if mirror.is_some_and(|it| it.has_adopted) {
+            let local = (image.client_quotas().iter())
+                .filter(|(entity, _)| is_managed(entity))
+                .flat_map(|(entity, limits)| limits.keys().map(|key| (entity.clone(), *key)))
+                .filter(|id| {
+                    let is_copy = image
+                        .mirrors()
+                        .any(|it| it.is_active() && it.quotas.contains(id));
+                    !listed.contains_key(id) && !is_copy
+                });
+            self.report_local("quotas", local.map(|(entity, key)| subject(&entity, key)));
+        }
+    }
+
+    /// After a fail-back, these may have been revoked at the source while nothing was mirrored.
+    fn report_local(&mut self, kind: &str, local: impl Iterator<Item = impl Display>) {
+        let local = some_of(local);
+        if !local.is_empty() {
+            let message = format!(
+                "the source lacks some that this cluster has; remove them here unless they are to apply after a takeover: {local}"
+            );
+            self.findings.push(warning(kind, message));
+        }
     }
 
     /// The plan as commands. If it takes several, none of the states in between allows more than the

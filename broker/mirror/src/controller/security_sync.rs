@@ -1,7 +1,5 @@
 //! Reads the source's ACLs and quotas, and proposes what differs (mirroring rule 17).
 
-use std::collections::BTreeSet;
-
 use chronik_client::ClientError;
 use chronik_client::admin::{list_acls, list_quotas};
 use chronik_core::metadata::Outcome;
@@ -33,9 +31,7 @@ pub(crate) async fn plan_security(
         let listing = Box::pin(list_acls(inspector.client()));
         match inspector.in_time("DescribeAcls", listing).await {
             Ok(acls) => {
-                let none = BTreeSet::new();
-                let owned = mirror.map_or(&none, |it| &it.acls);
-                plan.follow_acls(&context.metadata.image(), spec, owned, acls);
+                plan.follow_acls(&context.metadata.image(), spec, mirror, acls);
             }
             Err(why) if why.is(ErrorCode::SecurityDisabled) => {
                 plan.findings.push(warning(
@@ -56,9 +52,7 @@ pub(crate) async fn plan_security(
         let listing = Box::pin(list_quotas(inspector.client()));
         match inspector.in_time("DescribeClientQuotas", listing).await {
             Ok(quotas) => {
-                let none = BTreeSet::new();
-                let owned = mirror.map_or(&none, |it| &it.quotas);
-                plan.follow_quotas(&context.metadata.image(), spec, owned, quotas);
+                plan.follow_quotas(&context.metadata.image(), spec, mirror, quotas);
             }
             Err(ClientError::Unsupported { .. }) => {
                 let message = "none are copied, because the source can't list them (Kafka can from 2.6); set them with: chronik quota set";
@@ -85,7 +79,12 @@ impl Worker {
             if self.sync_security(&mirror).await.is_err() {
                 interval = interval.min(self.options().topics_interval);
             }
-            self.pause(interval, &mirror).await;
+            tokio::select! {
+                biased;
+                () = self.pause(interval, &mirror) => {}
+                // What the source deletes before it is claimed would stay here.
+                _ = self.wait_until(|_, it| it.has_adopted != mirror.has_adopted) => {}
+            }
         }
     }
 

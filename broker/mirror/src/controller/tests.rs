@@ -6,9 +6,6 @@ use std::time::Duration;
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::rng::Rng;
 use chronik_base::security::acl::testing::acl;
-use chronik_base::security::quota::{
-    EntityName, QuotaAlteration, QuotaEntity, QuotaKey, QuotaValue,
-};
 use chronik_client::ClientError;
 use chronik_config::Settings;
 use chronik_coordinator::name_pattern::NameMatcher;
@@ -22,7 +19,6 @@ use tokio::time::Instant;
 use super::acl_fence::{fence_of, objection};
 use super::deletions::{Suspects, fate};
 use super::late_writes::late_records;
-use super::security::SecurityPlan;
 use super::topics::{NewTopics, Planner, epochs_to_raise, missing_topics, topics_of};
 use crate::inspector::{
     MIRROR_NAME, Origin, SourceCluster, SourcePartition, SourceSettings, SourceTopic,
@@ -267,101 +263,6 @@ fn mirror_rule_12_a_topic_fails_only_if_it_stays_gone() {
         fails(12, true),
     ];
     assert_eq!(results, [false, false, false, false, true]);
-}
-
-#[test]
-fn mirror_rule_17_only_the_mirrors_own_acls_are_removed_and_no_fence_is_copied() {
-    let mut cluster = mirrored(&[&[0]]);
-    let [local, copied, skipped, new, denial] = [
-        "ALLOW a * READ TOPIC t",
-        "ALLOW b * READ TOPIC t",
-        "ALLOW managed * READ TOPIC t",
-        "ALLOW c * READ TOPIC t",
-        "DENY c * READ TOPIC u",
-    ]
-    .map(acl);
-    let outcome = cluster.apply(Command::AlterAcls {
-        delete: vec![],
-        create: vec![local.clone()],
-    });
-    assert_eq!(outcome.refused(), None);
-    let mut sync = |skipped: &[&str], source: &[&_]| {
-        let image = cluster.image();
-        let spec = MirrorSpec {
-            skipped_principals: skipped.iter().map(ToString::to_string).collect(),
-            ..Default::default()
-        };
-        let mut plan = SecurityPlan::default();
-        plan.follow_acls(
-            &image,
-            &spec,
-            &image.mirror("m").unwrap().acls,
-            source.iter().copied().cloned().collect(),
-        );
-        for it in plan.changes() {
-            change(&mut cluster, it);
-        }
-        (
-            cluster
-                .image()
-                .acls()
-                .iter()
-                .cloned()
-                .collect::<BTreeSet<_>>(),
-            plan.findings.len(),
-        )
-    };
-    sync(&[], &[&local, &copied, &skipped]);
-    let result = sync(&["User:managed"], &[&new, &denial, &fence_of("t")]);
-    assert_eq!(result, (BTreeSet::from([local, skipped, new, denial]), 1));
-}
-
-#[test]
-fn mirror_rule_17_quotas_follow_unless_they_were_set_here() {
-    let mut cluster = mirrored(&[&[0]]);
-    let (user, key) = (
-        |name: &str| QuotaEntity::User(EntityName::Name(name.into())),
-        QuotaKey::ProducerByteRate,
-    );
-    let local = QuotaAlteration {
-        entity: user("local"),
-        key,
-        value: QuotaValue::new(1.0),
-    };
-    cluster.done(Command::AlterClientQuotas(vec![local]));
-    let mut sync = |source: &[(&str, f64)]| {
-        let image = cluster.image();
-        let spec = MirrorSpec {
-            skipped_principals: vec!["User:managed".to_owned()],
-            ..Default::default()
-        };
-        let source = source
-            .iter()
-            .map(|&(name, value)| (user(name), [(key, value)].into()));
-        let mut plan = SecurityPlan::default();
-        plan.follow_quotas(
-            &image,
-            &spec,
-            &image.mirror("m").unwrap().quotas,
-            source.collect(),
-        );
-        for it in plan.changes() {
-            change(&mut cluster, it);
-        }
-        let values = ["local", "a", "managed"]
-            .map(|name| cluster.image().client_quotas().get(&user(name), key));
-        (
-            values.map(|it| it.map(|it| it.get() as u32)),
-            plan.findings.len(),
-        )
-    };
-    assert_eq!(
-        sync(&[("local", 2.0), ("a", 3.0), ("managed", 4.0)]),
-        ([Some(1), Some(3), None], 1)
-    );
-    assert_eq!(sync(&[("a", 5.0)]), ([Some(1), Some(5), None], 0));
-    assert_eq!(sync(&[("a", -1.0)]), ([Some(1), Some(5), None], 1));
-    assert_eq!(sync(&[]), ([Some(1), None, None], 0));
 }
 
 #[test]

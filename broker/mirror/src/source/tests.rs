@@ -15,6 +15,7 @@ fn mirror(name: &str, source_cluster_id: &str) -> Mirror {
         source_cluster_id: source_cluster_id.into(),
         spec: MirrorSpec::default(),
         phase: MirrorPhase::Running,
+        has_adopted: false,
         acls: Arc::default(),
         quotas: Arc::default(),
         promotion: None,

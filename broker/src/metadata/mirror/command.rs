@@ -105,7 +105,8 @@ pub enum MirrorChange {
     ResumeTopics(Vec<TopicId>),
     FailTopics(Vec<(TopicId, TopicFailure)>),
     /// Creates and deletes ACLs, sets and removes quotas, and notes which are the mirror's. Returns
-    /// a result for each ACL to create, each to delete and each quota, in this order.
+    /// a result for each ACL to create, each to delete and each quota, in this order. One that exists
+    /// as it is to be created is claimed, if `Image::may_claim` allows that.
     SyncSecurity {
         create_acls: Vec<AclBinding>,
         delete_acls: Vec<AclBinding>,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use chronik_base::ids::{ProducerId, TopicId, TopicPartition};
 use imbl::OrdMap;
 
-use super::{Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState};
+use super::{
+    Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState,
+};
 use crate::metadata::image::Image;
 
 /// All that concerns mirrors, but for the marks of partitions.
@@ -109,6 +111,14 @@ impl Image {
                 && topic.failure.is_none()
                 && !topic.failed_partitions.contains_key(&id.partition)
         })
+    }
+
+    /// Whether a mirror may make an ACL or a quota its own that is the same here and at the source
+    /// (rule 17). `owns` says whether a mirror has it already.
+    pub fn may_claim(&self, mirror: &Mirror, owns: impl Fn(&Mirror) -> bool) -> bool {
+        mirror.has_adopted
+            && !owns(mirror)
+            && (self.mirrors()).all(|it| it.phase == MirrorPhase::Ended || !owns(it))
     }
 
     /// Whether the mirrors and the records of their topics are those of another image. Registrations

@@ -68,6 +68,7 @@ fn mirror_to(mirror: &Mirror) -> proto::Mirror {
         acls: mirror.acls.iter().map(acl_to).collect(),
         quotas: quotas.map(|it| quota_to(&it.0, it.1, None)).collect(),
         acl_fences: mirror.acl_fences.iter().copied().map(topic_id_to).collect(),
+        has_adopted: mirror.has_adopted,
         promotion: mirror.promotion.as_ref().map(promotion_to),
     }
 }
@@ -93,6 +94,7 @@ fn mirror_from(message: proto::Mirror) -> Result<Mirror, DecodeError> {
         acls: Arc::new(acls.collect()),
         quotas: Arc::new(quotas.map(|quota| (quota.entity, quota.key)).collect()),
         acl_fences: Arc::new(topic_ids_from(&message.acl_fences)?.into_iter().collect()),
+        has_adopted: message.has_adopted,
         promotion: message.promotion.map(promotion_from).transpose()?,
     })
 }

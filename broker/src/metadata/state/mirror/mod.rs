@@ -129,7 +129,6 @@ impl State {
             }
             MirrorChange::FailOver { topics, at_ms } => self.fail_over(mirror, topics, at_ms)?,
         }
-        self.note_acl_fences(&mirror.name);
         self.remove_mirror_if_unused(&mirror.name);
         Ok(Outcome::Done)
     }
@@ -162,6 +161,7 @@ impl State {
         // The rights that an ended mirror has left are in use here, whatever the source does with its own.
         let continued = before.filter(|before| before.phase == MirrorPhase::Deleted);
         let continued = continued.map(Arc::unwrap_or_clone);
+        let has_adopted = continued.as_ref().is_some_and(|it| it.has_adopted);
         let rights = continued.map(|it| (it.acls, it.quotas, it.acl_fences));
         let (acls, quotas, acl_fences) = rights.unwrap_or_default();
         let mirror = Mirror {
@@ -170,6 +170,7 @@ impl State {
             source_cluster_id: source.into(),
             spec,
             phase: MirrorPhase::Running,
+            has_adopted,
             acls,
             quotas,
             acl_fences,

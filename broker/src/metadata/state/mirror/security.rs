@@ -1,4 +1,5 @@
-//! The ACLs and quotas that mirrors copy. A mirror changes only those that it has created (rule 17).
+//! The ACLs and quotas that mirrors copy. A mirror changes only those that it has created or
+//! claimed (rule 17).
 
 use std::sync::Arc;
 
@@ -60,14 +61,19 @@ impl State {
 
     fn create_mirrored_acl(&mut self, mirror: &mut Mirror, acl: AclBinding) -> Result<(), Refused> {
         let filter = AclBindingFilter::exactly(&acl);
-        if self.image.acls.matching(&filter).next().is_some() {
+        let exists = self.image.acls.matching(&filter).next().is_some();
+        if exists && !self.image.may_claim(mirror, |it| it.acls.contains(&acl)) {
             return Err(Refused::NotMirroredRight);
         }
         if mirror.acls.len() >= MAX_MIRRORED_RIGHTS {
             return Err(Refused::TooManyMirroredRights);
         }
-        Arc::make_mut(&mut mirror.acls).insert(acl.clone());
-        Arc::make_mut(&mut self.image.acls).insert(acl);
+        if exists {
+            self.take_acl_from_mirrors(&acl);
+        } else {
+            Arc::make_mut(&mut self.image.acls).insert(acl.clone());
+        }
+        Arc::make_mut(&mut mirror.acls).insert(acl);
         Ok(())
     }
 
@@ -90,12 +96,19 @@ impl State {
     ) -> Result<(), Refused> {
         let quota = (alteration.entity.clone(), alteration.key);
         if !mirror.quotas.contains(&quota) {
-            let exists = self.image.client_quotas.get(&quota.0, quota.1).is_some();
-            if exists || alteration.value.is_none() {
+            let current = self.image.client_quotas.get(&quota.0, quota.1);
+            let is_claimed = current == alteration.value
+                && self
+                    .image
+                    .may_claim(mirror, |it| it.quotas.contains(&quota));
+            if alteration.value.is_none() || (current.is_some() && !is_claimed) {
                 return Err(Refused::NotMirroredRight);
             }
             if mirror.quotas.len() >= MAX_MIRRORED_RIGHTS {
                 return Err(Refused::TooManyMirroredRights);
+            }
+            if is_claimed {
+                self.take_quota_from_mirrors(&alteration);
             }
             Arc::make_mut(&mut mirror.quotas).insert(quota);
         } else if alteration.value.is_none() {

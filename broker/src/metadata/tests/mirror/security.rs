@@ -5,6 +5,7 @@ use chronik_base::security::acl::testing;
 use chronik_base::security::quota::{QuotaAlteration, QuotaEntity};
 
 use super::*;
+use crate::metadata::snapshot;
 
 pub(super) fn acl(user: &str) -> AclBinding {
     testing::acl(&format!("ALLOW {user} * READ TOPIC t"))
@@ -73,4 +74,44 @@ fn mirror_rule_17_the_rights_of_an_ended_mirror_stay_and_those_of_a_continued_on
         sync(&mut cluster, &["ann"], None);
         assert_eq!(rights(&cluster, "ann"), left);
     }
+}
+
+#[test]
+fn mirror_rule_17_a_mirror_that_has_adopted_claims_what_no_active_mirror_has() {
+    let mut cluster = cluster();
+    done(&mut cluster, fail_over(None));
+    for name in ["m", "active", "ended"] {
+        cluster.done(create_mirror(name, ".*"));
+    }
+    for name in ["active", "ended"] {
+        let sync = MirrorChange::SyncSecurity {
+            create_acls: vec![acl(name)],
+            delete_acls: Vec::new(),
+            quotas: vec![quota(name, Some(1.0))],
+        };
+        cluster.apply(change_mirror(&cluster.image(), name, sync));
+    }
+    cluster.done(change_mirror(&cluster.image(), "ended", fail_over(None)));
+    for user in ["equal", "different", "local"] {
+        set_by_user(&mut cluster, user);
+    }
+    sync(&mut cluster, &["equal"], Some(1.0));
+    assert!(mirror(&cluster).acls.is_empty() && mirror(&cluster).quotas.is_empty());
+
+    done(&mut cluster, MirrorChange::AdoptTopics(topics(&[1])));
+    sync(&mut cluster, &["equal", "active", "ended"], Some(1.0));
+    sync(&mut cluster, &["different"], Some(2.0));
+    let image = cluster.image();
+    let ended = image.mirror("ended").expect("created");
+    assert!(ended.acls.is_empty() && ended.quotas.is_empty());
+    let decoded = snapshot::decode(snapshot::encode(&image).into());
+    assert_eq!(decoded.expect("valid"), *image);
+
+    let users = ["equal", "ended", "different", "active", "local"];
+    sync(&mut cluster, &users, None);
+    let (gone, kept) = ((false, None), (true, Some(1)));
+    assert_eq!(
+        users.map(|user| rights(&cluster, user)),
+        [gone, gone, (false, Some(1)), kept, kept]
+    );
 }
