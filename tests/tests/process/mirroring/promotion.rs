@@ -96,7 +96,9 @@ async fn mirror_rule_24_reverse_swaps_the_roles_and_can_be_repeated() {
     east.cluster[0].produce("orders", "a\nb\n");
     let consume = "consume orders --group billing --from-beginning --max-messages 1";
     assert_eq!(east.run(consume, "").expect_success(), "a\n");
-    west.copy(&east, "");
+    let quota = "quota set --user ann producer_byte_rate=1000000";
+    east.run(quota, "").expect_success();
+    west.copy(&east, "--quotas");
     let flags = format!("--all --source-grpc {}", east.cluster.admin_addresses());
 
     let without_way_back = west.mirror("reverse", &flags);
@@ -122,4 +124,14 @@ async fn mirror_rule_24_reverse_swaps_the_roles_and_can_be_repeated() {
         let offsets = east.run("group reset billing --to-current --export", "");
         offsets.stdout == "orders,0,2\n"
     });
+    chronik_tests::wait_until("east's own quota to follow west", || {
+        east.describe()["quotas"] == 1
+    });
+
+    let shown_lag = |site: &Site| {
+        let list = ["mirror", "list", "--admin", &site.cluster.admin_addresses()];
+        let table = chronik_tests::run_chronik(&list).expect_success();
+        table.split_whitespace().rev().nth(1).unwrap().to_owned()
+    };
+    assert_eq!([shown_lag(&east), shown_lag(&west)], ["0", "-"]);
 }

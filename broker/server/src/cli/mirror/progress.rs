@@ -106,7 +106,10 @@ impl Drop for CopyProgress {
 }
 
 fn summary(mirror: &Mirror) -> String {
-    let mut text = format!("mirror {}: lag {}", mirror.name, Lag::of(&mirror.topics));
+    let Some(lag) = Lag::of_mirror(mirror) else {
+        return format!("mirror {} has ended", mirror.name);
+    };
+    let mut text = format!("mirror {}: lag {lag}", mirror.name);
     if !mirror.source_error.is_empty() {
         text.extend(["; can't read the source: ", &mirror.source_error]);
     }

@@ -18,7 +18,7 @@ pub(super) struct MirrorRow {
     pub(super) spec: SpecRow,
     pub(super) topics: Vec<TopicRow>,
     pub(super) groups: Vec<GroupRow>,
-    /// How many the mirror has created.
+    /// How many the mirror has created or claimed.
     pub(super) acls: u32,
     pub(super) quotas: u32,
     pub(super) findings: Vec<FindingRow>,
@@ -276,6 +276,11 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    /// `None` if the mirror has ended.
+    pub(super) fn of_mirror(mirror: &proto::Mirror) -> Option<Self> {
+        (mirror.phase() != MirrorPhase::Ended).then(|| Self::of(&mirror.topics))
+    }
+
     pub(super) fn of(topics: &[proto::MirrorTopic]) -> Self {
         let mut lag = Self::default();
         for topic in topics.iter().filter(|it| it.state() != TopicState::Stopped) {

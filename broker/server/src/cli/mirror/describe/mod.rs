@@ -14,6 +14,7 @@ use super::progress::CopyProgress;
 use super::rows::{MirrorRow, lag_time};
 use super::session::{POLL_INTERVAL, Session, request_for};
 use super::status::{MirrorSummary, fence_line};
+use crate::cli::output::cell_or_dash;
 use crate::cli::{Failure, exit};
 
 #[derive(Debug, Args)]
@@ -93,7 +94,7 @@ pub(super) async fn list(session: &Session<'_>) -> Result<(), Failure> {
     ];
     let out = session.stdout().if_empty("there are no mirrors");
     out.print_table(&headings, &rows, |it| {
-        let is_known = it.lag.unknown_topics == 0;
+        let is_known = it.lag.is_none_or(|lag| lag.unknown_topics == 0);
         let at_least = if is_known { "" } else { "+" };
         vec![
             it.name.clone(),
@@ -102,8 +103,8 @@ pub(super) async fn list(session: &Session<'_>) -> Result<(), Failure> {
             it.topics.to_string(),
             it.promoted_topics.to_string(),
             it.failed_topics.to_string(),
-            format!("{}{at_least}", it.lag.records),
-            format!("{}{at_least}", lag_time(it.lag.ms)),
+            cell_or_dash(it.lag.map(|lag| format!("{}{at_least}", lag.records))),
+            cell_or_dash(it.lag.map(|lag| format!("{}{at_least}", lag_time(lag.ms)))),
         ]
     })?;
     for row in &rows {
