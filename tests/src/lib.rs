@@ -22,6 +22,7 @@
 //! - [`object_store`]: a directory or an S3 server for backups and tiered topics;
 //! - [`secured`]: nodes with TLS, SCRAM and ACLs;
 //! - [`memory_cgroup`]: a memory limit;
+//! - [`metrics_reference`]: a check that metrics are documented;
 //! - [`volume`]: real file systems on a device that is slow, hangs or loses power;
 //! - [`wait_for`] and [`wait_until`]: waiting for a condition. Tests never sleep.
 
@@ -34,6 +35,7 @@ pub mod exposition;
 pub mod java;
 pub mod link_proxy;
 pub mod memory_cgroup;
+pub mod metrics_reference;
 pub mod network;
 pub mod node;
 pub mod object_store;

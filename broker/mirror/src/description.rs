@@ -260,24 +260,28 @@ impl Gathered {
             described.records = described.records.saturating_add(records as u64);
             described.partitions.push(partition);
         }
-        let topic_state = match &state.state {
-            MirrorState::Stopped { at_ms, ends } => {
-                (described.stopped_at_ms, described.failed_over) = (*at_ms, ends.is_none());
-                TopicState::Stopped
-            }
-            _ if state.has_failed() => {
-                described.reason = reason(state);
-                TopicState::Failed
-            }
-            MirrorState::Stopping => TopicState::Stopping,
-            MirrorState::Mirroring if mirror.phase == MirrorPhase::Running => TopicState::Mirroring,
-            MirrorState::Mirroring | MirrorState::Paused => TopicState::Paused,
-        };
-        described.set_state(topic_state);
+        described.set_state(topic_state(mirror, state));
+        if let MirrorState::Stopped { at_ms, ends } = &state.state {
+            (described.stopped_at_ms, described.failed_over) = (*at_ms, ends.is_none());
+        } else {
+            described.reason = reason(state);
+        }
         described
     }
 }
 
+/// The state that users see.
+pub fn topic_state(mirror: &Mirror, topic: &MirrorTopic) -> TopicState {
+    match topic.state {
+        MirrorState::Stopped { .. } => TopicState::Stopped,
+        _ if topic.has_failed() => TopicState::Failed,
+        MirrorState::Stopping => TopicState::Stopping,
+        MirrorState::Mirroring if mirror.phase == MirrorPhase::Running => TopicState::Mirroring,
+        MirrorState::Mirroring | MirrorState::Paused => TopicState::Paused,
+    }
+}
+
+/// Empty unless the topic has failed.
 fn reason(state: &MirrorTopic) -> String {
     match (state.failure, state.failed_partitions.first_key_value()) {
         (Some(failure), _) => failure.to_string(),

@@ -30,6 +30,7 @@ pub mod source;
 mod spec;
 
 pub use context::MirrorContext;
+pub use description::topic_state;
 pub use mirroring::Mirroring;
 pub use nodes::MirrorPeerService;
 pub use options::{ControllerOptions, MirrorOptions};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chronik_tests::cluster::CLUSTER_ID;
 use chronik_tests::command::ANY_PORTS;
+use chronik_tests::metrics_reference::assert_documented;
 use chronik_tests::write_load::{ACKS_BETWEEN_FAULTS, TOPIC, Victim, WriteLoad};
 use chronik_tests::{Cluster, NodeBuilder, SeededRng, env_number, run_chronik, wait_for};
 use tokio::task::block_in_place;
@@ -28,24 +29,6 @@ async fn three_nodes_form_a_cluster_and_share_the_partition_leaders() {
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }
 
-/// Asserts that `docs/reference/metrics.md` lists the metrics of replication that a node has, and
-/// no others.
-fn assert_replication_metrics_are_documented(metrics: &str) {
-    const PREFIX: &str = "chronik_replication_";
-    let shown: BTreeSet<&str> = metrics
-        .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
-        .filter(|name| name.starts_with(PREFIX))
-        .collect();
-    let page = include_str!("../../../docs/reference/metrics.md");
-    let documented: BTreeSet<&str> = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
-        .filter(|name| name.starts_with(PREFIX))
-        .collect();
-    assert_eq!(shown, documented);
-}
-
 /// Regression test: every follower used to identify itself as node 1. Here both ends of each link
 /// must name the right node at the other end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -56,7 +39,7 @@ async fn each_node_has_links_to_every_other_node_as_leader_and_as_follower() {
     block_in_place(|| {
         for (id, node) in cluster.nodes().enumerate() {
             let metrics = node.metrics();
-            assert_replication_metrics_are_documented(&metrics);
+            assert_documented(&metrics, &["chronik_replication_"]);
             for peer in (0..3).filter(|peer| *peer != id) {
                 for role in ["leader", "follower"] {
                     let is_up = metrics.lines().any(|line| {

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use chronik_tests::clients::create_producer;
+use chronik_tests::metrics_reference::assert_documented;
 use chronik_tests::raw_connection::{RawConnection, encode_bytes, encode_string};
 use chronik_tests::{Node, WAIT_TIMEOUT, run_chronik, run_chronik_with_input, wait_for};
 use rdkafka::producer::FutureRecord;
@@ -46,19 +47,14 @@ fn a_node_starts_without_the_keys_for_tokens_and_reports_that() {
         ("sasl.oauthbearer.expected.audience", "kafka"),
     ]);
     assert_eq!(log_line(&node, "failed to load the keys")["url"], url);
-    let (metrics, page) = (
-        node.metrics(),
-        include_str!("../../../docs/reference/metrics.md"),
-    );
+    let metrics = node.metrics();
     for name in ["authentications", "reauthentications", "jwks_downloads"] {
+        let name = format!("chronik_kafka_{name}");
         assert!(
-            metrics.contains(&format!("# TYPE chronik_kafka_{name} counter")),
+            metrics.contains(&format!("# TYPE {name} counter")),
             "{name}"
         );
-        assert!(
-            page.contains(&format!("| `chronik_kafka_{name}` | counter |")),
-            "{name}"
-        );
+        assert_documented(&metrics, &[&name]);
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::Path;
 
 use chronik_tests::command::ANY_PORTS;
+use chronik_tests::metrics_reference::assert_shows;
 use chronik_tests::raw_connection::{
     RawConnection, api_key, encode_bytes, encode_request, encode_string, exceed_connection_limit,
 };
@@ -273,30 +274,20 @@ fn every_metric_is_documented_and_every_documented_metric_exists() {
     .expect_success();
     exceed_connection_limit(&node, MAX_CONNECTIONS);
     let metrics = node.metrics();
-    let mut shown: Vec<(&str, &str)> = metrics
-        .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
-        .collect();
-    let page = include_str!("../../../docs/reference/metrics.md");
-    let mut documented: Vec<(&str, &str)> = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `"))
-        // A single node has no links. The tests in cluster.rs check their metrics.
-        .filter(|row| !row.starts_with("chronik_replication_"))
-        // Only a node with an object store has these. See object_storage/backups.rs.
-        .filter(|row| !row.starts_with("chronik_backup_") && !row.starts_with("chronik_remote_"))
-        // Only a cluster with a mirror has these. See the tests of the alerts in tests/k8s.
-        .filter(|row| !row.starts_with("chronik_mirror_"))
-        // Only listeners with TLS or SASL have these. See listeners.rs and sasl.rs.
-        .filter(|row| !row.contains("| `listener`"))
-        .filter_map(|row| {
-            let (name, rest) = row.split_once('`')?;
-            Some((name, rest.split('|').nth(1)?.trim()))
-        })
-        .collect();
-    shown.sort_unstable();
-    documented.sort_unstable();
-    assert_eq!(shown, documented);
+    assert_shows(&metrics, &[""], |metric| {
+        let elsewhere = [
+            // A single node has no links. The tests in cluster.rs check their metrics.
+            "chronik_replication_",
+            // Only a node with an object store has these. See object_storage/backups.rs.
+            "chronik_backup_",
+            "chronik_remote_",
+            // Only a cluster with a mirror has these. See the tests of the alerts in tests/k8s.
+            "chronik_mirror_",
+        ];
+        // Only listeners with TLS or SASL have this label. See listeners.rs and sasl.rs.
+        !metric.labels.starts_with("`listener`")
+            && !elsewhere.iter().any(|it| metric.name.starts_with(it))
+    });
     for sample in [
         "kafka_consumergroup_lag{consumergroup=\"g\",topic=\"measured\",partition=\"0\"} 1",
         "kafka_topic_partition_current_offset{topic=\"measured\",partition=\"0\"} 2",

@@ -1,13 +1,12 @@
 //! A mirror for the queries to find, and the alerts about mirrors.
 
-use std::collections::BTreeSet;
-
 use chronik_tests::certificates::replace_file;
 use chronik_tests::exposition::{ExpositionFormat, parse_metrics};
+use chronik_tests::metrics_reference::assert_documented;
 use chronik_tests::{Node, run_chronik, wait_until};
 
 use crate::promql::QueryEngine;
-use crate::{read_alerts, read_file, scrape};
+use crate::{read_alerts, scrape};
 
 const PREFIX: &str = "chronik_mirror_";
 
@@ -49,19 +48,7 @@ fn a_mirror_has_the_documented_metrics_and_an_alert_when_its_source_is_down() {
     let (mut source, node, _files) = start_mirror();
     let metrics = node.metrics();
     parse_metrics(&metrics, ExpositionFormat::OpenMetrics).expect("the page is valid");
-    let shown = metrics
-        .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
-    let page = read_file("docs/reference/metrics.md");
-    let documented = page.lines().filter_map(|line| {
-        let (name, rest) = line.strip_prefix("| `")?.split_once('`')?;
-        Some((name, rest.split('|').nth(1)?.trim()))
-    });
-    let is_ours = |(name, _): &(&str, &str)| name.starts_with(PREFIX);
-    assert_eq!(
-        shown.filter(is_ours).collect::<BTreeSet<_>>(),
-        documented.filter(is_ours).collect::<BTreeSet<_>>()
-    );
+    assert_documented(&metrics, &[PREFIX]);
     for sample in [
         "\nchronik_mirror_records_total 2",
         "\nchronik_mirror_topics{mirror=\"old\",state=\"mirroring\"} 1",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_base::testing::short_or_long;
+use chronik_tests::metrics_reference::assert_documented;
 use chronik_tests::object_store::TestStore;
 use chronik_tests::write_load::{ACKS_PER_PARTITION, Victim, WriteLoad, WriteLoadOptions};
 use chronik_tests::{
@@ -129,20 +130,7 @@ fn the_status_and_the_metrics_show(node: &Node, backup: &Value) {
     );
 
     let metrics = node.metrics();
-    let is_ours = |(name, _): &(&str, &str)| {
-        name.starts_with("chronik_backup_") || name.starts_with("chronik_remote_")
-    };
-    let shown = metrics.lines();
-    let shown = shown.filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
-    let page = include_str!("../../../../docs/reference/metrics.md");
-    let documented = page.lines().filter_map(|line| {
-        let (name, rest) = line.strip_prefix("| `")?.split_once('`')?;
-        Some((name, rest.split('|').nth(1)?.trim()))
-    });
-    assert_eq!(
-        shown.filter(is_ours).collect::<BTreeSet<_>>(),
-        documented.filter(is_ours).collect::<BTreeSet<_>>()
-    );
+    assert_documented(&metrics, &["chronik_backup_", "chronik_remote_"]);
     let value = |name: &str| -> f64 {
         let mut values = metrics.lines();
         let value = values.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

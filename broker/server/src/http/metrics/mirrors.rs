@@ -5,18 +5,23 @@ use std::fmt;
 use std::sync::Arc;
 
 use chronik_base::ids::{TopicId, TopicPartition};
-use chronik_core::metadata::mirror::{Mirror, MirrorPhase, MirrorState, MirrorTopic};
 use chronik_core::metadata::{Image, MetadataPlane};
-use chronik_mirror::Mirroring;
 use chronik_mirror::fetcher::PartitionStatus;
-use chronik_mirror::proto::{ControllerReport, GroupState, Severity};
+use chronik_mirror::proto::{ControllerReport, GroupState, Severity, TopicState};
+use chronik_mirror::{Mirroring, topic_state};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::{NameAndHelp, encode_counter, encode_gauge_family};
 use super::series_encoder::MAX_SERIES;
 
-const STATES: [&str; 5] = ["mirroring", "paused", "stopping", "stopped", "failed"];
+const STATES: [(TopicState, &str); 5] = [
+    (TopicState::Mirroring, "mirroring"),
+    (TopicState::Paused, "paused"),
+    (TopicState::Stopping, "stopping"),
+    (TopicState::Stopped, "stopped"),
+    (TopicState::Failed, "failed"),
+];
 
 pub(super) struct MirrorsCollector {
     pub(super) mirroring: Arc<Mirroring>,
@@ -55,24 +60,14 @@ fn encode_by_mirror(
     encode_gauge_family(encoder, metric, values)
 }
 
-fn state_label(mirror: &Mirror, topic: &MirrorTopic) -> &'static str {
-    match topic.state {
-        MirrorState::Stopped { .. } => "stopped",
-        _ if topic.has_failed() => "failed",
-        MirrorState::Stopping => "stopping",
-        MirrorState::Mirroring if mirror.phase == MirrorPhase::Running => "mirroring",
-        MirrorState::Mirroring | MirrorState::Paused => "paused",
-    }
-}
-
 fn encode_topics(encoder: &mut DescriptorEncoder<'_>, image: &Image) -> fmt::Result {
     let counts = image.mirrors().flat_map(|mirror| {
-        STATES.map(|state| {
+        STATES.map(|(state, label)| {
             let topics = image.topics_of_mirror(&mirror.name);
             let count = topics
-                .filter(|(_, it)| state_label(mirror, it) == state)
+                .filter(|(_, it)| topic_state(mirror, it) == state)
                 .count();
-            ([("mirror", &*mirror.name), ("state", state)], count as f64)
+            ([("mirror", &*mirror.name), ("state", label)], count as f64)
         })
     });
     let metric = (
