@@ -5,9 +5,7 @@ use std::sync::Arc;
 use chronik_base::ids::{ProducerId, TopicId, TopicPartition};
 use imbl::OrdMap;
 
-use super::{
-    Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState,
-};
+use super::{Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState};
 use crate::metadata::image::Image;
 
 /// All that concerns mirrors, but for the marks of partitions.

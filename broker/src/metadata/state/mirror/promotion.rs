@@ -48,7 +48,14 @@ impl State {
             state: PromotionState::Verifying,
         };
         let mirrors = &mut self.image.mirrors;
-        mirrors.change(&mirror.name, |it| it.promotion = Some(promotion));
+        mirrors.change(&mirror.name, |it| {
+            it.promotion = Some(promotion);
+            // Rule 20. They are noted before their ACLs are created. Nobody has checked whether a topic
+            // that joins later may be fenced.
+            if fences_with_acl {
+                Arc::make_mut(&mut it.acl_fences).extend(topics);
+            }
+        });
         Ok(())
     }
 
@@ -146,20 +153,6 @@ impl State {
             self.set_phase(mirror, MirrorPhase::Ended);
         }
         Ok(())
-    }
-
-    /// Rule 20: notes each topic of a promotion that fences with an ACL, before that ACL is created.
-    pub(super) fn note_acl_fences(&mut self, name: &str) {
-        let promotion = self
-            .image
-            .mirror(name)
-            .and_then(|it| it.running_promotion());
-        if promotion.is_some_and(|it| it.fences_with_acl) {
-            let stopping = self.topics_in(name, |state| *state == MirrorState::Stopping);
-            self.image.mirrors.change(name, |mirror| {
-                Arc::make_mut(&mut mirror.acl_fences).extend(stopping);
-            });
-        }
     }
 
     pub(super) fn forget_acl_fence(&mut self, name: &str, id: TopicId) {

@@ -117,7 +117,7 @@ fn mirror_rule_20_an_acl_fence_is_remembered_until_it_is_removed_or_its_topic_is
         |cluster: &Cluster| -> Vec<_> { mirror(cluster).acl_fences.iter().copied().collect() };
     let forget = || MirrorChange::ForgetAclFences(topics(&[1]));
     let fenced = MirrorChange::BeginPromotion {
-        topics: topics(&[1]),
+        topics: topics(&[1, 2]),
         deadline_ms: 0,
         ends_mirror: true,
         fences_with_acl: true,
@@ -130,6 +130,24 @@ fn mirror_rule_20_an_acl_fence_is_remembered_until_it_is_removed_or_its_topic_is
     assert_eq!(fences(&cluster), topics(&[2]));
     done(&mut cluster, fail_over(None));
     assert_eq!(fences(&cluster), []);
+}
+
+#[test]
+fn mirror_rule_20_a_topic_that_joins_a_promotion_does_not_count_as_fenced() {
+    let mut cluster = cluster();
+    let fenced = MirrorChange::BeginPromotion {
+        topics: topics(&[1]),
+        deadline_ms: 0,
+        ends_mirror: true,
+        fences_with_acl: true,
+    };
+    done(&mut cluster, fenced);
+    let new = vec![new_mirror_topic("new", 3, &[&[0]])];
+    done(&mut cluster, MirrorChange::CreateTopics(new));
+    for joined in [2, 3] {
+        assert_eq!(state(&cluster, joined), MirrorState::Stopping);
+    }
+    assert!(mirror(&cluster).acl_fences.iter().eq(&topics(&[1])));
 }
 
 #[test]
