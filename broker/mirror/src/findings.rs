@@ -13,7 +13,7 @@ pub(crate) const FENCE_SUBJECT: &str = "fence";
 /// The subject of the finding that a description may lack the latest changes.
 pub(crate) const STALE_SUBJECT: &str = "metadata";
 /// How the finding about a topic that the mirror lacks begins.
-pub(crate) const NOT_COPIED: &str = "it is not copied";
+pub const NOT_COPIED: &str = "it is not copied";
 
 const MAX_FINDINGS: usize = 1000;
 /// How many names a message lists.

@@ -130,6 +130,13 @@ async fn mirror_rule_24_a_failover_is_undone_by_following_the_old_source_again()
     });
     import_into_each(&east, 1, "later");
 
+    // Without the flag neither cluster would follow the other.
+    east.point_at(&west, "");
+    for (site, advice) in [(&west, "with --fail-back"), (&east, "mirror adopt")] {
+        let idle = site.mirror("create", "--topics .* --wait --timeout 20s");
+        assert!(idle.code == 1 && idle.stderr.contains(advice), "{idle:?}");
+    }
+
     let diverged = west.mirror("create", "--topics .* --fail-back --wait --timeout 20s");
     assert!(diverged.stderr.contains("has failed"), "{diverged:?}");
     let dir = TempDir::new().unwrap();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chronik_client::units::format_duration;
+use chronik_mirror::NOT_COPIED;
 use chronik_mirror::proto::{
     CheckMirrorRequest, DescribeMirrorsRequest, Mirror, MirrorPartition, MirrorPhase, MirrorTopic,
     Severity, TopicState,
@@ -103,8 +104,11 @@ impl Goal {
             Ok(response) => {
                 let response = response.into_inner();
                 let findings = response.findings.into_iter();
-                let errors = findings.filter(|it| it.severity() == Severity::Error);
-                let refused = errors.filter_map(|it| {
+                // That both clusters write to a topic is only a warning.
+                let obstacles = findings.filter(|it| {
+                    it.severity() == Severity::Error || it.message.starts_with(NOT_COPIED)
+                });
+                let refused = obstacles.filter_map(|it| {
                     Some((it.subject.strip_prefix("topic ")?.to_owned(), it.message))
                 });
                 self.refused = refused.collect();

@@ -1,7 +1,8 @@
 //! `chronik mirror create` and `alter`.
 
 use chronik_mirror::proto::{
-    AdoptTopicsRequest, AlterMirrorRequest, CreateMirrorRequest, MirrorSpec, TopicSelection,
+    AdoptTopicsRequest, AlterMirrorRequest, CreateMirrorRequest, Mirror, MirrorSpec,
+    TopicSelection, TopicState,
 };
 use clap::Args;
 
@@ -9,7 +10,7 @@ use super::args::{SPEC, SpecArgs, WaitArgs};
 use super::session::Session;
 use super::{catch_up, check};
 use crate::cli::cluster::send_command;
-use crate::cli::output::ActionResult;
+use crate::cli::output::{ActionResult, count_of};
 use crate::cli::{Failure, exit};
 
 #[derive(Debug, Args)]
@@ -70,13 +71,36 @@ pub(super) async fn run(args: CreateArgs, session: &mut Session<'_>) -> Result<(
     adopted?;
     if let Some(timeout) = args.wait.timeout() {
         let request = catch_up::request_for(&name);
-        let (_, outcome) = catch_up::wait(&request, timeout, session).await?;
+        let (mirror, outcome) = catch_up::wait(&request, timeout, session).await?;
         outcome?;
+        if let Some(promoted) = promoted_topics(&mirror) {
+            let mut states = mirror.topics.iter().map(|it| it.state());
+            if states.all(|it| it == TopicState::Stopped) {
+                return Err(Failure::Failed(format!("nothing is copied; {promoted}")));
+            }
+            exit::note(&promoted);
+        }
         exit::note("the mirror has caught up");
     } else {
+        if let Some(promoted) = promoted_topics(&session.describe(&name).await?) {
+            exit::note(&promoted);
+        }
         session.suggest("to follow it", &format!("describe {name} --watch"));
     }
     Ok(())
+}
+
+/// A warning about the topics that an earlier mirror of this name has promoted or failed over. They stay
+/// writable, and so are no standby of the source's.
+fn promoted_topics(mirror: &Mirror) -> Option<String> {
+    let states = mirror.topics.iter().map(|it| it.state());
+    let count = states.filter(|it| *it == TopicState::Stopped).count();
+    (count > 0).then(|| {
+        format!(
+            "this cluster has taken over {}; to follow the source again and refuse writes here, repeat the command with --fail-back",
+            count_of(count as u64, "topic")
+        )
+    })
 }
 
 async fn adopt_all(name: &str, session: &Session<'_>) -> Result<Vec<ActionResult>, Failure> {

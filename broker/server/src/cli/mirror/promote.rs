@@ -151,9 +151,9 @@ pub(super) async fn run(args: PromoteArgs, session: &Session<'_>) -> Result<(), 
 pub(super) async fn reverse(args: ReverseArgs, session: &Session<'_>) -> Result<(), Failure> {
     let source = AdminArgs::new(args.source_grpc, args.source_tls_dir);
     let source = source.connect().await.map_err(|why| {
-        Failure::Failed(format!(
-            "the source, whose flags are --source-grpc and --source-tls-dir: {why}"
-        ))
+        let why = why.to_string().replace("--admin", "--source-grpc");
+        let why = why.replace("--tls-dir", "--source-tls-dir");
+        Failure::Failed(format!("the source: {why}"))
     })?;
     let reversal = Reversal {
         name: args.name,
@@ -247,10 +247,12 @@ async fn list_obstacles(
 async fn cancel(name: String, session: &Session<'_>) -> Result<(), Failure> {
     let request = CancelPromotionRequest {
         operator_epoch: None,
-        name,
+        name: name.clone(),
     };
     let changed = send_command(session.client().cancel_promotion(request)).await?;
-    print_topics(None, "resumed", changed.topics, session)
+    let topics = changed.topics;
+    let cancelled = (!topics.is_empty()).then(|| ActionResult::new("cancelled", "promotion", name));
+    print_topics(cancelled, "resumed", topics, session)
 }
 
 async fn promote_groups(
