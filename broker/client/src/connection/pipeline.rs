@@ -55,6 +55,7 @@ struct InFlightRequest {
     correlation_id: i32,
     request_type: RequestType,
     version: ApiVersion,
+    queued_at: Instant,
     response: oneshot::Sender<Bytes>,
 }
 
@@ -69,6 +70,15 @@ struct InFlightRequests {
     /// Set if it ended because the broker refused the client's certificate. With TLS 1.3 the client
     /// learns that only after the handshake.
     tls_refusal: Option<String>,
+}
+
+impl InFlightRequests {
+    /// The name of the oldest request, if its caller has dropped it and its timeout has passed.
+    fn overdue_request(&self) -> Option<&'static str> {
+        let oldest = self.requests.front().filter(|it| it.response.is_closed())?;
+        let sent_at = Some(oldest.queued_at).max(self.throttle.until)?;
+        (sent_at.elapsed() >= REQUEST_TIMEOUT).then_some(oldest.request_type.name)
+    }
 }
 
 /// An open connection, with the API versions that the broker supports.
@@ -137,8 +147,14 @@ impl RequestPipeline {
         &self.address
     }
 
-    /// Whether the connection has ended.
+    /// Whether the connection has ended. It also ends here if a request has timed out for which nobody
+    /// waits. Otherwise a caller with a shorter timeout of its own would use a dead connection for ever.
     pub(super) fn is_closed(&self) -> bool {
+        let overdue = self.in_flight.lock().overdue_request();
+        if let Some(request) = overdue {
+            let address = self.address.clone();
+            self.close(&ClientError::TimedOut { request, address }.to_string());
+        }
         self.in_flight.lock().closed.is_some()
     }
 
@@ -269,6 +285,7 @@ impl RequestPipeline {
             correlation_id,
             request_type: request.request_type(),
             version,
+            queued_at: Instant::now(),
             response: sender,
         });
         permit.send(QueuedRequest {

@@ -24,6 +24,21 @@ async fn a_request_without_a_response_is_sent_only_when_it_is_written() {
     sending.await.expect("the request is written");
 }
 
+#[tokio::test]
+async fn a_connection_ends_at_the_timeout_of_a_request_that_its_caller_has_dropped() {
+    let broker = MockBroker::start(|_| Reaction::Hang).await;
+    let connection =
+        BrokerConnection::open(&broker.address(), Arc::default(), Arc::new(|_| ())).await;
+    let connection = connection.expect("the mock broker accepts connections");
+    tokio::time::pause();
+    let request = ProduceRequest::default();
+    let sending = connection.send_up_to(PRODUCE_VERSION, &request);
+    let outcome = tokio::time::timeout(Duration::from_secs(30), sending).await;
+    assert!(outcome.is_err() && !connection.is_closed());
+    tokio::time::advance(Duration::from_secs(10)).await;
+    assert!(connection.is_closed());
+}
+
 /// The broker hangs after it has named a throttle time that is longer than any timeout.
 #[tokio::test]
 async fn a_throttle_time_is_reported_waited_for_and_not_part_of_the_timeout() {

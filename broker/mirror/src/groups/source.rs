@@ -11,7 +11,7 @@ use chronik_client::{BrokerConnection, ClientError, NetworkClient};
 use chronik_coordinator::group::OffsetKey;
 use chronik_protocol::{ErrorCode, message};
 use futures::{StreamExt as _, stream};
-use kafka_wire::{ListGroupsRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse};
+use kafka_wire::{ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse};
 
 use super::error::GroupSyncError;
 use super::plan::{Position, SourceGroup, SourceIds};
@@ -72,7 +72,7 @@ impl GroupReader<'_> {
             return Err(ClientError::refused("list groups", code, None).into());
         }
         let mut responses = stream::iter(brokers)
-            .map(|broker| self.list_or_probe(broker))
+            .map(|broker| self.limit(self.list_at(broker)))
             .buffered(MAX_CONCURRENT_BROKERS);
         let mut listing = Listing::default();
         while let Some(response) = responses.next().await {
@@ -84,27 +84,6 @@ impl GroupReader<'_> {
             }
         }
         Ok(listing)
-    }
-
-    /// The client closes a connection only after its own timeout, which for a list comes after ours. So
-    /// a dead connection would be used for ever, but for a request that has a shorter one.
-    async fn list_or_probe(
-        self,
-        broker: i32,
-    ) -> Result<Vec<(Arc<str>, ListedGroup)>, GroupSyncError> {
-        let listed = self.limit(self.list_at(broker)).await;
-        if matches!(listed, Err(GroupSyncError::TimedOut(_))) {
-            let probe = async {
-                let request = message!(MetadataRequest {
-                    topics: Some(Vec::new())
-                });
-                self.client.broker(broker).await?.send(&request).await
-            };
-            if let Err(error) = self.limit(probe).await {
-                tracing::debug!(broker, %error, "a broker of the source is silent");
-            }
-        }
-        listed
     }
 
     async fn list_at(self, broker: i32) -> Result<Vec<(Arc<str>, ListedGroup)>, ClientError> {
