@@ -56,12 +56,15 @@ impl Summary {
     fn new(mirror: Mirror) -> Self {
         let copied = || mirror.topics.iter().filter(|it| !is_stopped(it));
         let failed = copied().filter(|it| it.state == MirrorTopicState::Failed);
+        let lag_records = copied().try_fold(0, |sum, it| Some(it.lag_records?.saturating_add(sum)));
+        let lag_ms = copied().try_fold(0, |most, it| Some(it.lag_ms?.max(most)));
+        let has_lag = mirror.state != MirrorState::Ended;
         Self {
             topics: mirror.topics.len() as u32,
             failed_topics: failed.count() as u32,
             stopped_topics: (mirror.topics.len() - copied().count()) as u32,
-            lag_records: copied().try_fold(0, |sum, it| Some(it.lag_records?.saturating_add(sum))),
-            lag_ms: copied().try_fold(0, |most, it| Some(it.lag_ms?.max(most))),
+            lag_records: lag_records.filter(|_| has_lag),
+            lag_ms: lag_ms.filter(|_| has_lag),
             groups: mirror.groups.len() as u32,
             promoted_groups: mirror.groups.iter().filter(|it| it.is_promoted).count() as u32,
             name: mirror.name,
@@ -295,7 +298,7 @@ fn group_row(Row { mirror, item }: &Row<MirrorGroup>) -> Markup {
 mod tests {
     use super::*;
 
-    fn summary(topics: &[(MirrorTopicState, Option<u64>)]) -> Summary {
+    fn mirror(topics: &[(MirrorTopicState, Option<u64>)]) -> Mirror {
         let topics = topics.iter().map(|&(state, lag)| MirrorTopic {
             name: "orders".to_owned(),
             state,
@@ -305,7 +308,7 @@ mod tests {
             lag_records: lag,
             lag_ms: lag,
         });
-        Summary::new(Mirror {
+        Mirror {
             name: "old".to_owned(),
             source_cluster_id: "<b>".to_owned(),
             state: MirrorState::Running,
@@ -317,7 +320,20 @@ mod tests {
             quotas: 0,
             topics: topics.collect(),
             groups: Vec::new(),
-        })
+        }
+    }
+
+    fn summary(topics: &[(MirrorTopicState, Option<u64>)]) -> Summary {
+        Summary::new(mirror(topics))
+    }
+
+    #[test]
+    fn a_mirror_that_has_ended_has_no_lag() {
+        let ended = Summary::new(Mirror {
+            state: MirrorState::Ended,
+            ..mirror(&[(MirrorTopicState::Promoted, None)])
+        });
+        assert_eq!((ended.lag_records, ended.lag_ms), (None, None));
     }
 
     #[test]
