@@ -93,11 +93,11 @@ impl Check<'_> {
             if !matcher.matches(&topic.name) {
                 findings.push(note(subject, "it is not included, so it is paused"));
             } else if state.has_failed() {
-                findings.extend(
-                    known_obstacles(topic, state)
-                        .first()
-                        .map(|it| error(subject, it)),
-                );
+                if let Some(obstacle) = known_obstacles(topic, state).first() {
+                    let why = obstacle.to_string();
+                    let why = why.trim_start_matches(&format!("{subject}: "));
+                    findings.push(error(subject, why));
+                }
             } else if original(source, topic, state).is_none() {
                 findings.push(error(subject, "the source has deleted or re-created it, or the mirror's user may not describe it"));
             } else {
