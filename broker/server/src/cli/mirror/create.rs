@@ -1,7 +1,7 @@
 //! `chronik mirror create` and `alter`.
 
 use chronik_mirror::proto::{
-    AdoptTopicsRequest, AlterMirrorRequest, CreateMirrorRequest, Mirror, MirrorSpec,
+    AdoptTopicsRequest, AlterMirrorRequest, CreateMirrorRequest, Mirror, MirrorSpec, MirrorTopic,
     TopicSelection, TopicState,
 };
 use clap::Args;
@@ -74,7 +74,7 @@ pub(super) async fn run(args: CreateArgs, session: &mut Session<'_>) -> Result<(
         let (mirror, outcome) = catch_up::wait(&request, timeout, session).await?;
         outcome?;
         if let Some(promoted) = promoted_topics(&mirror) {
-            let mut states = mirror.topics.iter().map(|it| it.state());
+            let mut states = mirror.topics.iter().map(MirrorTopic::state);
             if states.all(|it| it == TopicState::Stopped) {
                 return Err(Failure::Failed(format!("nothing is copied; {promoted}")));
             }
@@ -93,7 +93,7 @@ pub(super) async fn run(args: CreateArgs, session: &mut Session<'_>) -> Result<(
 /// A warning about the topics that an earlier mirror of this name has promoted or failed over. They stay
 /// writable, and so are no standby of the source's.
 fn promoted_topics(mirror: &Mirror) -> Option<String> {
-    let states = mirror.topics.iter().map(|it| it.state());
+    let states = mirror.topics.iter().map(MirrorTopic::state);
     let count = states.filter(|it| *it == TopicState::Stopped).count();
     (count > 0).then(|| {
         format!(
