@@ -67,11 +67,12 @@ const LAYERS: &[(&str, &str)] = &[
 const CRATES_OF_MODULES: [(&str, &str); 3] = [
     ("chronik_base", "base"),
     ("chronik_core", "."),
-    ("chronik_broker", "server"),
+    ("chronik_server", "server"),
 ];
 
 /// The crates that are one row of [`LAYERS`] each. `kafka` is `chronik_kafka`, in `broker/kafka`.
-const MODULE_CRATES: [&str; 8] = [
+const MODULE_CRATES: [&str; 9] = [
+    "cli",
     "client",
     "config",
     "console",

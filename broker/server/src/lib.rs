@@ -1,6 +1,5 @@
-//! The `chronik` binary: its command line, and the process that puts the parts of a node together.
+//! A node: the process that puts its parts together, and its administration.
 //!
-//! - [`cli`]: the commands
 //! - [`server`]: the process of a node: its ports, threads and signals
 //! - [`http`]: health checks and metrics
 //! - [`node`]: starts and stops both planes and the coordinators
@@ -8,12 +7,10 @@
 //! - `console_backend`: what the web console gets from a node
 //! - `latest_offsets`: the ends of partitions, for the lag of groups
 //! - [`datadir`]: the data directory's identity, lock and format version
-//! - `sim`: whole clusters on simulated disks and networks, in tests only
 //!
 //! `docs/overview.md` shows the crates below this one, and `layers.rs` checks what each may use.
 
 pub mod admin;
-pub mod cli;
 mod console_backend;
 pub mod datadir;
 pub mod http;
@@ -22,5 +19,3 @@ mod latest_offsets;
 mod layers;
 pub mod node;
 pub mod server;
-#[cfg(test)]
-mod sim;

@@ -7,10 +7,14 @@ const OLD_CRATE: &str = "chronik_broker";
 /// The modules below [`OLD_CRATE`] that have moved, and their targets now.
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
+    ("admin", "chronik_server::admin"),
     ("client", "chronik_client"),
     ("config", "chronik_config"),
+    ("console_backend", "chronik_server::console_backend"),
     ("coordinator", "chronik_coordinator"),
     ("coordinator::share", "chronik_coordinator::share_state"),
+    ("datadir", "chronik_server::datadir"),
+    ("http", "chronik_server::http"),
     ("ids", "chronik_base::ids"),
     ("io", "chronik_base::io"),
     ("io::flood", "chronik_base::io::rate_limited_log"),
@@ -39,13 +43,16 @@ const MOVED: &[(&str, &str)] = &[
     ("kafka::share_requests", "chronik_kafka::common::share_requests"),
     ("kafka::topics", "chronik_kafka::common::topics"),
     ("kafka::transaction_requests", "chronik_kafka::common::transaction_requests"),
+    ("latest_offsets", "chronik_server::latest_offsets"),
     ("log", "chronik_core::log"),
     ("logging", "chronik_base::logging"),
     ("metadata", "chronik_core::metadata"),
+    ("node", "chronik_server::node"),
     ("protocol", "chronik_protocol"),
     ("raft", "chronik_core::raft"),
     ("record", "chronik_base::record"),
     ("security", "chronik_base::security"),
+    ("server", "chronik_server::server"),
     ("share", "chronik_kafka::share_partition"),
     ("stream", "chronik_core::stream"),
     ("wal", "chronik_core::wal"),
@@ -108,7 +115,7 @@ mod tests {
         tracing::debug!(target: "chronik_core::raft::node", "raft");
         tracing::debug!(target: "chronik_core::wal", "wal");
         tracing::debug!(target: "chronik_kafka::api::fetch", "api");
-        tracing::debug!(target: "chronik_broker::node", "node");
+        tracing::debug!(target: "chronik_server::node", "node");
         tracing::debug!(target: "h2::codec", "h2");
         let message = |line: &str| {
             let line: serde_json::Value = serde_json::from_str(line).unwrap();
@@ -178,7 +185,8 @@ mod tests {
                 "coordinator::share::a",
                 Some("chronik_coordinator::share_state::a"),
             ),
-            ("server", None),
+            ("server", Some("chronik_server::server")),
+            ("cli", None),
         ] {
             assert_eq!(new_target(old).as_deref(), new, "{old}");
         }

@@ -1,6 +1,6 @@
 //! Kafka's requests for administrators: topics, settings, quotas, data directories, groups and their
 //! offsets, transactions, users and ACLs. `chronik cluster` uses the gRPC service in
-//! `chronik_broker::admin` instead.
+//! `chronik_server::admin` instead.
 //!
 //! A change that loses data has two steps: a `plan_` function returns its effect, and a second one
 //! applies exactly that.

@@ -6,6 +6,7 @@
 //! the order of the start-up:
 //!
 //! - `disk_watchdog` notices a disk that no longer answers.
+//! - `metadata_services` starts the next three.
 //! - `addresses` listens for other nodes.
 //! - `grpc` serves the gRPC port.
 //! - `raft_group` forms the Raft group, or joins it; `restore` lets it begin from a backup.
@@ -27,6 +28,7 @@ mod endpoints;
 mod grpc;
 mod lifecycle;
 mod maintenance;
+mod metadata_services;
 mod mirror;
 mod rack;
 mod raft_group;
@@ -42,22 +44,21 @@ mod upgrade;
 use std::sync::Arc;
 use std::time::Duration;
 
-use addresses::{AdvertisedAddresses, Listeners};
+use addresses::AdvertisedAddresses;
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::blocking;
 use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::watched::{DiskMonitor, WatchedDisk};
-use chronik_base::io::net::{Listener, Network};
+use chronik_base::io::net::Network;
 use chronik_base::io::rng::Rng;
 use chronik_config::{HostPort, PoolSizes, Settings};
 use chronik_coordinator::peers::Peers;
 use chronik_coordinator::{CoordinatorContext, CoordinatorTasks, Coordinators};
 use chronik_core::log::LogDirs;
-use chronik_core::metadata::controller::{ControllerOptions, ControllerService};
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::metadata::{Image, ListenerEndpoints, ListenerId, MetadataPlane};
-use chronik_core::raft::{LocalNode, ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
+use chronik_core::raft::{ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
 use chronik_core::stream::links::LinkMetrics;
 use chronik_core::stream::{LoadMeter, ReplicaManager, move_replicas};
 use chronik_core::wal::{self, WalOptions};
@@ -73,11 +74,11 @@ use chronik_kafka::{Broker, WebAuthenticator};
 use chronik_mirror::Mirroring;
 use chronik_protocol::response_memory::ResponseMemory;
 use chronik_remote::Remote;
-use chronik_remote::store::Store;
 pub use disk_watchdog::DiskWatchdog;
 use endpoints::EndpointPublisher;
 use futures::TryFutureExt as _;
-use grpc::{ConsoleRoute, GrpcServer};
+use grpc::ConsoleRoute;
+use metadata_services::{MetadataServices, controller_options};
 use mirror::MirrorForwarder;
 pub use mirror::MirrorSetup;
 pub use remote::RemoteStore;
@@ -246,10 +247,15 @@ impl Planes {
         );
         // The dynamic settings are those that the node knew when it stopped.
         let log_options = settings.log_manager_options(&raft.image());
-        let opener =
-            storage::Opener::new(&io, wal, log_options, 1 + further.len(), settings.config());
+        let storage_options = storage::StorageOptions::new(
+            &io,
+            wal,
+            log_options,
+            1 + further.len(),
+            settings.config(),
+        );
         let (mut storage, (), rack) = tokio::try_join!(
-            opener.open(
+            storage_options.open(
                 &dir,
                 further,
                 assignments,
@@ -558,91 +564,6 @@ impl Planes {
 /// metadata plane, and `error` only says that it has ended.
 fn actual_reason(error: NodeError, fatal_errors: &mut mpsc::Receiver<String>) -> NodeError {
     fatal_errors.try_recv().map_or(error, failed)
-}
-
-/// The running metadata plane of a node that is a member of the Raft group but not registered yet.
-struct MetadataServices {
-    local_node: LocalNode,
-    addresses: AdvertisedAddresses,
-    wal_listener: Box<dyn Listener>,
-    grpc_server: GrpcServer,
-    raft: Arc<RaftNode>,
-    controller: Arc<ControllerService>,
-    prober: Arc<ProbeDialler>,
-    tasks: TaskGroup,
-}
-
-impl MetadataServices {
-    /// Listens for other nodes, and joins the Raft group.
-    async fn start(
-        io: &Io,
-        limits: RaftLimits,
-        dir: &mut DataDir,
-        settings: &Settings,
-        advertised_addr: &HostPort,
-        store: Option<&Store>,
-        fatal_errors: mpsc::Sender<String>,
-    ) -> Result<Self, NodeError> {
-        let config = settings.config();
-        let Listeners {
-            addresses,
-            grpc: grpc_listener,
-            wal: wal_listener,
-        } = addresses::listen(io.network.as_ref(), config, advertised_addr).await?;
-        let identity = dir.identity();
-        let local_node = LocalNode {
-            cluster_id: identity.cluster_id.clone(),
-            node: identity.node,
-            directory: identity.directory,
-            address: addresses.grpc.to_string(),
-        };
-        let options = raft_group::raft_options(io, limits, dir, &local_node, fatal_errors);
-        let has_metadata = raft_group::open_data_dir(&options, dir, config.durability)?;
-        let mut tasks = TaskGroup::new();
-        let grpc_server = GrpcServer::serve(
-            grpc_listener,
-            local_node.clone(),
-            !has_metadata,
-            config.console.is_some(),
-            &mut tasks,
-        );
-        let raft = tokio::select! {
-            biased;
-            raft = raft_group::join(options, dir, config, store, grpc_server.peers_service()) => raft?,
-            reason = tasks.failure() => return Err(failed(reason)),
-        };
-        let controller =
-            ControllerService::new(local_node.node, raft.clone(), controller_options(settings));
-        raft.set_heartbeat_sink(Arc::new(lifecycle::WeakSink(Arc::downgrade(&controller))));
-        let prober = Arc::new(ProbeDialler::new(local_node.clone(), io.network.clone()));
-        tasks.spawn("run the controller", |stop| {
-            lifecycle::run_controller(controller.clone(), raft.clone(), prober.clone(), stop)
-        });
-        Ok(Self {
-            local_node,
-            addresses,
-            wal_listener,
-            grpc_server,
-            raft,
-            controller,
-            prober,
-            tasks,
-        })
-    }
-}
-
-fn controller_options(settings: &Settings) -> ControllerOptions {
-    let config = settings.static_broker_config();
-    let interval = u64::try_from(config.leader_imbalance_check_interval_seconds)
-        .unwrap_or(0)
-        .max(1);
-    ControllerOptions {
-        preferred_election_interval: config
-            .auto_leader_rebalance_enable
-            .then(|| Duration::from_secs(interval)),
-        unclean_leader_election: config.unclean_leader_election_enable,
-        ..ControllerOptions::default()
-    }
 }
 
 /// How long a replica stays offline after its disk was full, before it is started again.

@@ -57,7 +57,7 @@ pub(super) struct Storage {
 
 /// What all directories are opened with.
 #[derive(Clone)]
-pub(super) struct Opener {
+pub(super) struct StorageOptions {
     io: Io,
     wal: WalOptions,
     logs: LogManagerOptions,
@@ -65,7 +65,7 @@ pub(super) struct Opener {
     node: NodeLogState,
 }
 
-impl Opener {
+impl StorageOptions {
     /// Divides the limits of `wal` between `count` directories.
     pub(super) fn new(
         io: &Io,
@@ -153,12 +153,12 @@ impl Opener {
             dir.set_disk(Arc::new(WatchedDisk::new(dir.disk().clone(), monitor)));
             let (failing, failing_path) = (status.clone(), path.clone());
             let on_fatal = Box::new(move |error: &WalError| failing.fail(&failing_path, error));
-            let mut opener = self.clone();
+            let mut options = self.clone();
             // An event loop that hangs in a commit could never be stopped.
-            opener.wal.inline_commit_time = Duration::ZERO;
-            let open = opener.job(&dir, dir.disk().clone(), status.clone(), Some(on_fatal));
+            options.wal.inline_commit_time = Duration::ZERO;
+            let open = options.job(&dir, dir.disk().clone(), status.clone(), Some(on_fatal));
             blocking(move || {
-                dir.begin_use(opener.wal.durability).map_err(failed)?;
+                dir.begin_use(options.wal.durability).map_err(failed)?;
                 Ok((open()?, Some(dir)))
             })
             .await

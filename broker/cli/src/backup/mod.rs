@@ -1,0 +1,140 @@
+//! `chronik backup`: takes backups through the admin service, and reads them from the object store alone.
+
+mod list;
+mod now;
+mod report;
+mod verify;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use chronik_base::io::disk::real::RealDisk;
+use chronik_base::io::rng::Rng;
+use chronik_client::units::Time;
+use chronik_config::{environment, load_store};
+use chronik_remote::backup::BackupError;
+use chronik_remote::store::{Store, StoreError};
+use clap::{Args, Subcommand};
+pub(super) use report::BackupReport;
+
+use super::Failure;
+use super::args::{GlobalArgs, parse_setting};
+use super::cluster::{AdminArgs, AdminSource, send_command};
+use chronik_server::admin::proto::ResetObjectStorageRequest;
+
+#[derive(Debug, Args)]
+pub(super) struct BackupArgs {
+    #[arg(skip)]
+    pub(super) admin_source: AdminSource,
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Take a backup, and wait until it is in the object store; exit code 1 if partitions are behind
+    #[command(after_help = "Example: chronik backup now --admin node-0:9391")]
+    Now(now::NowArgs),
+    /// List the backups that can be restored; needs only the object store
+    #[command(after_help = "Example: chronik backup list --config /etc/chronik/chronik.yaml")]
+    List(StoreArgs),
+    /// Check that all objects of a backup are there and whole; needs only the object store; exit code 1 if
+    /// one is missing or damaged
+    #[command(
+        after_help = "Example: chronik backup verify latest --records --set chronik.remote.url=file:///mnt/backups"
+    )]
+    Verify(verify::VerifyArgs),
+    /// Forget all uploads, and back up everything again, after the nodes were given a new, empty prefix
+    Reset(AdminArgs),
+}
+
+/// The object store's settings are those of a node: from the file, from `CHRONIK_*` environment variables
+/// and from these flags.
+#[derive(Debug, Args)]
+struct StoreArgs {
+    /// A node's file with settings, which names the object store; CHRONIK_* variables override it
+    #[arg(long, value_name = "FILE", env = "CHRONIK_CONFIG", hide_env = true)]
+    config: Option<PathBuf>,
+    /// Set one of the settings chronik.remote.*; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
+    set: Vec<(String, String)>,
+}
+
+impl StoreArgs {
+    fn open(&self) -> Result<Store, Failure> {
+        let config = load_store(self.config.as_deref(), environment(), self.set.clone())
+            .map_err(|why| Failure::Usage(why.to_string()))?;
+        let config = config.ok_or_else(|| {
+            Failure::Usage(
+                "no object store is named: give a node's settings with --config FILE, or --set chronik.remote.url=URL"
+                    .to_owned(),
+            )
+        })?;
+        Store::open(&config, Arc::new(RealDisk), Rng::from_os())
+            .map_err(|why| Failure::Usage(why.to_string()))
+    }
+}
+
+impl BackupArgs {
+    /// The `--admin` flag that a suggested command needs to reach the same cluster.
+    pub(super) fn admin_flag(&self) -> String {
+        match &self.command {
+            BackupCommand::Now(now::NowArgs { admin, .. }) | BackupCommand::Reset(admin) => {
+                admin.admin_flag()
+            }
+            BackupCommand::List(_) | BackupCommand::Verify(_) => String::new(),
+        }
+    }
+
+    /// Whether the command has the flag `--admin`.
+    pub(super) fn uses_admin(&self) -> bool {
+        matches!(
+            self.command,
+            BackupCommand::Now(_) | BackupCommand::Reset(_)
+        )
+    }
+}
+
+pub(super) async fn run(args: BackupArgs, global: &GlobalArgs) -> Result<(), Failure> {
+    match args.command {
+        BackupCommand::Now(now) => now::run(now, args.admin_source, global).await,
+        BackupCommand::List(store) => list::run(&store.open()?, global.stdout()).await,
+        BackupCommand::Verify(verify) => verify::run(&verify, global.stdout()).await,
+        BackupCommand::Reset(admin) => reset(&admin, args.admin_source, global).await,
+    }
+}
+
+async fn reset(admin: &AdminArgs, source: AdminSource, global: &GlobalArgs) -> Result<(), Failure> {
+    #[derive(serde::Serialize)]
+    struct Reset {
+        timeline: u32,
+    }
+    let mut client = source.connect(admin, global).await?.client;
+    let response = send_command(client.reset_object_storage(ResetObjectStorageRequest {})).await?;
+    let reset = Reset {
+        timeline: response.timeline,
+    };
+    global.stdout().print(&reset, |reset| {
+        format!(
+            "the cluster begins timeline {} and uploads all records again\n",
+            reset.timeline
+        )
+    })
+}
+
+impl From<BackupError> for Failure {
+    fn from(why: BackupError) -> Self {
+        Self::Failed(why.to_string())
+    }
+}
+
+impl From<StoreError> for Failure {
+    fn from(why: StoreError) -> Self {
+        Self::Failed(why.to_string())
+    }
+}
+
+/// A time in UTC, to the second.
+pub(super) fn format_time(ms: i64) -> String {
+    Time::from_ms(ms - ms % 1000).map_or_else(|| format!("{ms} ms"), |time| time.to_string())
+}

@@ -1,0 +1,153 @@
+//! `chronik backup verify`: checks the objects of a backup.
+
+use chronik_base::io::printable::escape;
+use chronik_core::metadata::BackupId;
+use chronik_remote::backup::{self, Backup, Problem, VerifyDepth};
+use chronik_remote::store::Store;
+use clap::Args;
+use serde::Serialize;
+
+use super::{BackupReport, StoreArgs};
+use crate::Failure;
+use crate::cluster::format_bytes;
+use crate::output::{Output, count_of};
+use crate::progress::byte_progress;
+use chronik_server::admin::describe_backup;
+
+#[derive(Debug, Args)]
+pub(super) struct VerifyArgs {
+    /// The backup's name, as `chronik backup list` shows it
+    #[arg(value_name = "NAME", default_value = "latest")]
+    name: String,
+    /// Also download all records and check their checksums; otherwise only manifests and indexes are read
+    #[arg(long)]
+    records: bool,
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+#[derive(Serialize)]
+struct VerifyReport {
+    backup: BackupReport,
+    records_checked: bool,
+    objects: u64,
+    bytes: u64,
+    problems: Vec<ProblemRow>,
+}
+
+#[derive(Serialize)]
+struct ProblemRow {
+    topic: String,
+    partition: i32,
+    key: String,
+    /// `missing` or `damaged`.
+    problem: &'static str,
+    reason: String,
+}
+
+impl ProblemRow {
+    fn new(backup: &Backup, problem: Problem) -> Self {
+        let id = problem.partition;
+        let topic = backup.image.topic_by_id(id.topic);
+        Self {
+            topic: topic.map_or_else(|| id.topic.to_string(), |it| it.name.to_string()),
+            partition: id.partition.get(),
+            key: problem.key,
+            problem: if problem.is_missing {
+                "missing"
+            } else {
+                "damaged"
+            },
+            reason: problem.reason,
+        }
+    }
+}
+
+impl VerifyReport {
+    fn to_text(&self) -> String {
+        let problems = self.problems.iter().map(|it| {
+            let (topic, reason) = (escape(&it.topic), escape(&it.reason));
+            format!("{}: {topic}:{}: {reason}\n", it.problem, it.partition)
+        });
+        let summary = format!(
+            "checked the {} of {} with {}: {}\n",
+            if self.records_checked {
+                "indexes and records"
+            } else {
+                "indexes"
+            },
+            count_of(self.objects, "object"),
+            format_bytes(self.bytes),
+            match self.problems.len() {
+                0 => "no problems".to_owned(),
+                count => count_of(count as u64, "problem"),
+            }
+        );
+        let lines = std::iter::once(self.backup.to_text()).chain(problems);
+        lines.chain([summary]).collect()
+    }
+}
+
+pub(super) async fn run(args: &VerifyArgs, out: Output) -> Result<(), Failure> {
+    let wanted = parse_name(&args.name)?;
+    let store = args.store.open()?;
+    let id = find(&store, wanted).await?;
+    let backup = backup::read(&store, id).await?;
+    let depth = if args.records {
+        VerifyDepth::Everything
+    } else {
+        VerifyDepth::Indexes
+    };
+    let bar = byte_progress(backup.header.bytes);
+    let verification = backup::verify(&store, &backup, depth, |it| bar.set_position(it.bytes));
+    let verification = verification.await;
+    bar.finish_and_clear();
+    let verification = verification?;
+    if !verification.problems.is_empty() && !backup::kept(&store).await?.contains(&id) {
+        return Err(Failure::Failed(format!(
+            "backup {id} has expired during the check; verify a newer one"
+        )));
+    }
+    let problems = verification.problems.into_iter();
+    let report = VerifyReport {
+        backup: describe_backup(&backup).into(),
+        records_checked: args.records,
+        objects: verification.objects,
+        bytes: verification.bytes,
+        problems: problems.map(|it| ProblemRow::new(&backup, it)).collect(),
+    };
+    // The reader may stop early, as `head` does. The exit code must still tell of the damage.
+    let printed = out.print(&report, VerifyReport::to_text);
+    if report.problems.is_empty() {
+        return printed;
+    }
+    Err(Failure::Failed(format!(
+        "backup {id} has missing or damaged objects"
+    )))
+}
+
+/// `None` stands for the latest backup.
+fn parse_name(name: &str) -> Result<Option<BackupId>, Failure> {
+    if name == "latest" {
+        return Ok(None);
+    }
+    let id = name.parse().map_err(|_| {
+        Failure::Usage(format!(
+            "{name:?} is neither `latest` nor the name of a backup (see: chronik backup list)"
+        ))
+    });
+    id.map(Some)
+}
+
+async fn find(store: &Store, wanted: Option<BackupId>) -> Result<BackupId, Failure> {
+    let kept = backup::kept(store).await?;
+    let url = store.name();
+    match (wanted, kept.last()) {
+        (_, None) => Err(Failure::Failed(format!("{url} has no backups"))),
+        (None, Some(latest)) => Ok(*latest),
+        (Some(id), _) if kept.contains(&id) => Ok(id),
+        (Some(id), _) => Err(Failure::Failed(format!(
+            "{url} has no backup {id}; it may have expired (see: chronik backup list)"
+        ))),
+    }
+}

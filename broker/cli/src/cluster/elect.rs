@@ -1,0 +1,54 @@
+//! `chronik cluster elect`: elects partition leaders.
+
+use clap::Args;
+
+use super::connect::{AdminConnection, send_command};
+use super::{PartitionArg, print_partition_results};
+use crate::Failure;
+use crate::output::Output;
+use chronik_server::admin::proto::{ElectLeadersRequest, ElectionKind, Partition};
+
+#[derive(Debug, Args)]
+pub(super) struct ElectArgs {
+    /// Partitions (default: all that are not led by their preferred leader)
+    #[arg(value_name = "TOPIC:PARTITION")]
+    partitions: Vec<PartitionArg>,
+    /// If no in-sync replica is alive, elect any other one; acknowledged records may be lost
+    #[arg(long, requires = "partitions")]
+    unclean: bool,
+}
+
+pub(super) async fn run(
+    args: &ElectArgs,
+    connection: &AdminConnection,
+    out: Output,
+) -> Result<(), Failure> {
+    let partition = |arg: &PartitionArg| match arg.partition {
+        Some(partition) => Ok(Partition {
+            topic: arg.topic.clone(),
+            partition,
+        }),
+        None => Err(Failure::Usage(format!(
+            "{}: the partition is missing, as in {}:0",
+            arg.topic, arg.topic
+        ))),
+    };
+    let partitions = args
+        .partitions
+        .iter()
+        .map(partition)
+        .collect::<Result<Vec<_>, _>>()?;
+    // These results are also true for partitions that needed no election.
+    let (kind, success) = if args.unclean {
+        (ElectionKind::Unclean, "has a leader")
+    } else {
+        (ElectionKind::Preferred, "led by its preferred node")
+    };
+    let request = ElectLeadersRequest {
+        kind: kind.into(),
+        partitions,
+        ..Default::default()
+    };
+    let answer = send_command(connection.client.clone().elect_leaders(request)).await?;
+    print_partition_results(out, &answer.results, success)
+}

@@ -1,0 +1,325 @@
+//! The bucket that the clusters of a run share. These rules must hold:
+//! - No key of a log is written twice, not even after a failure or a deletion (rule 3).
+//! - Every object that a kept backup needs exists, at all times (rule 14).
+//! - A read-only restore changes nothing (rule 21).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::ids::TopicPartition;
+use chronik_config::NodeConfig;
+use chronik_core::metadata::{BackupId, Image, ObjectId};
+use chronik_remote::backup::{self, Backup};
+use chronik_remote::store::sim::{Change, SimStore};
+use chronik_remote::store::{Backend, Failure, Page, Store};
+use chronik_remote::{RemoteOptions, keys, manifest};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+use super::plan::StorePlan;
+use crate::machine::CLUSTER_ID;
+use crate::trace::{Trace, note};
+use chronik_server::node::RemoteStore;
+
+pub(super) struct Bucket {
+    pub(super) store: SimStore,
+    trace: Trace,
+    state: Mutex<BucketState>,
+    /// Held during a check, so that another one does not end before the changes that it took are checked.
+    checking: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct BucketState {
+    /// The keys in `logs/` that any node has tried to write.
+    attempted: BTreeSet<String>,
+    violation: Option<String>,
+    /// How many changes of the store are checked.
+    checked_changes: usize,
+    /// All backups that were kept at some time.
+    backups: BTreeMap<BackupId, Arc<Backup>>,
+    kept: Vec<BackupId>,
+    /// The keys that each manifest needs.
+    named: BTreeMap<(TopicPartition, ObjectId), Arc<[String]>>,
+}
+
+impl Bucket {
+    fn new(seed: u64, trace: Trace) -> Arc<Self> {
+        Arc::new(Self {
+            store: SimStore::new(seed),
+            trace,
+            state: Mutex::default(),
+            checking: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// The backups that were kept at the last check, the oldest first.
+    pub(super) fn kept(&self) -> Vec<BackupId> {
+        self.state.lock().kept.clone()
+    }
+
+    /// A backup that is kept, or was.
+    pub(super) fn backup(&self, id: BackupId) -> Option<Arc<Backup>> {
+        self.state.lock().backups.get(&id).cloned()
+    }
+
+    /// Checks the changes since the last call. Returns the backups that are new.
+    pub(super) async fn check(&self) -> Result<Vec<Arc<Backup>>, String> {
+        let _checking = self.checking.lock().await;
+        if let Some(violation) = self.state.lock().violation.clone() {
+            return Err(violation);
+        }
+        if !self.take_changes() {
+            return Ok(Vec::new());
+        }
+        let copy = self.store.snapshot();
+        let store = copy.store();
+        let kept = backup::kept(&store).await.map_err(|it| it.to_string())?;
+        let mut new = Vec::new();
+        for &id in &kept {
+            let key = keys::backup(id);
+            if copy.object(&key).is_none() {
+                return Err(format!("the kept backup {key} is deleted"));
+            }
+            let backup = if let Some(known) = self.backup(id) {
+                known
+            } else {
+                let read = backup::read(&store, id).await;
+                let read = Arc::new(read.map_err(|it| it.to_string())?);
+                self.state.lock().backups.insert(id, read.clone());
+                new.push(read.clone());
+                read
+            };
+            let needed = self.needed(&copy, &backup.image).await;
+            needed.map_err(|problem| format!("the kept backup {id} is not whole: {problem}"))?;
+        }
+        self.state.lock().kept = kept;
+        Ok(new)
+    }
+
+    /// Notes the new changes. Returns whether they can concern a kept backup.
+    fn take_changes(&self) -> bool {
+        let checked = &mut self.state.lock().checked_changes;
+        let changes = self.store.changes_after(*checked);
+        *checked += changes.len();
+        let mut concerns_backups = false;
+        for change in changes {
+            note!(self.trace, "store: {change:?}");
+            let (event, concerns) = match &change {
+                Change::Put(key) if key.starts_with(keys::LOGS) => ("objects written", false),
+                Change::Put(_) => ("backups and timelines written", true),
+                Change::Delete(key) if key.starts_with(keys::LOGS) => ("objects deleted", true),
+                Change::Delete(_) => ("backups deleted", true),
+            };
+            self.trace.count(event, 1);
+            concerns_backups |= concerns;
+        }
+        concerns_backups
+    }
+
+    /// The keys that the manifests of an image need. Fails if one is not in `copy`.
+    async fn needed(&self, copy: &SimStore, image: &Image) -> Result<Vec<Arc<[String]>>, String> {
+        let mut needed = Vec::new();
+        for (partition, log) in image.remote_logs() {
+            let Some(at) = log.manifest else { continue };
+            let known = (self.state.lock().named.get(&(partition, at.object))).cloned();
+            let named = if let Some(named) = known {
+                named
+            } else {
+                let manifest = manifest::load(&copy.store(), partition, at).await;
+                let ids = manifest.map_err(|it| it.to_string())?.named().into_iter();
+                let named: Arc<[_]> = ids.map(|id| keys::log_object(partition, id)).collect();
+                (self.state.lock().named).insert((partition, at.object), named.clone());
+                named
+            };
+            if let Some(key) = named.iter().find(|key| copy.object(key).is_none()) {
+                return Err(format!("{key} does not exist"));
+            }
+            needed.push(named);
+        }
+        Ok(needed)
+    }
+
+    /// An object in `logs/` that `image` does not need, or one in `backups/` that is not kept. Without
+    /// writes there is none once the older backups have expired.
+    pub(super) async fn find_orphan(&self, image: &Image) -> Result<Option<String>, String> {
+        let copy = self.store.snapshot();
+        let kept: Vec<_> = self.kept().into_iter().map(keys::backup).collect();
+        let needed = self.needed(&copy, image).await?;
+        let needed = needed.iter().flat_map(|named| named.iter());
+        let needed: BTreeSet<_> = needed.chain(&kept).collect();
+        let stored = [keys::LOGS, keys::BACKUPS].map(|prefix| copy.keys(prefix));
+        let mut stored = stored.into_iter().flatten();
+        Ok(stored.find(|key| !needed.contains(key)))
+    }
+
+    fn report(&self, violation: String) {
+        self.state.lock().violation.get_or_insert(violation);
+    }
+}
+
+/// A put whose answer waits until this is dropped.
+pub(super) struct HeldPut {
+    pub(super) partition: TopicPartition,
+    _release: oneshot::Sender<()>,
+}
+
+/// The bucket as the nodes of one cluster get it.
+#[derive(Clone)]
+pub(crate) struct BucketAccess {
+    pub(super) bucket: Arc<Bucket>,
+    pub(super) plan: Arc<StorePlan>,
+    pub(crate) cluster_id: &'static str,
+    /// `chronik.restore.backup`.
+    pub(super) restores: Option<String>,
+    /// The machines whose requests get no answer.
+    pub(super) cut_off: Arc<Mutex<BTreeSet<i32>>>,
+    /// Wakes the checker while the records of an upload are still on the leader's disk.
+    pub(super) put_began: Arc<Notify>,
+    /// Gets the next put of a log's object.
+    put_holder: Arc<Mutex<Option<oneshot::Sender<HeldPut>>>>,
+}
+
+impl BucketAccess {
+    /// For the first cluster of a run, with an empty bucket.
+    pub(crate) fn first(seed: u64, plan: &StorePlan, trace: &Trace) -> Self {
+        Self::new(Bucket::new(seed, trace.clone()), plan.clone())
+    }
+
+    fn new(bucket: Arc<Bucket>, plan: StorePlan) -> Self {
+        Self {
+            bucket,
+            plan: Arc::new(plan),
+            cluster_id: CLUSTER_ID,
+            restores: None,
+            cut_off: Arc::default(),
+            put_began: Arc::default(),
+            put_holder: Arc::default(),
+        }
+    }
+
+    /// For a cluster that restores this backup.
+    pub(super) fn restoring(bucket: Arc<Bucket>, plan: StorePlan, backup: String) -> Self {
+        Self {
+            cluster_id: "simulated-cluster-0002",
+            restores: Some(backup),
+            ..Self::new(bucket, plan)
+        }
+    }
+
+    /// Waits for the next put of a log's object. `None` if a later call takes it.
+    pub(super) async fn hold_next_put(&self) -> Option<HeldPut> {
+        let (holder, held) = oneshot::channel();
+        *self.put_holder.lock() = Some(holder);
+        held.await.ok()
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.restores.is_some() && self.plan.restore.is_read_only
+    }
+
+    /// The settings of the nodes.
+    pub(crate) fn settings(&self) -> Vec<(&'static str, String)> {
+        let mut settings = self.plan.settings();
+        if let Some(backup) = &self.restores {
+            settings.push(("chronik.restore.backup", backup.clone()));
+            settings.push(("chronik.restore.read.only", self.is_read_only().to_string()));
+        }
+        settings
+    }
+
+    /// The store of a node that starts.
+    pub(crate) fn open(&self, machine: i32, config: &NodeConfig) -> RemoteStore {
+        let remote = config.remote.as_ref().expect("the settings have a URL");
+        let mut options = RemoteOptions::new(remote, config.pool_sizes().remote_bytes);
+        self.plan.shrink(&mut options);
+        let link = StoreLink {
+            access: self.clone(),
+            machine,
+        };
+        RemoteStore {
+            store: Store::new(Arc::new(link), StorePlan::store_options()),
+            options,
+            runtime: tokio::runtime::Handle::current(),
+        }
+    }
+}
+
+/// The requests of one node.
+struct StoreLink {
+    access: BucketAccess,
+    machine: i32,
+}
+
+impl StoreLink {
+    async fn reach(&self) -> &SimStore {
+        let is_cut_off = self.access.cut_off.lock().contains(&self.machine);
+        if is_cut_off {
+            std::future::pending::<()>().await;
+        }
+        &self.access.bucket.store
+    }
+
+    async fn wait_while_held(&self, key: &str) {
+        let Some((partition, _)) = keys::parse_log_object(key) else {
+            return;
+        };
+        let Some(holder) = self.access.put_holder.lock().take() else {
+            return;
+        };
+        let (release, released) = oneshot::channel();
+        drop(holder.send(HeldPut {
+            partition,
+            _release: release,
+        }));
+        let _dropped = released.await;
+    }
+
+    fn check_writable(&self, key: &str) {
+        if self.access.is_read_only() {
+            let violation = format!("a read-only restore writes or deletes {key}");
+            self.access.bucket.report(violation);
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Backend for StoreLink {
+    fn name(&self) -> &str {
+        self.access.bucket.store.name()
+    }
+
+    async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), Failure> {
+        self.check_writable(key);
+        let bucket = &self.access.bucket;
+        let is_new = bucket.state.lock().attempted.insert(key.to_owned());
+        if !is_new && key.starts_with(keys::LOGS) {
+            bucket.report(format!("node {} writes {key} again", self.machine));
+        }
+        self.access.put_began.notify_one();
+        let result = self.reach().await.put(key, chunks).await;
+        self.wait_while_held(key).await;
+        result
+    }
+
+    async fn get(&self, key: &str, max_bytes: u64) -> Result<Bytes, Failure> {
+        self.reach().await.get(key, max_bytes).await
+    }
+
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Failure> {
+        self.reach().await.get_range(key, range).await
+    }
+
+    async fn list(&self, prefix: &str, start_after: &str, limit: usize) -> Result<Page, Failure> {
+        self.reach().await.list(prefix, start_after, limit).await
+    }
+
+    async fn delete(&self, keys: &[String]) -> Result<(), Failure> {
+        for key in keys {
+            self.check_writable(key);
+        }
+        self.reach().await.delete(keys).await
+    }
+}

@@ -1,0 +1,39 @@
+//! The seeds with object storage that `make test` runs.
+//!
+//! Without `tokio_unstable` a seed fixes the scenario, but not the order of the tasks. So these seeds
+//! are those that do their job in most orders, and further ones are run if they don't.
+
+use chronik_core::planted_bugs::PlantedBug;
+
+use crate::scenario::Scenario;
+use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
+
+/// A seed that finds each of `PlantedBug::OF_OBJECT_STORAGE`.
+const FINDING_SEEDS: [u64; 5] = [17, 17, 17, 7, 7];
+/// With these, the seeds above do every kind of work.
+const FURTHER_SEEDS: [u64; 1] = [46];
+const KINDS_OF_WORK: [&str; 11] = [
+    "remote reads",
+    "remote searches by time",
+    "replicas that begin above the log start",
+    "unclean leaders below the remote end",
+    "leaders deposed during an upload",
+    "transactions aborted",
+    "views compared",
+    "complete backups",
+    "objects deleted",
+    "buckets without orphans",
+    "offsets restored",
+];
+
+#[test]
+fn the_pinned_seeds_find_no_bug_and_do_every_kind_of_work() {
+    let scenario = Scenario::with_store;
+    assert_pinned_seeds_do(&KINDS_OF_WORK, scenario, &FINDING_SEEDS, &FURTHER_SEEDS);
+}
+
+#[test]
+fn planted_bugs_are_found() {
+    let scenario = Scenario::with_store;
+    assert_found_by_pinned_seeds(&PlantedBug::OF_OBJECT_STORAGE, scenario, &FINDING_SEEDS);
+}
