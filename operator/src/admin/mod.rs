@@ -2,11 +2,12 @@
 //! service for mirrors.
 //!
 //! Reading order: [`proto`] and [`mirror_proto`] (the messages), [`connections`] (one to each pod),
-//! [`view`] (the responses in the terms of the lifecycle, pure).
+//! [`view`] (the responses in the terms of the lifecycle, pure), [`reason`] (the causes of errors, pure).
 
 mod connections;
 pub mod mirror_proto;
 pub mod proto;
+pub(crate) mod reason;
 mod view;
 
 pub use connections::{AdminResponses, BrokerConnections, Credentials, NodeAddress};

@@ -7,10 +7,14 @@
 use std::fmt::Display;
 
 use chronik_core::metadata::{ClusterVersion, Image, MembershipError, ProposeError, Refused};
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use super::describe::widest_topic;
-use super::proto;
+use super::proto::{self, ErrorReason};
+
+/// The entry of a status's metadata that has its [`ErrorReason`].
+const REASON_KEY: &str = "chronik-error-reason";
 
 /// Explains why a command was not committed. `attempt` says what the request was to do, as in
 /// "drain node 3".
@@ -94,10 +98,11 @@ pub(crate) fn refusal(attempt: &str, why: Refused) -> Status {
             Code::FailedPrecondition,
             "upgrade every node first; the version can't be lowered",
         ),
-        Refused::MirrorTopic => (
-            Code::FailedPrecondition,
-            "the request waits for promotion; see: chronik mirror list",
-        ),
+        Refused::MirrorTopic => {
+            return mirror_topic_refusal(format!(
+                "{attempt}: {why}; the request waits for promotion; see: chronik mirror list"
+            ));
+        }
         Refused::UnknownMirror => (Code::NotFound, "see: chronik mirror list"),
         Refused::MirrorExists => (Code::AlreadyExists, "alter it, or choose another name"),
         Refused::InvalidMirror(why) => return invalid(attempt, why),
@@ -118,6 +123,15 @@ pub(crate) fn refusal(attempt: &str, why: Refused) -> Status {
         other => return Status::failed_precondition(format!("{attempt}: {other}")),
     };
     Status::new(code, format!("{attempt}: {why}; {advice}"))
+}
+
+/// Refuses a request about a topic that a mirror manages. The message must contain "waits for promotion",
+/// because the operator of commit f23af196 looks for these words instead of the reason.
+pub(super) fn mirror_topic_refusal(message: String) -> Status {
+    let mut status = Status::failed_precondition(message);
+    let reason = MetadataValue::from_static(ErrorReason::MirrorTopic.as_str_name());
+    status.metadata_mut().insert(REASON_KEY, reason);
+    status
 }
 
 /// Explains why a drain was refused. If the cluster has too few nodes for a topic, the message
@@ -212,6 +226,16 @@ mod tests {
             message(Refused::TooFewNodes).ends_with("of the largest topics: wide has 3 replicas")
         );
         assert!(!message(Refused::UnknownNode).contains("wide"));
+    }
+
+    /// Operators depend on the name of the entry and on its value, or, in commit f23af196, on the words.
+    #[test]
+    fn a_refusal_about_a_mirror_topic_has_its_reason_and_the_words_that_older_operators_match() {
+        let status = refusal("apply topic t", Refused::MirrorTopic);
+        assert_eq!(status.code(), Code::FailedPrecondition);
+        let reason = status.metadata().get("chronik-error-reason");
+        assert_eq!(reason.unwrap(), "ERROR_REASON_MIRROR_TOPIC");
+        assert!(status.message().contains("waits for promotion"));
     }
 
     /// An operator that has lost its lease must not take this for a transient error.

@@ -22,7 +22,7 @@ use super::partition_requests::MAX_MOVES_PER_COMMAND;
 use super::proto::{
     ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest, DeleteTopicResponse,
 };
-use super::refusal::{invalid, refusal};
+use super::refusal::{invalid, mirror_topic_refusal, refusal};
 use super::replica_plan::{CandidateNode, plan_replicas};
 use super::service::AdminService;
 
@@ -130,7 +130,7 @@ fn check_not_mirrored(attempt: &str, image: &Image, name: &str) -> Result<(), St
         mirror.map(|mirror| &mirror.name)
     };
     mirror.map_or(Ok(()), |mirror| {
-        Err(Status::failed_precondition(format!(
+        Err(mirror_topic_refusal(format!(
             "{attempt}: mirror {mirror} includes this topic, so the request waits for promotion; see: chronik mirror describe {mirror}"
         )))
     })

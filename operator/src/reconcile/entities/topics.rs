@@ -1,12 +1,14 @@
 //! Applies a `ChronikTopic`, and deletes its topic. [`crate::topic`] makes the decisions.
 
 use serde_json::json;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::brokers::{Brokers, expecting};
 use super::mirrors::await_new_mirrors;
 use super::outcome::{Findings, Outcome};
 use super::{ClusterName, Entity};
+use crate::admin::proto::ErrorReason;
+use crate::admin::reason::error_reason;
 use crate::crd::ChronikTopic;
 use crate::reconcile::common::context::Context;
 use crate::text::count;
@@ -44,9 +46,7 @@ impl Entity for ChronikTopic {
         request.operator_epoch = Some(brokers.epoch());
         let mut client = brokers.client();
         let topic = topic::name(self);
-        let is_mirrored = |it: &Status| {
-            it.code() == Code::FailedPrecondition && it.message().contains("waits for promotion")
-        };
+        let is_mirrored = |it: &Status| error_reason(it) == ErrorReason::MirrorTopic;
         let call = expecting(is_mirrored, client.apply_topic(request));
         let applied = brokers.write("the topic", call).await?.map_err(|status| {
             let message = format!(

@@ -136,6 +136,7 @@ pub(crate) fn explain_failed_start(
     let Some(problem) = problems.iter_mut().find(|it| it.reason == POD_CANNOT_START) else {
         return;
     };
+    // Brokers of 0.2 exit with this message, and with no code of its own. Their text can't change any more.
     if (problem.message).contains("unknown environment variable CHRONIK_REMOTE_") {
         problem.message += " For spec.objectStorage, spec.image must be a release after 0.2.";
     } else if spec.restore.is_some() && !state.formed {

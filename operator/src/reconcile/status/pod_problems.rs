@@ -82,6 +82,7 @@ async fn not_created(
             continue;
         }
         let notes = failure_notes(context, observed, memory, pool, now).await;
+        // The events are selected by their reason, but only the note names the pod.
         let about_missing = |note: &&String| {
             let is_about = |pod: &String| note.contains(&format!(" {pod} "));
             missing.iter().any(is_about)

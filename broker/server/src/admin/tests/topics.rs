@@ -257,7 +257,10 @@ async fn mirror_rule_12_requests_about_a_topic_of_a_mirror_wait_for_promotion() 
     ] {
         let message = status.message();
         assert_eq!(status.code(), Code::FailedPrecondition, "{message}");
+        // The operator of commit f23af196 looks for the last words, and later ones for the reason.
         assert!(message.contains("mirror old") && message.contains("waits for promotion"));
+        let reason = status.metadata().get("chronik-error-reason");
+        assert_eq!(reason.unwrap(), "ERROR_REASON_MIRROR_TOPIC");
     }
     assert!(apply(&cluster, named("other")).await.unwrap().created);
     assert!(!delete(&cluster, "later", None, None).await.unwrap());
