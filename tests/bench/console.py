@@ -11,20 +11,15 @@ import math
 import os
 import socket
 import statistics
-import subprocess
-import tempfile
 import threading
 import time
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", HERE / "../../target"))
-BINARY = os.environ.get("CHRONIK_BIN", TARGET / "release/chronik")
-PORT = int(os.environ.get("PORT", "19092"))
+from harness import PORT, Cluster, chronik, cluster
+
 ROUNDS = int(os.environ.get("ROUNDS", "20"))
 ROUND_SECONDS = os.environ.get("ROUND_SECONDS", "2")
 TOPICS = int(os.environ.get("TOPICS", "10000"))
@@ -36,34 +31,15 @@ SEARCHES = 5
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-@dataclass
-class Node:
-    port: int
-    pid: int
-
-    def produce(self) -> float:
-        """Returns the records a second of 128 tasks. Small requests cost the console's counters most."""
-        load = ["produce", "--brokers", f"127.0.0.1:{self.port}", "--tasks", "128", "--seconds", ROUND_SECONDS]
-        return float(json.loads(subprocess.check_output([HERE / "peer/bench", *load]))["msgs_per_s"])
-
-    def cpu_seconds(self, thread: str | None = None) -> float:
-        tasks = Path(f"/proc/{self.pid}/task").iterdir()
-        chosen = [task for task in tasks if thread in (None, (task / "comm").read_text().strip())]
-        return sum(int((task / "schedstat").read_text().split()[0]) for task in chosen) / 1e9
+def produce(node: Cluster) -> float:
+    """Returns the records a second of 128 tasks. Small requests cost the console's counters most."""
+    return float(node.load(f"produce --tasks 128 --seconds {ROUND_SECONDS}")["msgs_per_s"])
 
 
-@contextlib.contextmanager
-def running_node(port: int, *arguments: str) -> Iterator[Node]:
-    with tempfile.TemporaryDirectory() as directory:
-
-        def side(*command: str) -> str:
-            return subprocess.check_output([HERE / "side", *command, "--dir", directory], text=True)
-
-        try:
-            side("up", "--base-port", str(port), *arguments)
-            yield Node(port, int(side("pid")))
-        finally:
-            side("down", "--wipe")
+def cpu_seconds(node: Cluster, thread: str | None = None) -> float:
+    tasks = Path(f"/proc/{node.pids[0]}/task").iterdir()
+    chosen = [task for task in tasks if thread in (None, (task / "comm").read_text().strip())]
+    return sum(int((task / "schedstat").read_text().split()[0]) for task in chosen) / 1e9
 
 
 def request(path: str, **parameters: str) -> None:
@@ -100,38 +76,41 @@ def median_with_interval(values: list[float]) -> str:
     return f"{statistics.median(ordered):.3f} ({ordered[outside]:.3f} to {ordered[-1 - outside]:.3f})"
 
 
-def measure_throughput(node: Node, plain: Node) -> None:
+def measure_throughput(node: Cluster, plain: Cluster) -> None:
     def with_page() -> float:
         with open_page("/"):
-            return node.produce()
+            return produce(node)
 
-    with_page(), plain.produce()
-    console_before, all_before = node.cpu_seconds("console"), node.cpu_seconds()
+    def without_console() -> float:
+        return produce(plain)
+
+    with_page(), without_console()
+    console_before, all_before = cpu_seconds(node, "console"), cpu_seconds(node)
     ratios = []
     for index in range(ROUNDS):
-        sides = [with_page, plain.produce]
+        sides = [with_page, without_console]
         rates = {side: side() for side in (sides if index % 2 else reversed(sides))}
         ratios.append(rates[sides[0]] / rates[sides[1]])
-    share = (node.cpu_seconds("console") - console_before) / (node.cpu_seconds() - all_before)
+    share = (cpu_seconds(node, "console") - console_before) / (cpu_seconds(node) - all_before)
     print(f"records/s with the overview open, to those without a console: {median_with_interval(ratios)}")
     print(f"the console's thread used {share:.2%} of its node's CPU time", flush=True)
 
 
-def measure_search(node: Node) -> None:
+def measure_search(node: Cluster) -> None:
     """Searches the records of the throughput rounds for something that they don't have, and hangs up."""
     delays = []
     for _ in range(SEARCHES):
         with socket.create_connection(("127.0.0.1", CONSOLE_PORT), timeout=60) as connection:
-            before = node.cpu_seconds("console")
+            before = cpu_seconds(node, "console")
             query = "topic=bench&match=regex&q=(a%7Cb)%2Bchronik%5Cd%7B9%7D"
             connection.sendall(f"GET /records?{query} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode())
             time.sleep(0.3)
-            used = node.cpu_seconds("console")
+            used = cpu_seconds(node, "console")
             assert used - before > 0.15, "the search ended before its page was closed"
         closed = last_busy = time.monotonic()
         while time.monotonic() < last_busy + 1 and last_busy < closed + 30:
             time.sleep(0.02)
-            before, used = used, node.cpu_seconds("console")
+            before, used = used, cpu_seconds(node, "console")
             if used - before > 0.005:
                 last_busy = time.monotonic()
         delays.append(last_busy - closed)
@@ -143,8 +122,7 @@ def measure_lists() -> None:
         name = f"topic-{index}"
         request("/api/v1/topic/create", topic=name, partitions="1")
         if index % 10 == 0:
-            reset = ["group", "reset", name, "--topic", name, "--to-earliest", "--bootstrap", f"127.0.0.1:{PORT}"]
-            subprocess.run([BINARY, *reset], check=True, capture_output=True)
+            chronik("group", "reset", name, "--topic", name, "--to-earliest", "--bootstrap", f"127.0.0.1:{PORT}")
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(create, range(TOPICS)))
@@ -159,8 +137,8 @@ def measure_lists() -> None:
 
 
 def main() -> None:
-    with running_node(PORT, "--set", f"console_addr=127.0.0.1:{CONSOLE_PORT}") as node:
-        with running_node(PORT + 100) as plain:
+    with cluster(f"console_addr=127.0.0.1:{CONSOLE_PORT}") as node:
+        with cluster(port=PORT + 100) as plain:
             measure_throughput(node, plain)
         measure_search(node)
         measure_lists()

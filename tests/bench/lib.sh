@@ -9,3 +9,18 @@ tools=$cache/bench
 
 # Builds the programs `bench` and `compare` into $tools.
 build_tools() { go build -C "$benchmarks/peer" -buildvcs=false -o "$tools/" ./cmd/...; }
+
+# Appends a sample to the file that SAMPLES names, if it is set.
+record() { # CASE METRIC SIDE VALUE
+  [[ -z ${SAMPLES:-} ]] || printf '{"case":"%s","metric":"%s","side":"%s","value":%s}\n' "$@" >>"$SAMPLES"
+}
+
+# Prints a number or a list of numbers of the JSON line on standard input.
+field() { sed -n "s/.*\"$1\":\(\[[0-9,]*\]\|[0-9.]*\).*/\1/p"; } # NAME
+
+# Removes Kafka and Chronik from the subdirectories of these names, and then the directory.
+remove_both_sides() { # DIRECTORY
+  "$kafka" down --dir "$1/kafka" --wipe
+  "$side" down --dir "$1/chronik" --wipe
+  rm -rf "$1"
+}

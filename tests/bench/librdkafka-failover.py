@@ -12,28 +12,28 @@ hanging; PORT (19092) is the first of 100 ports.
 import multiprocessing
 import os
 import signal
-import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
+from collections.abc import Callable
+from multiprocessing.synchronize import Event
+from typing import Any
 
 import confluent_kafka
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
+from harness import Cluster, cluster
 
-HERE = Path(__file__).resolve().parent
 SIGNAL = signal.Signals["SIG" + (sys.argv[1] if sys.argv[1:] else "KILL")]
 PRODUCERS = int(os.environ.get("PRODUCERS", "8"))
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
 WAIT_SECONDS = float(os.environ.get("WAIT_SECONDS", "90" if SIGNAL == signal.SIGSTOP else "20"))
-PORT = os.environ.get("PORT", "19092")
 NAME = "failover"
 PARTITIONS = 3
 PROCESSES = multiprocessing.get_context("spawn")
 
 
-def retry(call):
+def retry(call: Callable[[], None]) -> None:
     while True:
         try:
             return call()
@@ -42,7 +42,7 @@ def retry(call):
                 raise
 
 
-def produce(config, index, ended_at, has_committed, pauses):
+def produce(config: dict[str, Any], index: int, ended_at: Any, has_committed: Event, pauses: Any) -> None:
     """Commits transactions until one has begun after the node's end. Stores the time from that end to its commit."""
     # With the defaults, the transaction would time out as soon as a request to a silent node does.
     producer = Producer({**config, "transactional.id": f"{NAME}-{index}", "socket.timeout.ms": 15_000})
@@ -70,10 +70,9 @@ def produce(config, index, ended_at, has_committed, pauses):
         time.sleep(0.1)
 
 
-def run_round(side):
+def run_round(nodes: Cluster) -> list[float]:
     """Returns the pause of each producer, or 0 if it hangs."""
-    bootstrap, pids = (line.split()[1] for line in side("up", "--nodes", "3", "--base-port", PORT).splitlines())
-    config = {"bootstrap.servers": bootstrap, "log_level": 0}
+    config: dict[str, Any] = {"bootstrap.servers": nodes.bootstrap, "log_level": 0}
     admin = AdminClient(config)
     admin.create_topics([NewTopic(NAME, PARTITIONS, 3)])[NAME].result()
     ended_at, pauses = PROCESSES.Value("d"), PROCESSES.Array("d", PRODUCERS)
@@ -87,30 +86,22 @@ def run_round(side):
             producer.start()
         assert all(commit.wait(120) for commit in commits), "a producer has not committed"
         coordinator = admin.describe_consumer_groups([NAME])[NAME].result().coordinator.id
-        os.kill(int(pids.split(",")[coordinator - 1]), SIGNAL)
+        os.kill(nodes.pids[coordinator - 1], SIGNAL)
         ended_at.value = time.monotonic()
         for producer in producers:
             producer.join(max(0, ended_at.value + WAIT_SECONDS - time.monotonic()))
             assert not producer.exitcode, "a producer has failed"
-        return list(pauses)
+        return list(pauses[:])
     finally:
         for producer in producers:
             producer.kill()
 
 
-def main():
+def main() -> None:
     pauses = []
     for _ in range(ROUNDS):
-        with tempfile.TemporaryDirectory() as folder:
-
-            def side(*arguments, folder=folder):
-                return subprocess.check_output([HERE / "side", *arguments, "--dir", folder], text=True)
-
-            try:
-                pauses += run_round(side)
-            finally:
-                for node in "123":
-                    side("kill", node)
+        with cluster(nodes=3) as nodes:
+            pauses += run_round(nodes)
     hanging = pauses.count(0)
     print(
         f"librdkafka {confluent_kafka.libversion()[0]}, {SIGNAL.name}: {hanging} of {len(pauses)} producers hang after "

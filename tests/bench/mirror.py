@@ -11,27 +11,20 @@ for each round; ROUNDS (5); PORT (19092) is the first of 300 ports.
 import contextlib
 import json
 import os
-import statistics
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", HERE / "../../target"))
-BINARY = os.environ.get("CHRONIK_BIN", str(TARGET / "release/chronik"))
-KAFKA = str(HERE / "peer/kafka")
-PORT = int(os.environ.get("PORT", "19092"))
-SOURCE, OTHER_KAFKA, CHRONIK = (f"127.0.0.1:{PORT + offset}" for offset in (0, 100, 200))
+from harness import KAFKA, PORT, Cluster, chronik, cluster, record, spread, wait_until
+
+SOURCE, OTHER_KAFKA = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 100}"
 ADMIN = f"127.0.0.1:{PORT + 260}"
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
 MEBIBYTES = int(os.environ.get("MEBIBYTES", "256"))
 VALUE_BYTES = 1024
 RECORDS = MEBIBYTES * (1 << 20) // VALUE_BYTES
-# In seconds. Only something that hangs takes so long.
-PATIENCE = 300
 # Tuned for throughput, and without the connectors for heartbeats and group offsets.
 MIRROR_MAKER = f"""clusters=old,new
 old.bootstrap.servers={SOURCE}
@@ -57,6 +50,7 @@ config.storage.replication.factor=1
 @dataclass
 class Copier:
     name: str
+    side: str
     topic: str
     destination: str
     pids: list[int]
@@ -74,43 +68,24 @@ class Copier:
         return 0
 
     def wait_until_copied(self, records: int) -> None:
-        deadline = time.monotonic() + PATIENCE
-        while self.copied() < records:
-            assert time.monotonic() < deadline, f"{self.name} has not copied {records} records"
-            time.sleep(0.5)
+        wait_until(f"{self.name} to copy {records} records", lambda: self.copied() >= records, interval_seconds=0.5)
 
-    def measure(self) -> float:
+    def measure(self, source: Cluster) -> float:
         """MiB for each CPU-second."""
         goal, before = self.copied() + RECORDS, self.cpu_seconds()
-        produce(self.topic, RECORDS)
+        produce(source, self.topic)
         self.wait_until_copied(goal)
         return MEBIBYTES / (self.cpu_seconds() - before)
 
 
-def chronik(*arguments: str) -> str:
-    variables = {name: value for name, value in os.environ.items() if not name.startswith("CHRONIK_")}
-    return subprocess.run([BINARY, *arguments], env=variables, check=True, capture_output=True, text=True).stdout
-
-
-def produce(topic: str, records: int) -> None:
-    flags = ["--brokers", SOURCE, "--topic", topic, "--size", str(VALUE_BYTES), "--count", str(records)]
-    subprocess.run([HERE / "peer/bench", "produce", *flags, "--linger-ms", "5"], check=True, stdout=subprocess.DEVNULL)
-
-
-@contextlib.contextmanager
-def broker(script: str, folder: Path, address: str, *flags: str) -> Iterator[int]:
-    """Runs one node, and yields its pid."""
-    try:
-        up = [script, "up", "--dir", str(folder), "--base-port", address.partition(":")[2], *flags]
-        yield int(subprocess.check_output(up, text=True).split()[-1])
-    finally:
-        subprocess.run([script, "down", "--dir", folder, "--wipe"], check=True)
+def produce(source: Cluster, topic: str) -> None:
+    source.load(f"produce --topic {topic} --size {VALUE_BYTES} --count {RECORDS} --linger-ms 5")
 
 
 @contextlib.contextmanager
 def mirror_maker(folder: Path) -> Iterator[int]:
     (folder / "mirror-maker.conf").write_text(MIRROR_MAKER)
-    command = [KAFKA, "mirror-maker", str(folder / "mirror-maker.conf"), "--clusters", "new"]
+    command = [str(KAFKA), "mirror-maker", str(folder / "mirror-maker.conf"), "--clusters", "new"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
             yield process.pid
@@ -118,33 +93,28 @@ def mirror_maker(folder: Path) -> Iterator[int]:
             process.kill()
 
 
-def summarise(values: list[float]) -> str:
-    return f"{statistics.median(values):.1f} ({min(values):.1f} to {max(values):.1f})"
-
-
 def main() -> None:
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (folder / "old.properties").write_text(f"bootstrap.servers={SOURCE}\n")
-        stack.enter_context(broker(KAFKA, folder / "source", SOURCE))
-        kafka = stack.enter_context(broker(KAFKA, folder / "kafka", OTHER_KAFKA))
-        setting = f"chronik.mirror.config.dir={folder}"
-        node = stack.enter_context(broker(str(HERE / "side"), folder / "chronik", CHRONIK, "--set", setting))
+        source = stack.enter_context(cluster(side=KAFKA))
+        kafka = stack.enter_context(cluster(side=KAFKA, port=PORT + 100))
+        node = stack.enter_context(cluster(f"chronik.mirror.config.dir={folder}", port=PORT + 200))
         for topic in ["for-chronik", "for-mirror-maker"]:
-            produce(topic, RECORDS)
+            produce(source, topic)
         chronik("mirror", "create", "old", "--topics", "for-chronik", "--admin", ADMIN)
+        mirror_maker_pid = stack.enter_context(mirror_maker(folder))
         copiers = [
-            Copier("Chronik", "for-chronik", CHRONIK, [node]),
-            Copier(
-                "MirrorMaker 2", "for-mirror-maker", OTHER_KAFKA, [kafka, stack.enter_context(mirror_maker(folder))]
-            ),
+            Copier("Chronik", "chronik", "for-chronik", node.bootstrap, node.pids),
+            Copier("MirrorMaker 2", "kafka", "for-mirror-maker", kafka.bootstrap, [*kafka.pids, mirror_maker_pid]),
         ]
         for copier in copiers:
             copier.wait_until_copied(RECORDS)
-        rounds = [[copier.measure() for copier in copiers] for _ in range(ROUNDS + 1)][1:]
-    for index, copier in enumerate(copiers):
-        print(f"{copier.name}: {summarise([rates[index] for rates in rounds])} MiB for each CPU-second")
-    print(f"ratio: {summarise([ours / theirs for ours, theirs in rounds])}")
+        rounds = [[copier.measure(source) for copier in copiers] for _ in range(ROUNDS + 1)][1:]
+    for copier, rates in zip(copiers, zip(*rounds, strict=True), strict=True):
+        print(f"{copier.name}: {spread(rates, 1)} MiB for each CPU-second")
+        record("copy", "MiB/CPU-second", *rates, side=copier.side)
+    print(f"ratio: {spread([ours / theirs for ours, theirs in rounds], 1)}")
 
 
 if __name__ == "__main__":

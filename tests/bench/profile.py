@@ -4,11 +4,10 @@
     profile.py [LOAD...]
 
 Needs perf, root, Go and a release build (CHRONIK_BIN). Each load runs several times, because each measurement would
-disturb the others.
+disturb the others. Variables: ROUND_SECONDS (2) of each run; PORT (19092) is the first of 100 ports.
 """
 
 import collections
-import json
 import os
 import re
 import signal
@@ -16,12 +15,13 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import urllib.request
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-HERE = Path(__file__).resolve().parent
-PORT = int(os.environ.get("PORT", "19092"))
-SECONDS = 2
+from harness import HTTP_PORT, Cluster, cluster, http_request, print_table, record, run
+
+SECONDS = os.environ.get("ROUND_SECONDS", "2")
 LOADS = {
     "128 tasks": f"produce --acks 1 --tasks 128 --seconds {SECONDS} --topic tasks",
     "flood 256 B": f"produce --acks 1 --linger-ms 5 --seconds {SECONDS} --topic flood",
@@ -44,47 +44,36 @@ OTHER = "protocol, validation, log, the rest"
 ALLOCATORS = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"]
 
 
-def run(*command):
-    return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE).stdout
+@dataclass
+class Profiler:
+    """Runs perf on a node, with its files in `work`."""
 
+    node: Cluster
+    work: Path
 
-class Node:
-    """A running node, and the load generator."""
+    def requests(self) -> int:
+        metrics = http_request(HTTP_PORT, "GET", "/metrics")
+        return sum(map(int, re.findall(r"^chronik_kafka_request_latency_seconds_count\S* (\d+)", metrics, re.M)))
 
-    def __init__(self, work):
-        self.work = work
-        self.pid = run(HERE / "side", "up", "--dir", work, "--base-port", str(PORT)).split()[-1]
-
-    def load(self, arguments):
-        own = ["--brokers", f"127.0.0.1:{PORT}", "--pid", self.pid]
-        return json.loads(run(self.work / "bin/bench", *arguments.split(), *own))
-
-    def requests(self):
-        with urllib.request.urlopen(f"http://127.0.0.1:{PORT + 50}/metrics", timeout=10) as response:
-            counts = re.findall(
-                r"^chronik_kafka_request_latency_seconds_count\S* (\d+)", response.read().decode(), re.M
-            )
-        return sum(map(int, counts))
-
-    def under_perf(self, arguments, *perf):
+    def under_perf(self, arguments: str, *perf: str | Path) -> tuple[Any, int]:
         """Returns the report of the load generator, and the number of requests."""
         before = self.requests()
         control, ready = self.work / "control", self.work / "ready"
         for fifo in (control, ready):
             fifo.unlink(missing_ok=True)
             os.mkfifo(fifo)
-        command = ["perf", *perf, "-p", self.pid, "-D", "-1", "--control", f"fifo:{control},{ready}"]
+        command = ["perf", *perf, "-p", str(self.node.pids[0]), "-D", "-1", "--control", f"fifo:{control},{ready}"]
         with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
             try:
                 control.write_text("enable\n")
                 with ready.open() as answer:
                     answer.readline()
-                report = self.load(arguments)
+                report = self.node.load(arguments)
             finally:
                 process.send_signal(signal.SIGINT)
         return report, self.requests() - before
 
-    def count(self, arguments, events):
+    def count(self, arguments: str, events: list[str]) -> list[float]:
         """Returns the number of each event for one request."""
         output = self.work / "counts"
         _, requests = self.under_perf(arguments, "stat", "-x,", "-o", output, "-e", ",".join(events))
@@ -92,9 +81,9 @@ class Node:
         return [float(row[0]) / requests for row in rows]
 
 
-def shares(samples):
+def shares(samples: str) -> dict[str, float]:
     """The share of each part in the output of `perf script`."""
-    counts = collections.Counter()
+    counts: collections.Counter[str] = collections.Counter()
     for sample in samples.strip().split("\n\n"):
         thread, *lines = sample.splitlines()
         frames = [line.split(maxsplit=1) for line in lines]
@@ -105,43 +94,40 @@ def shares(samples):
     return {part: counts[part] / counts.total() for part in [*PARTS, OTHER]}
 
 
-def profile(node, arguments, probes):
-    data = node.work / "perf.data"
+def profile(profiler: Profiler, arguments: str, probes: list[str]) -> dict[str, float]:
+    node, data = profiler.node, profiler.work / "perf.data"
     node.load(arguments)
     cpu = statistics.median(node.load(arguments)["broker"]["us_per_msg"] for _ in range(3))
-    report, requests = node.under_perf(arguments, "record", "-g", "-F", "1999", "-o", data)
-    column = {"CPU for a record, µs": f"{cpu:.2f}"}
+    report, requests = profiler.under_perf(arguments, "record", "-g", "-F", "1999", "-o", data)
+    column = {"CPU per record, µs": cpu}
     for part, share in shares(run("perf", "script", "-i", data, "-F", "comm,ip,sym", "--no-inline")).items():
-        column[f"… {part}"] = f"{share * cpu:.2f}"
-    column["records in a request"] = f"{report['records'] / requests:.0f}"
-    calls, switches = node.count(arguments, ["raw_syscalls:sys_enter", "context-switches"])
-    column["system calls for a request"] = f"{calls:.1f}"
-    column["context switches for a request"] = f"{switches:.1f}"
-    column["allocations for a request"] = f"{sum(node.count(arguments, probes)):.0f}"
+        column[f"… {part}"] = share * cpu
+    column["records per request"] = report["records"] / requests
+    calls, switches = profiler.count(arguments, ["raw_syscalls:sys_enter", "context-switches"])
+    column["system calls per request"] = calls
+    column["context switches per request"] = switches
+    column["allocations per request"] = sum(profiler.count(arguments, probes))
     return column
 
 
-def main():
+def main() -> None:
     names = sys.argv[1:] or list(LOADS)
     if unknown := set(names) - set(LOADS):
         sys.exit(f"no load {', '.join(unknown)}; there are: {', '.join(LOADS)}")
     group = f"chronik_{os.getpid()}"
-    with tempfile.TemporaryDirectory() as folder:
-        work = Path(folder)
-        run("go", "build", "-C", HERE / "peer", "-o", f"{work}/bin/", "./cmd/...")
+    with tempfile.TemporaryDirectory() as folder, cluster() as node:
+        binary = Path(f"/proc/{node.pids[0]}/exe").resolve()
         try:
-            node = Node(work)
-            binary = Path(f"/proc/{node.pid}/exe").resolve()
             run("perf", "probe", "-q", "-x", binary, *(f"--add={group}:{name}={name}" for name in ALLOCATORS))
             node.load(FILL)
             os.sync()
-            columns = [profile(node, LOADS[name], [f"{group}:*"]) for name in names]
+            columns = [profile(Profiler(node, Path(folder)), LOADS[name], [f"{group}:*"]) for name in names]
         finally:
             subprocess.run(["perf", "probe", "-q", "--del", f"{group}:*"], check=False)
-            run(HERE / "side", "down", "--dir", work, "--wipe")
-    print("| |", " | ".join(names), "|\n|" + " --- |" * (len(names) + 1))
-    for row in columns[0]:
-        print("|", " | ".join([row, *(column[row] for column in columns)]), "|")
+    print_table(["", *names], [[row, *(f"{column[row]:.2f}" for column in columns)] for row in columns[0]])
+    for name, column in zip(names, columns, strict=True):
+        for row, value in column.items():
+            record(name, row, value)
 
 
 if __name__ == "__main__":

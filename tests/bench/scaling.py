@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Measures the CPU time of each serial stage of a node, per byte and per batch, and predicts the ceilings of larger
-machines. docs/internals/scaling.md explains the method.
+machines. docs/internals/profile.md explains the method.
 
 Needs Go and a release build (CHRONIK_BIN). Variables: each batch size is measured for ROUND_SECONDS (7);
 PORT (19092) is the first of 100 ports. The prediction assumes at most MAX_LOOPS (16) event loops, IO_THREADS (8) of
@@ -9,18 +9,13 @@ the other nodes.
 """
 
 import collections
-import json
 import os
 import re
-import signal
-import subprocess
-import sys
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-PORT = int(os.environ.get("PORT", "19092"))
+from harness import Cluster, cluster, print_table, record
+
 SECONDS = float(os.environ.get("ROUND_SECONDS", "7"))
 MAX_LOOPS = int(os.environ.get("MAX_LOOPS", "16"))
 IO_THREADS = int(os.environ.get("IO_THREADS", "8"))
@@ -59,11 +54,7 @@ class Cost:
         return self.per_byte + self.per_batch / batch_bytes
 
 
-def run(*command: str | Path) -> str:
-    return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE).stdout
-
-
-def thread_times(pid: str) -> dict[str, tuple[str, int]]:
+def thread_times(pid: int) -> dict[str, tuple[str, int]]:
     """The stage of each thread and its time on a CPU in nanoseconds, by its id."""
     times = {}
     for task in Path(f"/proc/{pid}/task").iterdir():
@@ -76,16 +67,15 @@ def thread_times(pid: str) -> dict[str, tuple[str, int]]:
     return times
 
 
-def measure(generator: Path, pids: list[str], batch_kib: int, seconds: float) -> Sample:
+def measure(nodes: Cluster, batch_kib: int, seconds: float) -> Sample:
     """Floods partitions that node 1 leads and node 2 follows, over one connection."""
     # Each record has 10 bytes of framing, and each batch 61.
-    flags = f"""--brokers 127.0.0.1:{PORT} --topic batches-{batch_kib} --replicas 1,2 --acks all --linger-ms 5
+    flags = f"""produce --topic batches-{batch_kib} --replicas 1,2 --acks all --linger-ms 5
         --partitions {REQUEST_KIB // batch_kib} --size {RECORD_BYTES} --batch-bytes {batch_kib * 1024 + 128}
         --seconds {seconds} --count-batches"""
+    pids = nodes.pids[: len(ROLES)]
     before = [thread_times(pid) for pid in pids]
-    report = json.loads(run(generator, "produce", *flags.split()))
-    if report["errors"]:
-        sys.exit(f"the flood failed: {report['first_error']}")
+    report = nodes.load(flags)
     nanoseconds: dict[Stage, int] = collections.Counter()
     for role, pid, earlier in zip(ROLES, pids, before, strict=True):
         for thread, (stage, time) in thread_times(pid).items():
@@ -128,13 +118,12 @@ def ceiling(costs: dict[Stage, Cost], cores: int, directories: int, followers: i
         LINK: links / CONNECTIONS,
         "all cores": (links + sum(both(stage) for stage in THREADS if stage != LINK)) / cores,
     }
+    for stage, time in times.items():
+        if time:
+            case = f"{cores} cores, {directories} directories, {followers + 1} replicas, {batch_bytes >> 10} KiB"
+            record(case, f"MB/s of {stage}", 1000 / time)
     limit = max(times, key=lambda stage: times[stage])
     return f"{1000 / times[limit]:,.0f} ({limit})"
-
-
-def print_table(head: list[str], rows: list[list[str]]) -> None:
-    for cells in [head, ["---"] * len(head), *rows]:
-        print("|", " | ".join(cells), "|")
 
 
 def report(samples: list[Sample]) -> None:
@@ -145,6 +134,9 @@ def report(samples: list[Sample]) -> None:
         if stage != ("follower", LOOP):
             alone = [f"{1000 / cost.of_byte(size):,.0f}" if cost.of_byte(size) else "–" for size in (1 << 10, 16 << 10)]
             figures = [f"{cost.per_byte:.3f}", f"{cost.per_batch / 1000:.2f}", f"{deviation * 100:.0f} %"]
+            record(": ".join(stage), "ns per byte", cost.per_byte)
+            record(": ".join(stage), "µs per batch", cost.per_batch / 1000)
+            record(": ".join(stage), "deviation from the fit, %", deviation * 100)
             rows.append([": ".join(stage), *figures, *alone])
     print("Measured CPU time, and the MB/s that one thread would reach with batches of 1 and 16 KiB:\n")
     print_table(["stage", "ns per byte", "µs per batch", "deviation from the fit", "1 KiB", "16 KiB"], rows)
@@ -162,22 +154,13 @@ def report(samples: list[Sample]) -> None:
 
 
 def main() -> None:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))
-    with tempfile.TemporaryDirectory() as directory:
-        work = Path(directory)
-        run("go", "build", "-C", HERE / "peer", "-buildvcs=false", "-o", work / "bench", "./cmd/bench")
-        try:
-            # With fewer cores, one thread would serve both the producer and the links.
-            cores = ["--set", "chronik.cores=4"]
-            up = run(HERE / "side", "up", "--nodes", "3", "--dir", work, "--base-port", str(PORT), *cores)
-            pids = up.split()[-1].split(",")[:2]
-            samples = []
-            for kib in BATCH_KIB:
-                # This creates the partitions and the journals' files.
-                measure(work / "bench", pids, kib, SECONDS / 3)
-                samples.append(measure(work / "bench", pids, kib, SECONDS))
-        finally:
-            run(HERE / "side", "down", "--dir", work, "--wipe")
+    samples = []
+    # With fewer cores, one thread would serve both the producer and the links.
+    with cluster("chronik.cores=4", nodes=3) as nodes:
+        for kib in BATCH_KIB:
+            # This creates the partitions and the journals' files.
+            measure(nodes, kib, SECONDS / 3)
+            samples.append(measure(nodes, kib, SECONDS))
     report(samples)
 
 

@@ -40,7 +40,7 @@ func runSetup(k setup, cases []scenario, sides []*side) (rows []*row) {
 			start := time.Now()
 			r := runCase(i, c)
 			fmt.Fprintf(os.Stderr, "%s took %.0f s\n", c.title(), time.Since(start).Seconds())
-			fmt.Print(r)
+			report(r)
 			rows = append(rows, r)
 		}
 	}
@@ -54,7 +54,7 @@ func startSides(k setup, sides []*side) (started []*side) {
 		s.prepare(k)
 	}
 	if k.life && *only == "" && !*quick {
-		fmt.Print(lifecycle(k, sides))
+		report(lifecycle(k, sides))
 	}
 	for _, s := range sides {
 		if s.pids == "" {
@@ -146,10 +146,7 @@ func record(s *side, c scenario, r result) {
 	if *raw == "" {
 		return
 	}
-	f, err := os.OpenFile(*raw, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-	check(err)
-	defer f.Close()
-	check(json.NewEncoder(f).Encode(map[string]any{
+	appendJSON(*raw, map[string]any{
 		"side": s.name, "setup": c.setup.name, "case": c.name, "result": json.RawMessage(r.line),
-	}))
+	})
 }

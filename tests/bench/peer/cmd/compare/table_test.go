@@ -59,3 +59,17 @@ func TestAGoalIsOnlyMetIfAllItsFiguresWereMeasured(t *testing.T) {
 		}
 	}
 }
+
+func TestSamplesLeaveOutWhatWasNotMeasuredAndRefuseFailedRecords(t *testing.T) {
+	r := newRow("consume")
+	r.addRun(tested, result{MsgsPerS: 7})
+	r.addRun(tested, result{MsgsPerS: 5})
+	want := []sample{{"consume", rate, "chronik", 7}, {"consume", rate, "chronik", 5}}
+	if got, err := r.samples(); err != nil || !slices.Equal(got, want) {
+		t.Error(got, err)
+	}
+	r.addRun(kafka, result{MsgsPerS: 9, Errors: 1})
+	if got, err := r.samples(); err == nil {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,77 @@
+"""Just enough of Kafka's protocol for the benchmarks that must control each byte that a client reads."""
+
+import socket
+import struct
+import time
+
+from harness import PORT
+
+PRODUCE, FETCH = 0, 1
+MAX_RESPONSE_BYTES = 2 << 20
+
+
+def crc32c(data: bytes) -> int:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = (crc >> 1) ^ (0x82F63B78 * (crc & 1))
+    return crc ^ 0xFFFFFFFF
+
+
+def varint(number: int) -> bytes:
+    """Of a number that is not negative."""
+    rest, encoded = number << 1, b""
+    while rest > 0x7F:
+        rest, encoded = rest >> 7, encoded + bytes([rest & 0x7F | 0x80])
+    return encoded + bytes([rest])
+
+
+def batch(values: list[bytes]) -> bytes:
+    """A record batch whose records have no keys and no headers."""
+    records = [b"\0\0" + varint(index) + b"\1" + varint(len(it)) + it + b"\0" for index, it in enumerate(values)]
+    now = int(time.time() * 1000)
+    checked = struct.pack(">hiqqqhii", 0, len(values) - 1, now, now, -1, -1, -1, len(values))
+    checked += b"".join(varint(len(record)) + record for record in records)
+    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+
+
+def request(api_key: int, version: int, fields: bytes, topic: str, partitions: list[bytes]) -> bytes:
+    body = struct.pack(">hhih", api_key, version, 0, -1) + fields + struct.pack(">ih", 1, len(topic)) + topic.encode()
+    body += struct.pack(">i", len(partitions)) + b"".join(partitions)
+    return struct.pack(">i", len(body)) + body
+
+
+def fetch_request(topic: str, partitions: int, offset: int, partition_bytes: int) -> bytes:
+    """With the default wait and total limit of Kafka's consumer."""
+    entries = [struct.pack(">iqi", index, offset, partition_bytes) for index in range(partitions)]
+    return request(FETCH, 4, struct.pack(">iiiib", -1, 500, 1, 50 << 20, 0), topic, entries)
+
+
+class Connection:
+    """Has one request at a time."""
+
+    def __init__(self) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", PORT), timeout=60)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.buffer = memoryview(bytearray(MAX_RESPONSE_BYTES))
+
+    def receive(self, size: int) -> memoryview:
+        received = 0
+        while received < size:
+            count = self.socket.recv_into(self.buffer[received:size])
+            assert count, "the node has closed the connection"
+            received += count
+        return self.buffer[:size]
+
+    def call(self, frame: bytes) -> memoryview:
+        """The response is valid until the next call."""
+        self.socket.sendall(frame)
+        return self.receive(int.from_bytes(self.receive(4), "big"))
+
+    def produce(self, topic: str, partitions: int, records: bytes) -> None:
+        """Appends the same batch to each partition."""
+        entries = [struct.pack(">ii", index, len(records)) + records for index in range(partitions)]
+        response = self.call(request(PRODUCE, 3, struct.pack(">hhi", -1, 1, 30_000), topic, entries))
+        # The last partition's error code is followed by two offsets and the throttle time.
+        assert bytes(response[-22:-20]) == b"\0\0", "the records were refused"
