@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
+.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -57,6 +57,9 @@ bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUIC
 	$(if $(CHRONIK_BIN),,$(CARGO) build --release -j$(JOBS) -p chronik-broker)
 	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(ONLY),-only '$(ONLY)') \
 		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT)) $(if $(GOALS),-goals) $(if $(KAFKA),-kafka '$(KAFKA)')
+
+figures: ## measure the dist binary, and write the tables of the performance pages; resumes; STATUS=1, ONLY=regex, and more in tests/bench/README.md
+	JOBS=$(JOBS) PYTHONPATH=tests/bench exec python3 -m figures
 
 bench-balance: ## how long the planner of rebalances takes, up to 100 nodes and 100,000 replicas
 	$(CARGO) bench -j$(JOBS) -p chronik-core --bench balance

@@ -1,0 +1,250 @@
+"""The measurements, and the tables that each page has of them. Only what a table shows is measured."""
+
+from collections.abc import Callable, Mapping
+
+from .measurement import Measurement, Series
+from .render import Lowest, Ratio, Table, of_kafka
+
+
+def matrix(name: str, setup: str) -> Callable[[str, str], Series]:
+    """Returns a function from a case of this setup (peer/cmd/compare/matrix.go) and a metric to their series."""
+    measurement = Measurement(
+        name,
+        "tests/bench/run",
+        size="-rounds 3 -warmup 1 -seconds 3",
+        trial_size="-rounds 1 -warmup 0.1 -seconds 0.3",
+        sources=("tests/disk/volume*",),
+        is_matrix=True,
+    )
+
+    def series(case: str, metric: str) -> Series:
+        return Series(measurement, f"{setup}: {case}", metric)
+
+    return series
+
+
+one_node = matrix("one-node", "standalone")
+three_nodes = matrix("three-nodes", "3 nodes")
+volume = matrix("volume", "volume")
+two_volumes = matrix("two-volumes", "2 volumes of 60 MB/s")
+
+FAILOVER = Measurement("failover", "tests/bench/failover", "ROUNDS=6", "ROUNDS=1", runs=3)
+KAFKA_FAILOVER = Measurement(
+    "kafka-failover", "tests/bench/failover tests/bench/peer/kafka", "ROUNDS=2", "ROUNDS=1", runs=2
+)
+START = Measurement("start", "tests/bench/start", "PARTITIONS=10000 ROUNDS=5", "PARTITIONS=1000 ROUNDS=1")
+PARTITIONS = Measurement("partitions", "tests/bench/partitions NODES=3", "FEW=1000 MANY=10000", "FEW=6 MANY=60", runs=3)
+TLS = Measurement("tls", "tests/bench/tls", "RECORDS=1000000 ROUNDS=3", "RECORDS=20000 ROUNDS=1")
+TRANSACTIONS = Measurement(
+    "transactions",
+    "tests/bench/transactions",
+    "WARMUP_SECONDS=100 ROUND_SECONDS=6 ROUNDS=3",
+    "WARMUP_SECONDS=1 ROUND_SECONDS=1 ROUNDS=1",
+    sources=("tests/java/run", "tests/java/pom.xml", "tests/java/TransactionCost.java"),
+)
+MIRROR = Measurement("mirror", "tests/bench/mirror.py", "MEBIBYTES=128 ROUNDS=3", "MEBIBYTES=16 ROUNDS=1")
+TIERED = Measurement("tiered", "tests/bench/tiered-reads.py", "ROUNDS=3", "MEBIBYTES=320 ROUNDS=1", runs=2)
+PROFILE = Measurement("profile", "tests/bench/profile.py", "ROUND_SECONDS=1.5", "ROUND_SECONDS=0.3", runs=2)
+SCALING = Measurement("scaling", "tests/bench/scaling.py", "ROUND_SECONDS=7", "ROUND_SECONDS=1", runs=2)
+
+# Cases and metrics of the matrix.
+TASKS, PING = "128 tasks acks=all, 256 B", "ping acks=all, 256 B"
+FLOOD, BULK, DURABLE_FLOOD = "flood acks=1, 256 B", "flood acks=1, 1 KiB", "flood acks=all, 256 B"
+RATE, CPU, P50, P99 = "records/s", "CPU µs/record", "p50 ms", "p99 ms"
+
+
+def beside_kafka(title: str, rows: Mapping[str, Series]) -> Table:
+    return Table([title, "Chronik", "Kafka"], {label: [series, of_kafka(series)] for label, series in rows.items()})
+
+
+def with_ratio(series: Series) -> list[Series | Ratio]:
+    return [series, Ratio(series, of_kafka(series))]
+
+
+def failover(case: str) -> list[Series]:
+    return [Series(FAILOVER, case, "longest wait ms"), Series(KAFKA_FAILOVER, case, "longest wait ms", "kafka")]
+
+
+THROUGHPUT = Table(
+    ["load", "records/s", "to Kafka", "CPU per record, µs", "to Kafka"],
+    {
+        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU))]
+        for label, setup, case in [
+            ("128 tasks", one_node, TASKS),
+            ("flood, acks=1", one_node, FLOOD),
+            ("flood, acks=1, 1 KiB", one_node, BULK),
+            ("consume 1 KiB from disk", one_node, "catch-up from disk, 1 KiB"),
+            ("three nodes: 128 tasks", three_nodes, TASKS),
+            ("three nodes: flood", three_nodes, DURABLE_FLOOD),
+        ]
+    },
+    names_machine=True,
+)
+
+LATENCY = Table(
+    ["load", "p50, ms", "Kafka", "p99, ms", "Kafka"],
+    {
+        label: [cell for metric in (P50, P99) for cell in (setup(case, metric), of_kafka(setup(case, metric)))]
+        for label, setup, case in [
+            ("one record at a time", one_node, PING),
+            ("5,000 records/s", one_node, "open loop 5000/s acks=all, 256 B"),
+            ("three nodes: one record at a time", three_nodes, PING),
+            ("cloud volume: one record at a time", volume, PING),
+            ("cloud volume: 40 MB/s of 1 KiB", volume, "open loop 40 MB/s acks=all, 1 KiB"),
+        ]
+    },
+)
+
+VOLUMES = beside_kafka(
+    "load",
+    {
+        "flood, MB/s": volume(BULK, "MB/s to the device"),
+        "… device bytes per byte": volume(BULK, "device bytes per byte"),
+        "flood on two volumes of 60 MB/s, MB/s": two_volumes(BULK, "MB/s to the device"),
+        "128 tasks, records/s": volume(TASKS, RATE),
+    },
+)
+
+FAILOVERS = Table(
+    ["longest wait for an acknowledgement, ms", "Chronik", "Kafka"],
+    {"leader killed with SIGKILL": failover("leader killed"), "rolling restart": failover("rolling restart")},
+)
+
+STARTS = Table(
+    ["one node", "start to first acknowledgement, ms", "idle memory, MiB"],
+    {
+        label: [Series(START, case, "first ack ms"), Series(START, case, "idle MiB")]
+        for label, case in [
+            ("empty", "empty"),
+            ("10,000 partitions, after SIGTERM", "after stop"),
+            ("10,000 partitions, after SIGKILL", "after kill"),
+        ]
+    },
+)
+
+MANY_PARTITIONS = Table(
+    ["three nodes, three replicas", "1,000 partitions", "10,000 partitions"],
+    {
+        label: [Series(PARTITIONS, f"3 nodes, {size}: {step}", metric) for size in ("few", "many")]
+        for label, step, metric in [
+            ("create, s", "create", "seconds"),
+            ("write a record to each, s", "write", "seconds"),
+            ("fail over after SIGKILL, s", "fail over", "seconds"),
+            ("rejoin every ISR, s", "recover", "seconds"),
+            ("peak memory of all nodes, MiB", "all steps", "peak MiB"),
+        ]
+    },
+)
+
+JAVA_CLIENTS = beside_kafka(
+    "broker CPU, µs",
+    {
+        "produce a record": Series(TLS, "produce, plaintext", CPU),
+        "produce with TLS": Series(TLS, "produce, tls", CPU),
+        "consume a record": Series(TLS, "consume, plaintext", CPU),
+        "consume with TLS": Series(TLS, "consume, tls", CPU),
+        "transaction of 100 records": Series(TRANSACTIONS, "transaction", "CPU µs"),
+    },
+)
+
+COPY = Series(MIRROR, "copy", "MiB/CPU-second")
+MIRRORS = Table(
+    ["copying 1 KiB records out of Kafka", "Chronik", "MirrorMaker 2 with its destination broker"],
+    {"MiB per CPU-second": [COPY, of_kafka(COPY)]},
+)
+
+ONE_CONSUMER = Series(TIERED, "one consumer", "MiB/s")
+TIERED_READS = Table(
+    ["reading a tiered partition", "result"],
+    {
+        "one consumer, MiB/s": [ONE_CONSUMER],
+        "… to a plain download": [Ratio(ONE_CONSUMER, Series(TIERED, "plain download", "MiB/s"))],
+        "160 consumers with 16 MiB for reads, MiB/s": [Series(TIERED, "many consumers", "MiB/s")],
+        "… peak memory of the node, MiB": [Series(TIERED, "many consumers", "peak MiB")],
+    },
+)
+
+LOADS = ["128 tasks", "flood 256 B", "flood 1 KiB", "consume"]
+CPU_PROFILE = Table(
+    ["", *LOADS],
+    {
+        row: [Series(PROFILE, load, row) for load in LOADS]
+        for row in [
+            "CPU per record, µs",
+            "… segment writeback",
+            "… segment writes and reads",
+            "… journal writes and flushes",
+            "… sockets",
+            "… waiting and waking",
+            "… copies",
+            "… CRC",
+            "… allocator",
+            "… protocol, validation, log, the rest",
+            "records per request",
+            "system calls per request",
+            "context switches per request",
+            "allocations per request",
+        ]
+    },
+    names_machine=True,
+)
+
+REPLICATION = Table(
+    ["", "one node", "three nodes together"],
+    {"CPU per record with 128 tasks, µs": [one_node(TASKS, CPU), three_nodes(TASKS, CPU)]},
+)
+
+COSTS = ["ns per byte", "µs per batch", "deviation from the fit, %"]
+STAGES = Table(
+    ["stage", *COSTS],
+    {
+        stage: [Series(SCALING, stage, cost) for cost in COSTS]
+        for stage in [
+            "leader: event loop",
+            "leader: WAL commit",
+            "leader: WAL I/O",
+            "leader: replication",
+            "follower: WAL commit",
+            "follower: WAL I/O",
+            "follower: replication",
+        ]
+    },
+)
+
+
+def ceiling(cores: int, directories: int, replicas: int, batch_kib: int) -> Lowest:
+    case = f"{cores} cores, {directories} directories, {replicas} replicas, {batch_kib} KiB"
+    limits = ["event loop", "WAL commit", "WAL I/O", "all cores", *(["replication"] if replicas > 1 else [])]
+    return Lowest({limit: Series(SCALING, case, f"MB/s of {limit}") for limit in limits})
+
+
+CEILINGS = Table(
+    ["cores, data directories", "1 replica, 1 KiB", "1 replica, 16 KiB", "3 replicas, 1 KiB", "3 replicas, 16 KiB"],
+    {
+        f"{cores}, {directories}": [
+            ceiling(cores, directories, replicas, kib) for replicas in (1, 3) for kib in (1, 16)
+        ]
+        for cores, directories in [(16, 1), (16, 4), (64, 4)]
+    },
+)
+
+# For each page, its tables by the name in their marker.
+PAGES = {
+    "docs/operate/performance.md": {
+        "throughput": THROUGHPUT,
+        "latency": LATENCY,
+        "volumes": VOLUMES,
+        "failover": FAILOVERS,
+        "start": STARTS,
+        "partitions": MANY_PARTITIONS,
+        "java-clients": JAVA_CLIENTS,
+        "mirror": MIRRORS,
+        "tiered": TIERED_READS,
+    },
+    "docs/internals/profile.md": {
+        "profile": CPU_PROFILE,
+        "replication": REPLICATION,
+        "stages": STAGES,
+        "ceilings": CEILINGS,
+    },
+}
