@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test advisories e2e e2e-long crds
+.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -94,6 +94,9 @@ release: ## push images and charts to REGISTRY=HOST/PATH, and write packages, in
 
 release-test: ## release to a registry on 127.0.0.1 and check it, also in the empty cluster that KUBECONFIG names; needs docker-registry
 	tests/release/run
+
+release-check: ## every check on this commit, resumed where it has stopped; STEPS=regex, MINUTES=N: start no step later, STATUS=1: only the table
+	JOBS=$(JOBS) exec tests/release-check/run $(if $(STEPS),--steps '$(value STEPS)') $(if $(MINUTES),--minutes '$(MINUTES)') $(if $(STATUS),--status)
 
 advisories: ## check the dependencies against the RustSec database, which is downloaded; needs cargo-deny
 	$(CARGO) deny --all-features check advisories

@@ -1,0 +1,188 @@
+"""The steps of the release check. Those that share a build follow each other."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import date
+from pathlib import Path
+from shlex import join, split
+
+from sources import Inputs, git
+from step import Step
+
+HERE = "tests/release-check"
+# The commit of each release, and the variable in which the tests expect its binary.
+RELEASES = {"e72c373": "CHRONIK_EARLIER_BIN", "b6c80e11": "CHRONIK_0_2_BIN", "f23af196": "CHRONIK_PREVIOUS_BIN"}
+
+# Only lint reads these, unless a step names one as an input or in its command.
+PROSE_AND_SCRIPTS = ("docs/*", "*.md", ".ci/*", ".github/*", f"{HERE}/*", "tests/run", "tests/ruff.toml")
+# A step depends on these directories only if it names them, and on all others in any case.
+DEPLOYMENT = ("charts", "crds", "deploy", "operator")
+SUITES = ("bench", "clients", "console", "k8s", "mirror", "package", "release", "tests", "wire-diff")
+SEPARATE = ("broker/fuzz", *DEPLOYMENT, *(f"tests/{suite}" for suite in SUITES))
+
+RUST_TESTS = r"^test result: ok\. (\d+) passed"
+PASSED = r"^(\d+) passed"  # The summaries of pytest and of tests/clients/lib.sh.
+FUZZED_INPUTS = r"^stat::number_of_executed_units: *(\d+)"
+LONG = {"CHRONIK_LONG": "1", "PROPTEST_RNG_SEED": "1"}  # As `make test-long` sets them.
+
+# Groups of tests by parts of their names. A test belongs to the first group that matches it, or else to "rest".
+Groups = dict[str, tuple[str, ...]]
+UNIT_GROUPS: Groups = {
+    "planted-bugs": ("planted_bugs", "_is_found"),
+    "seeds": ("seed", "several_data_directories", "each_trial_of_disks"),
+}
+PROCESS_GROUPS: Groups = {
+    "upgrades": ("upgrade",),
+    "power-cuts": ("power_cuts",),
+    "tiered": ("object_storage::tiered::",),
+    "store": ("object_storage::",),
+    "balancing": ("rebalance::", "drain::", "mirroring::"),
+}
+KUBERNETES_GROUPS: Groups = {
+    "kills": ("steps::",),
+    "machines": ("machines::",),
+    "restarts": ("load::a_new_image", "load::a_dynamic", "load::an_image", "come_back"),
+    "scaling": ("load::", "balancing::"),
+    "access": ("access::", "security::", "console::"),
+    "data": ("backups::", "mirroring::", "volumes::", "suspend::"),
+    "lifecycle": ("install::", "deletion::", "mistakes::"),
+    "upgrade": ("upgrade::", "links::"),
+}
+CONSOLE_GROUPS: Groups = {"pages": ("test_pages",)}
+MIRROR_GROUPS: Groups = {"kafka-4": ("4.4.0",), "kafka-3": ("3.9.1",), "moves": ("test_moves",)}
+
+# The variable of each mode of `make sim`, and its first seed. Seed 8224 of the mirrors has found a fault before.
+SIMULATIONS = {
+    "replication": ("", 0),
+    "coordinators": ("COORDINATORS=1", 0),
+    "absences": ("ABSENCES=1", 0),
+    "store": ("STORE=1", 0),
+    "mirrors": ("MIRRORS=1", 8000),
+}
+SEEDS_PER_MODE, SEEDS_PER_STEP = 1000, 500
+FUZZ_SECONDS, FUZZ_TARGETS_PER_STEP = 60, 7
+
+
+def inputs(*directories: str, files: tuple[str, ...] = ()) -> Inputs:
+    assert set(directories) <= set(SEPARATE), directories
+    others = tuple(f"{directory}/*" for directory in SEPARATE if directory not in directories)
+    # Each manifest can change the features of all crates. The scripts that start brokers are beside the benchmarks.
+    shared = ("*Cargo.toml", "tests/bench/side", "tests/bench/*.sh", "tests/bench/peer/*", "tests/clients/*.sh")
+    return Inputs(PROSE_AND_SCRIPTS + others, shared + files)
+
+
+def pages_in(root: Path, *directories: str) -> tuple[str, ...]:
+    """The pages that tests compare with the code: those whose path ends a string in Rust."""
+    sources = git(root, "ls-files", "-z", *(f"{directory}/*.rs" for directory in directories)).split("\0")[:-1]
+    texts = ((root / source).read_text() for source in sources if (root / source).exists())
+    return tuple(sorted({f"*{name}" for text in texts for name in re.findall(r'([\w-]+\.md)"', text)}))
+
+
+def partition(groups: Groups) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
+    """Each group's name, the filters that select its tests (none: all), and the filters that take some away again."""
+    earlier: tuple[str, ...] = ()
+    for name, filters in (groups | {"rest": ()}).items():
+        yield name, filters, earlier
+        earlier += filters
+
+
+def rust_steps(template: Step, groups: Groups) -> Iterator[Step]:
+    for name, selected, others in partition(groups):
+        arguments = join([*selected, *(argument for other in others for argument in ("--skip", other))])
+        yield replace(template, name=f"{template.name}-{name}", command=f"{template.command} {arguments}")
+
+
+def pytest_steps(template: Step, groups: Groups) -> Iterator[Step]:
+    for name, selected, others in partition(groups):
+        terms = [f"({' or '.join(selected)})"] if selected else []
+        option = join(["-k", " and ".join(terms + [f"not {other}" for other in others])])
+        variables = template.variables | {"PYTEST_ADDOPTS": option}
+        yield replace(template, name=f"{template.name}-{name}", variables=variables)
+
+
+def test_steps(root: Path, cache: Path) -> Iterator[Step]:
+    """What `make test-long` runs, which includes the short tests."""
+    unit_inputs = inputs(
+        *DEPLOYMENT, "broker/fuzz", "tests/k8s", files=pages_in(root, "broker", "operator", "tests/src", "tests/k8s")
+    )
+    unit = Step("unit", "tests/run unit --", unit_inputs, RUST_TESTS, LONG, expected_skip="that KUBECONFIG names")
+    yield Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE))
+    yield from rust_steps(unit, UNIT_GROUPS)
+    yield replace(unit, name="unit-schedules", command=f"{unit.command} --ignored many_schedules")
+
+    build_releases = join([f"{HERE}/build-releases", str(cache / "releases"), *RELEASES])
+    yield Step("build-releases", build_releases, Inputs(excluded=("*",)))
+    variables = {variable: str(cache / "releases" / commit / "chronik") for commit, variable in RELEASES.items()}
+    variables |= LONG | {"CHRONIK_POWER_CUTS": "20"}
+    process_inputs = inputs("tests/tests", files=pages_in(root, "tests/src", "tests/tests"))
+    process = Step("process", f"{build_releases} && tests/run process --", process_inputs, RUST_TESTS, variables)
+    yield from rust_steps(process, PROCESS_GROUPS)
+
+    yield Step("clients", "tests/run clients", inputs("tests/clients"), PASSED, LONG)
+    yield from pytest_steps(Step("console", "make console-test", inputs("tests/console"), PASSED, LONG), CONSOLE_GROUPS)
+
+
+def simulation_steps() -> Iterator[Step]:
+    """A simulation has one thread, so a step runs the halves of its seeds side by side."""
+    half = SEEDS_PER_STEP // 2
+    for mode, (variable, start) in SIMULATIONS.items():
+        for first in range(start, start + SEEDS_PER_MODE, SEEDS_PER_STEP):
+            command = f"printf 'SEED=%s\\n' {first} {first + half} | xargs -n 1 -P 2 make sim SEEDS={half} {variable}"
+            yield Step(f"sim-{mode}-{first}", command, inputs(), r"(\d+) seeds from \d+ in ")
+
+
+def fuzz_steps(root: Path, cache: Path) -> Iterator[Step]:
+    """In a copy, because the fuzzer's script adds its seeds to the corpus."""
+    targets = sorted(file.stem for file in root.glob("broker/fuzz/fuzz_targets/*.rs"))
+    run = [f"{HERE}/in-copy", str(cache / "fuzz"), "broker/fuzz/run", str(FUZZ_SECONDS)]
+    variables = {"CARGO_TARGET_DIR": str(cache / "fuzz/target")}
+    for number, start in enumerate(range(0, len(targets), FUZZ_TARGETS_PER_STEP), 1):
+        command = join(run + targets[start : start + FUZZ_TARGETS_PER_STEP])
+        yield Step(f"fuzz-{number}", command, inputs("broker/fuzz"), FUZZED_INPUTS, variables)
+
+
+def kubernetes_steps(lab: str) -> Iterator[Step]:
+    """What `make e2e-long` runs."""
+    variables = {"CHRONIK_E2E_LONG": "1", "CHRONIK_SEED": "1", "CHRONIK_LAB": lab}
+    e2e = Step("k8s", f"{HERE}/in-cluster tests/k8s/run", inputs(*DEPLOYMENT, "tests/k8s"), RUST_TESTS, variables)
+    yield replace(e2e, name="build-images", command=f"{e2e.command} --list", test_count=None)
+    yield from rust_steps(e2e, KUBERNETES_GROUPS)
+
+
+def with_its_scripts(step: Step) -> Step:
+    scripts = tuple(word for word in split(step.command) if word.startswith("tests/"))
+    return replace(step, inputs=replace(step.inputs, kept=step.inputs.kept + scripts))
+
+
+def all_steps(root: Path, cache: Path, lab: str) -> list[Step]:
+    """`lab` is the directory CHRONIK_LAB, or empty."""
+    release_inputs = inputs(*DEPLOYMENT, "tests/package", "tests/release", files=("CHANGELOG.md",))
+    mirror_inputs = inputs("tests/mirror", "tests/clients")
+    steps = [
+        Step("lint", "make lint"),
+        *test_steps(root, cache),
+        Step("wire-diff", "make wire-diff", inputs("tests/wire-diff"), r"^(\d+) cases of \d+ APIs"),
+        *pytest_steps(Step("mirror", "make mirror-test", mirror_inputs, PASSED), MIRROR_GROUPS),
+        *kubernetes_steps(lab),
+        *simulation_steps(),
+        *fuzz_steps(root, cache),
+        Step("packages", "make package-test", inputs("deploy", "tests/package"), PASSED),
+        Step("release", f"{HERE}/in-cluster make release-test", release_inputs, PASSED, {"CHRONIK_LAB": lab}),
+        Step(
+            "macos",
+            "make check-macos",
+            inputs("operator"),
+            tools=str(cache / "rust-macos/bin"),
+            outside_need=("a Mac, or the internet for `rustup target add`", "target may not be installed"),
+        ),
+        Step(
+            "advisories",
+            "make advisories",
+            inputs(),
+            variables={"ADVISORIES_OF": date.today().isoformat()},  # The database changes, so a result lasts a day.
+            outside_need=("the internet", "failed to fetch advisory database"),
+            limit_minutes=10,
+        ),
+    ]
+    return [with_its_scripts(step) for step in steps]

@@ -1,0 +1,70 @@
+"""The latest result and the log of each step, in a directory that outlives a clone."""
+
+import fcntl
+import json
+import os
+from dataclasses import asdict, dataclass, fields
+from enum import StrEnum
+from pathlib import Path
+from typing import IO
+
+
+class Result(StrEnum):
+    PASSED = "passed"
+    FAILED = "failed"
+    SKIPPED = "skipped"
+    UNAVAILABLE = "unavailable"
+    TIMED_OUT = "timed out"
+    INTERRUPTED = "interrupted"
+    STALE = "stale"
+    NOT_RUN = "not run"
+
+
+@dataclass(frozen=True)
+class Record:
+    result: Result
+    reason: str = ""
+    key: str = ""
+    commit: str = ""
+    seconds: int = 0
+
+
+class Records:
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.directory = directory
+
+    def file(self, step: str, suffix: str) -> Path:
+        return self.directory / f"{step}.{suffix}"
+
+    def read(self, step: str) -> Record:
+        file = self.file(step, "json")
+        try:
+            values = json.loads(file.read_bytes())
+            values["result"] = Result(values["result"])
+            if all(type(values[it.name]) is it.type for it in fields(Record)):
+                return Record(**values)
+        except FileNotFoundError:
+            return Record(Result.NOT_RUN)
+        except (ValueError, KeyError, TypeError):
+            pass  # Reported below, like a value of the wrong type.
+        return Record(Result.NOT_RUN, f"{file} is damaged")
+
+    def write(self, step: str, record: Record) -> None:
+        """Leaves the old record or the new one, whenever the machine stops."""
+        temporary = self.file(step, "new")
+        with temporary.open("w") as file:
+            json.dump(asdict(record), file)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(self.file(step, "json"))
+
+    def lock(self) -> IO[bytes]:
+        """The lock lasts until all processes have closed the file. Raises BlockingIOError if it is taken."""
+        file = (self.directory / "lock").open("wb")
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError:
+            file.close()
+            raise
+        return file

@@ -1,0 +1,70 @@
+"""Tests of the real steps: what they depend on, and that none of the tests is lost between them."""
+
+import re
+import shlex
+import unittest
+from pathlib import Path
+
+import plan
+from sources import git
+from step import Step
+
+ROOT = Path(__file__).resolve().parents[2]
+STEPS = plan.all_steps(ROOT, Path("/cache"), "/lab")
+
+
+def dependents(path: str) -> set[str]:
+    """The first words of the names of the steps that depend on a file."""
+    return {step.name.split("-")[0] for step in STEPS if path in step.inputs}
+
+
+def is_selected(test: str, arguments: list[str]) -> bool:
+    """As Rust's test harness reads its arguments."""
+    skipped = [value for flag, value in zip(arguments, arguments[1:], strict=False) if flag == "--skip"]
+    filters = arguments[: len(arguments) - 2 * len(skipped)]
+    return (not filters or any(it in test for it in filters)) and not any(it in test for it in skipped)
+
+
+class PlanTest(unittest.TestCase):
+    def test_names_are_unique(self) -> None:
+        self.assertEqual(len({step.name for step in STEPS}), len(STEPS))
+
+    def test_every_tracked_file_is_an_input_and_code_is_one_of_more_than_lint(self) -> None:
+        for path in git(ROOT, "ls-files", "-z").split("\0")[:-1]:
+            self.assertTrue(any(path in step.inputs for step in STEPS), path)
+            if path.endswith((".rs", ".proto", ".java", ".go")):
+                self.assertTrue(any(path in step.inputs for step in STEPS if step.test_count), path)
+
+    def test_a_change_to_the_broker_or_an_unknown_file_concerns_all_but_the_old_releases(self) -> None:
+        for path in ["broker/src/wal/mod.rs", "operator/Cargo.toml", "Cargo.lock", "Makefile", "new/file"]:
+            self.assertEqual([step.name for step in STEPS if path not in step.inputs], ["build-releases"], path)
+
+    def test_a_page_concerns_only_lint_and_the_tests_that_read_it(self) -> None:
+        self.assertEqual(dependents("docs/internals/releasing.md"), {"lint"})
+        self.assertEqual(dependents("docs/reference/cli.md"), {"lint", "unit"})
+        self.assertEqual(dependents("docs/reference/metrics.md"), {"lint", "unit", "process"})
+        self.assertEqual(dependents("CHANGELOG.md"), {"lint", "release"})
+
+    def test_a_script_concerns_the_steps_that_call_it(self) -> None:
+        self.assertEqual(dependents("tests/run"), {"lint", "build", "unit", "process", "clients"})
+        self.assertEqual(dependents("tests/release-check/in-cluster"), {"lint", "build", "k8s", "release"})
+
+    def test_a_test_in_rust_is_in_exactly_one_group(self) -> None:
+        steps = list(plan.rust_steps(Step("a", ""), {"b": ("store::tiered",), "c": ("store::", "kill")}))
+        for test, group in {"store::tiered::kill": "a-b", "store::x": "a-c", "kill": "a-c", "new": "a-rest"}.items():
+            self.assertEqual([step.name for step in steps if is_selected(test, shlex.split(step.command))], [group])
+
+    def test_a_group_of_pytest_leaves_out_the_earlier_ones(self) -> None:
+        steps = plan.pytest_steps(Step("a", ""), {"b": ("x",), "c": ("y", "z")})
+        options = [step.variables["PYTEST_ADDOPTS"] for step in steps]
+        self.assertEqual(options, ["-k '(x)'", "-k '(y or z) and not x'", "-k 'not x and not y and not z'"])
+
+    def test_every_mode_of_the_simulation_runs(self) -> None:
+        help_line = next(line for line in (ROOT / "Makefile").read_text().splitlines() if line.startswith("sim:"))
+        modes = {variable for variable, _ in plan.SIMULATIONS.values()}
+        self.assertEqual(modes, {"", *re.findall(r"\w+=1", help_line)})
+
+    def test_every_fuzz_target_runs_once(self) -> None:
+        words = [word for step in STEPS if step.name.startswith("fuzz") for word in shlex.split(step.command)[4:]]
+        manifest = (ROOT / "broker/fuzz/Cargo.toml").read_text()
+        self.assertCountEqual(words, re.findall(r"fuzz_targets/(\w+)\.rs", manifest))
