@@ -12,7 +12,7 @@ def matrix(name: str, setup: str) -> Callable[[str, str], Series]:
         name,
         "tests/bench/run",
         size="-rounds 3 -warmup 1 -seconds 3",
-        trial_size="-rounds 1 -warmup 0.1 -seconds 0.3",
+        trial_size="-rounds 1 -warmup 1 -seconds 1",
         sources=("tests/disk/volume*",),
         is_matrix=True,
     )
@@ -53,8 +53,12 @@ FLOOD, BULK, DURABLE_FLOOD = "flood acks=1, 256 B", "flood acks=1, 1 KiB", "floo
 RATE, CPU, P50, P99 = "records/s", "CPU µs/record", "p50 ms", "p99 ms"
 
 
+def with_kafka(series: Series) -> list[Series]:
+    return [series, of_kafka(series)]
+
+
 def beside_kafka(title: str, rows: Mapping[str, Series]) -> Table:
-    return Table([title, "Chronik", "Kafka"], {label: [series, of_kafka(series)] for label, series in rows.items()})
+    return Table([title, "Chronik", "Kafka"], {label: with_kafka(series) for label, series in rows.items()})
 
 
 def with_ratio(series: Series) -> list[Series | Ratio]:
@@ -84,7 +88,7 @@ THROUGHPUT = Table(
 LATENCY = Table(
     ["load", "p50, ms", "Kafka", "p99, ms", "Kafka"],
     {
-        label: [cell for metric in (P50, P99) for cell in (setup(case, metric), of_kafka(setup(case, metric)))]
+        label: [*with_kafka(setup(case, P50)), *with_kafka(setup(case, P99))]
         for label, setup, case in [
             ("one record at a time", one_node, PING),
             ("5,000 records/s", one_node, "open loop 5000/s acks=all, 256 B"),
@@ -147,10 +151,9 @@ JAVA_CLIENTS = beside_kafka(
     },
 )
 
-COPY = Series(MIRROR, "copy", "MiB/CPU-second")
 MIRRORS = Table(
     ["copying 1 KiB records out of Kafka", "Chronik", "MirrorMaker 2 with its destination broker"],
-    {"MiB per CPU-second": [COPY, of_kafka(COPY)]},
+    {"MiB per CPU-second": with_kafka(Series(MIRROR, "copy", "MiB/CPU-second"))},
 )
 
 ONE_CONSUMER = Series(TIERED, "one consumer", "MiB/s")
@@ -228,6 +231,20 @@ CEILINGS = Table(
     },
 )
 
+HEADLINES = Table(
+    ["", "Chronik", "Kafka"],
+    {
+        "records/s of 256 bytes, one node": with_kafka(one_node(FLOOD, RATE)),
+        "… CPU per record, µs": with_kafka(one_node(FLOOD, CPU)),
+        "records/s of 1 KiB, one node": with_kafka(one_node(BULK, RATE)),
+        "median latency on a cloud volume, ms": with_kafka(volume(PING, P50)),
+        "wait after a leader is killed, ms": failover("leader killed"),
+        "start, ms": [Series(START, "empty", "first ack ms"), ""],
+        "idle memory, MiB": [Series(START, "empty", "idle MiB"), ""],
+    },
+    names_machine=True,
+)
+
 # For each page, its tables by the name in their marker.
 PAGES = {
     "docs/operate/performance.md": {
@@ -247,4 +264,5 @@ PAGES = {
         "stages": STAGES,
         "ceilings": CEILINGS,
     },
+    "README.md": {"headlines": HEADLINES},
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 )
 
 type sample struct {
@@ -17,15 +18,15 @@ type sample struct {
 
 var sampleSides = map[role]string{kafka: "kafka", baseline: "baseline", tested: "chronik"}
 
-// samples returns the values that were measured, each side's in the order of the rounds.
+// samples returns each side's values in the order of the rounds. A metric that a round lacks is left out altogether.
 func (r *row) samples() (samples []sample, err error) {
 	for side, name := range sampleSides {
 		if r.errors[side] > 0 {
 			return nil, fmt.Errorf("%s: %d records failed on the side %s", r.title, r.errors[side], side)
 		}
 		for _, m := range r.metrics {
-			for _, value := range r.values[m][side] {
-				if value != 0 {
+			if values := r.values[m][side]; !slices.Contains(values, 0) {
+				for _, value := range values {
 					samples = append(samples, sample{r.title, m, name, value})
 				}
 			}

@@ -64,6 +64,8 @@ func TestSamplesLeaveOutWhatWasNotMeasuredAndRefuseFailedRecords(t *testing.T) {
 	r := newRow("consume")
 	r.addRun(tested, result{MsgsPerS: 7})
 	r.addRun(tested, result{MsgsPerS: 5})
+	r.add(baseline, rate, 3)
+	r.add(baseline, rate, 0)
 	want := []sample{{"consume", rate, "chronik", 7}, {"consume", rate, "chronik", 5}}
 	if got, err := r.samples(); err != nil || !slices.Equal(got, want) {
 		t.Error(got, err)
