@@ -1,11 +1,10 @@
 //! Appends, reads, restarts, retention and deletion.
 
-use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc;
 
+use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::sim::Operation;
-use chronik_base::io::disk::{DirEntry, Disk, DiskFile, OpenMode};
 
 use super::background::ENOSPC;
 use super::*;
@@ -364,85 +363,23 @@ fn time_look_ups_find_the_first_record_at_or_after() {
     assert_eq!((max(200), max(100), max(0)), (Some(199), Some(99), None));
 }
 
-/// A disk that opens a file only after another thread has read from the log and appended to it, or
-/// after a timeout.
-struct SlowDisk {
-    disk: SimDisk,
-    log: Arc<Log>,
-    served: AtomicBool,
-}
-
-impl Disk for SlowDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let log = self.log.clone();
-        let (done, waits) = mpsc::channel();
-        std::thread::spawn(move || {
-            let read = log.read(LogReadRequest {
-                from: offset(0),
-                upto: offset(1),
-                max_bytes: 1000,
-                at_least_one: true,
-                isolation: FetchIsolation::HighWatermark,
-                may_block: false,
-                min_region_bytes: None,
-            });
-            append(&log, batch(&["meanwhile"]), 0).expect("appended");
-            done.send(read.is_ok()).expect("it is waited for");
+/// Whether another thread can read from the log and append to it before a timeout.
+fn serves_another_thread(log: Arc<Log>) -> bool {
+    let (done, waits) = mpsc::channel();
+    std::thread::spawn(move || {
+        let read = log.read(LogReadRequest {
+            from: offset(0),
+            upto: offset(1),
+            max_bytes: 1000,
+            at_least_one: true,
+            isolation: FetchIsolation::HighWatermark,
+            may_block: false,
+            min_region_bytes: None,
         });
-        self.served.store(
-            waits.recv_timeout(Duration::from_secs(10)) == Ok(true),
-            Ordering::Relaxed,
-        );
-        self.disk.open(path, mode)
-    }
-
-    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
-        unreachable!("an index has its directory")
-    }
-
-    fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
-        unreachable!("an index keeps its name")
-    }
-
-    fn remove_file(&self, _: &Path) -> io::Result<()> {
-        unreachable!("an index is written over")
-    }
-
-    fn remove_dir(&self, _: &Path) -> io::Result<()> {
-        unreachable!("an index is written over")
-    }
-
-    fn remove_dir_all(&self, _: &Path) -> io::Result<()> {
-        unreachable!("an index is written over")
-    }
-
-    fn list(&self, _: &Path) -> io::Result<Vec<DirEntry>> {
-        unreachable!("an index is known by name")
-    }
-
-    fn exists(&self, _: &Path) -> io::Result<bool> {
-        unreachable!("an index that is missing is made")
-    }
-
-    fn sync_dir(&self, _: &Path) -> io::Result<()> {
-        unreachable!("an index is not synced")
-    }
-
-    fn sync_filesystem(&self, _: &Path) -> io::Result<()> {
-        unreachable!("an index is not synced")
-    }
-
-    fn free_bytes(&self, _: &Path) -> io::Result<u64> {
-        unreachable!("an index asks for no room")
-    }
-
-    fn total_bytes(&self, _: &Path) -> io::Result<u64> {
-        unreachable!("an index asks for no room")
-    }
-
-    fn lock(&self, _: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        unreachable!("an index is not locked")
-    }
+        append(&log, batch(&["meanwhile"]), 0).expect("appended");
+        done.send(read.is_ok()).expect("it is waited for");
+    });
+    waits.recv_timeout(Duration::from_secs(10)) == Ok(true)
 }
 
 /// Threads that serve connections read and append. They must not wait for background work.
@@ -457,17 +394,17 @@ fn reads_and_appends_do_not_wait_while_the_index_is_written() {
         append_flushed(&node, &log, batch(&["value"]));
     }
     let segment = log.state().active().clone();
-    let slow = SlowDisk {
-        disk: node.disk.clone(),
-        log: log.clone(),
-        served: AtomicBool::new(false),
-    };
+    let served = Arc::new(AtomicBool::new(false));
+    node.disk.before_next_open(".index", {
+        let (log, served) = (log.clone(), served.clone());
+        move || served.store(serves_another_thread(log), Ordering::Relaxed)
+    });
     segment
         .file()
-        .store_index(&slow, segment.flushed_size(), true)
+        .store_index(&node.disk, segment.flushed_size(), true)
         .expect("stored");
     assert!(
-        slow.served.load(Ordering::Relaxed),
+        served.load(Ordering::Relaxed),
         "a reader and an appender wait for the disk"
     );
     node.wal.sync_all().expect("synced");

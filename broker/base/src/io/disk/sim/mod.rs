@@ -9,10 +9,10 @@
 mod delays;
 mod file;
 mod names;
+mod open_file;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ use self::delays::Block;
 pub use self::delays::{BlockedOperation, Speed};
 use self::file::FileData;
 use self::names::{DirectoryTree, Inode, NodeKind};
-use super::{BLOCK_BYTES, DirEntry, Disk, DiskFile, OpenMode, PageWrite, ReadAt};
+use self::open_file::SimFile;
+use super::{DirEntry, Disk, DiskFile, OpenMode};
 use crate::io::clock::Clock;
 
 /// Size of a sector, which the disk writes completely or not at all.
@@ -68,13 +69,28 @@ struct Fault {
     error: i32,
 }
 
+/// What happens before the next operation on a file whose path contains `path`.
+struct Hook {
+    path: String,
+    event: Box<dyn FnOnce() + Send>,
+}
+
+impl Hook {
+    fn new(path: &str, event: impl FnOnce() + Send + 'static) -> Self {
+        Self {
+            path: path.to_owned(),
+            event: Box::new(event),
+        }
+    }
+}
+
 struct State {
     files: BTreeMap<Inode, FileData>,
     names: DirectoryTree,
     locks: BTreeSet<PathBuf>,
     faults: Vec<Fault>,
-    /// A part of a path, and what happens before the next read of such a file.
-    before_read: Option<(String, Box<dyn FnOnce() + Send>)>,
+    before_open: Option<Hook>,
+    before_read: Option<Hook>,
     block: Option<Block>,
     recording: Option<Vec<RecordedOperation>>,
     /// Whether `syncfs` hides errors, as before Linux 5.8.
@@ -128,6 +144,7 @@ impl SimDisk {
             names,
             locks: BTreeSet::new(),
             faults: Vec::new(),
+            before_open: None,
             before_read: None,
             block: None,
             recording: None,
@@ -252,7 +269,21 @@ impl SimDisk {
     /// Runs `event` before the next read of an open file whose path contains `path`, as if that
     /// read took long.
     pub fn before_next_read(&self, path: &str, event: impl FnOnce() + Send + 'static) {
-        self.state.lock().before_read = Some((path.to_owned(), Box::new(event)));
+        self.state.lock().before_read = Some(Hook::new(path, event));
+    }
+
+    /// Likewise, before such a file is opened.
+    pub fn before_next_open(&self, path: &str, event: impl FnOnce() + Send + 'static) {
+        self.state.lock().before_open = Some(Hook::new(path, event));
+    }
+
+    /// Runs a hook if it is meant for this path. The disk is not locked meanwhile.
+    fn run_hook(&self, hook: fn(&mut State) -> &mut Option<Hook>, path: &Path) {
+        let is_meant = |hook: &mut Hook| path.to_string_lossy().contains(&hook.path);
+        let taken = hook(&mut self.state.lock()).take_if(is_meant);
+        if let Some(Hook { event, .. }) = taken {
+            event();
+        }
     }
 
     /// Runs `work`, and returns the reads and changes of all threads meanwhile.
@@ -356,6 +387,7 @@ impl State {
 
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        self.run_hook(|state| &mut state.before_open, path);
         let found = self.read_state(|state| state.names.find(path))?;
         let is_cold = self.state.lock().cold;
         let inode = match (found, mode) {
@@ -496,201 +528,6 @@ struct LockGuard {
 impl Drop for LockGuard {
     fn drop(&mut self) {
         self.disk.state.lock().locks.remove(&self.path);
-    }
-}
-
-struct SimFile {
-    disk: SimDisk,
-    inode: Inode,
-    path: PathBuf,
-    direct: bool,
-}
-
-impl SimFile {
-    /// Checks the alignment that direct I/O requires. A real disk returns EINVAL for a violation.
-    fn check_alignment(&self, memory: &[u8], position: u64) {
-        let aligned = [position, memory.len() as u64, memory.as_ptr().addr() as u64]
-            .map(|n| n % BLOCK_BYTES)
-            == [0; 3];
-        assert!(
-            aligned || !self.direct,
-            "{} bytes at {position} of {} keep to whole blocks, in memory too",
-            memory.len(),
-            self.path.display()
-        );
-    }
-
-    fn change<T>(
-        &self,
-        operation: Operation,
-        body: impl FnOnce(&mut State, Inode) -> io::Result<T>,
-    ) -> io::Result<T> {
-        self.disk
-            .change(operation, &self.path, |state| body(state, self.inode))
-    }
-}
-
-impl State {
-    /// The file, which is going to be changed.
-    fn changed_file(&mut self, inode: Inode) -> &mut FileData {
-        let now_ms = self.clock.as_ref().map_or(0, |clock| clock.wall_ms());
-        let file = self.file(inode);
-        file.modified_ms = now_ms;
-        file
-    }
-
-    fn file(&mut self, inode: Inode) -> &mut FileData {
-        self.files
-            .get_mut(&inode)
-            .expect("an inode lives as long as its disk, because it is never freed")
-    }
-
-    /// Writes as much as fits on the disk.
-    fn write(&mut self, inode: Inode, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        let free = self.free();
-        let file = self.changed_file(inode);
-        let length = file.len();
-        let whole: u64 = parts.iter().map(|part| part.len() as u64).sum();
-        let growth = (position + whole).saturating_sub(length);
-        let fits = if growth <= free {
-            whole
-        } else {
-            (length + free).saturating_sub(position).min(whole)
-        };
-        let mut left = fits as usize;
-        let mut at = position;
-        for part in parts {
-            let taken = &part[..part.len().min(left)];
-            file.write(taken, at);
-            at += taken.len() as u64;
-            left -= taken.len();
-        }
-        let (unlinked, grown) = (file.unlinked, file.len() - length);
-        if !unlinked {
-            self.used += grown;
-        }
-        if fits < whole {
-            Err(io::ErrorKind::StorageFull.into())
-        } else {
-            Ok(())
-        }
-    }
-}
-
-impl ReadAt for SimFile {
-    fn len(&self) -> io::Result<u64> {
-        self.disk
-            .read_state(|state| Ok(state.files[&self.inode].len()))
-    }
-
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.check_alignment(buffer, position);
-        let is_meant = |(path, _): &mut (String, _)| self.path.to_string_lossy().contains(&*path);
-        let before_read = self.disk.state.lock().before_read.take_if(is_meant);
-        if let Some((_, event)) = before_read {
-            event();
-        }
-        // A read changes nothing, so it has no fault points.
-        let mut state = self.disk.state.lock();
-        if state.crashed {
-            return Err(crash_error());
-        }
-        state.take_injected_fault(Operation::Read, &self.path)?;
-        let file = state.file(self.inode);
-        file.load(position, buffer.len());
-        let count = file.read(buffer, position);
-        state.note(Operation::Read, &self.path);
-        state.note_bytes(count);
-        Ok(count)
-    }
-
-    fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let state = self.disk.state.lock();
-        let cached = state.files[&self.inode].cached_bytes(position);
-        if state.cold || cached == 0 {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
-        drop(state);
-        let len = buffer.len().min(cached);
-        self.read_at(&mut buffer[..len], position)
-    }
-}
-
-impl DiskFile for SimFile {
-    fn write_all_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        for part in parts {
-            self.check_alignment(part, position);
-        }
-        self.change(Operation::Write, |state, inode| {
-            state.note_bytes(parts.iter().map(|part| part.len()).sum());
-            state.write(inode, parts, position)
-        })
-    }
-
-    fn send_to(&self, _: BorrowedFd<'_>, _: u64, _: usize) -> io::Result<usize> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn load(&self, position: u64, len: usize) -> io::Result<()> {
-        self.read_at(&mut vec![0; len], position).map(drop)
-    }
-
-    fn evict_before(&self, end: u64) -> io::Result<()> {
-        self.disk.state.lock().file(self.inode).evict_before(end);
-        Ok(())
-    }
-
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.change(Operation::SetLen, |state, inode| {
-            let free = state.free();
-            let file = state.changed_file(inode);
-            let before = file.len();
-            if length.saturating_sub(before) > free {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
-            file.set_len(length);
-            if !file.unlinked {
-                state.used = state.used - before + length;
-            }
-            Ok(())
-        })
-    }
-
-    /// A power loss may keep any unsynced sector anyway.
-    fn write_pages(&self, _step: PageWrite) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.sync_all()
-    }
-
-    fn sync_filesystem(&self) -> io::Result<()> {
-        let synced = self.disk.sync_filesystem(&self.path);
-        if self.disk.syncfs_reports_errors() {
-            synced
-        } else {
-            Ok(())
-        }
-    }
-
-    fn sync_all(&self) -> io::Result<()> {
-        self.change(Operation::Sync, |state, inode| {
-            state.file(inode).sync();
-            Ok(())
-        })
-    }
-
-    fn modified_ms(&self) -> io::Result<i64> {
-        self.disk
-            .read_state(|state| Ok(state.files[&self.inode].modified_ms))
-    }
-
-    fn set_modified_ms(&self, ms: i64) -> io::Result<()> {
-        self.change(Operation::Write, |state, inode| {
-            state.file(inode).modified_ms = ms;
-            Ok(())
-        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the simulated disk.
 
+use std::io::IoSlice;
+
 use super::*;
 
 fn write(disk: &SimDisk, path: &str, bytes: &[u8], position: u64) -> Arc<dyn DiskFile> {
