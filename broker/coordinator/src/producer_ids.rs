@@ -171,50 +171,23 @@ async fn first_outcome(
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use chronik_core::metadata::testing::InMemoryMetadata;
+    use chronik_core::metadata::testing::{InMemoryMetadata, LeaderlessMetadata};
     use chronik_core::metadata::{ClusterVersion, Image, Proposal};
     use tokio::sync::watch;
-    use tokio::time::{Instant, sleep};
+    use tokio::time::Instant;
 
     use super::*;
 
-    /// A metadata plane without a leader.
-    struct Leaderless(Arc<InMemoryMetadata>);
-
+    /// How long a proposal to [`LeaderlessMetadata`] takes to fail.
     const TIMEOUT: Duration = Duration::from_secs(30);
 
-    impl MetadataPlane for Leaderless {
-        fn image(&self) -> Arc<Image> {
-            self.0.image()
-        }
-
-        fn subscribe(&self) -> watch::Receiver<Arc<Image>> {
-            self.0.subscribe()
-        }
-
-        fn propose(&self, _: Command) -> Proposal<'_> {
-            Box::pin(async {
-                sleep(TIMEOUT).await;
-                Err(ProposeError::TimedOut)
-            })
-        }
-
-        fn propose_in(&self, _: u64, command: Command) -> Proposal<'_> {
-            self.propose(command)
-        }
-
-        fn leader(&self) -> Option<NodeId> {
-            None
-        }
-    }
-
     /// A metadata plane that loses the first proposal.
-    struct LosesFirst {
+    struct LossyMetadata {
         metadata: Arc<InMemoryMetadata>,
         has_lost: AtomicBool,
     }
 
-    impl MetadataPlane for LosesFirst {
+    impl MetadataPlane for LossyMetadata {
         fn image(&self) -> Arc<Image> {
             self.metadata.image()
         }
@@ -242,7 +215,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lost_request_for_a_block_is_repeated_soon() {
-        let metadata = Arc::new(LosesFirst {
+        let metadata = Arc::new(LossyMetadata {
             metadata: InMemoryMetadata::new(),
             has_lost: AtomicBool::new(false),
         });
@@ -285,7 +258,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn without_a_leader_all_requests_fail_after_one_timeout() {
-        let metadata = Arc::new(Leaderless(InMemoryMetadata::new()));
+        let metadata = Arc::new(LeaderlessMetadata(InMemoryMetadata::new()));
         let ids = ProducerIds::start(NodeId::FIRST, metadata, Rng::seeded(0));
         let start = Instant::now();
         let responses = futures::future::join_all((0..5).map(|_| ids.next())).await;

@@ -8,7 +8,7 @@ use chronik_base::ids::TopicId;
 
 use super::modern::{
     Assignment, MemberState, TargetMetadata, read_assignment, read_tag_zero, read_tagged_i64,
-    read_value, write_assignment, write_tagged_i64, write_value,
+    read_value, write_assignment, write_key, write_tagged_i64, write_value,
 };
 use crate::record_codec::{CoordinatorRecordError, ReadResult, RecordReader, RecordWriter};
 
@@ -101,12 +101,7 @@ impl ConsumerGroupRecord {
             Self::Current(member, _) => (CURRENT, Some(member)),
             Self::Regex(regex, _) => (REGEX, Some(regex)),
         };
-        let mut out = RecordWriter::new(key_type);
-        out.string(group);
-        if let Some(name) = name {
-            out.string(name);
-        }
-        out.finish()
+        write_key(key_type, group, name)
     }
 
     pub(super) fn value(&self) -> Option<Bytes> {

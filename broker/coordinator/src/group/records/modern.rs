@@ -1,6 +1,7 @@
 //! The values and fields that the records of consumer, share and streams groups have in common.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::ids::TopicId;
@@ -42,6 +43,16 @@ impl TargetMetadata {
             timestamp_ms: read_tagged_i64(reader)?,
         })
     }
+}
+
+/// Encodes a key. `name` is that of a member or a regular expression, if the record is about one.
+pub(super) fn write_key(key_type: i16, group: &str, name: Option<&Arc<str>>) -> Bytes {
+    let mut out = RecordWriter::new(key_type);
+    out.string(group);
+    if let Some(name) = name {
+        out.string(name);
+    }
+    out.finish()
 }
 
 /// Encodes a value in version 0, which is flexible.

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use chronik_base::ids::TopicId;
 
 use super::modern::{
-    Assignment, TargetMetadata, read_assignment, read_value, write_assignment, write_value,
+    Assignment, TargetMetadata, read_assignment, read_value, write_assignment, write_key,
+    write_value,
 };
 use crate::record_codec::{CoordinatorRecordError, ReadResult, RecordReader, RecordWriter};
 
@@ -83,12 +84,7 @@ impl ShareGroupRecord {
             Self::Current(member, _) => (CURRENT, Some(member)),
             Self::StatePartitions(_) => (STATE_PARTITIONS, None),
         };
-        let mut out = RecordWriter::new(key_type);
-        out.string(group);
-        if let Some(member) = member {
-            out.string(member);
-        }
-        out.finish()
+        write_key(key_type, group, member)
     }
 
     pub(super) fn value(&self) -> Option<Bytes> {

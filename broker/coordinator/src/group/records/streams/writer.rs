@@ -10,6 +10,7 @@ use super::{
     StreamsGroupRecord, StreamsMemberMetadata, TARGET_KEY, TARGET_METADATA_KEY, TOPOLOGY_KEY,
     TargetMetadata, TaskId, TaskRole, Tasks, TopicInfo, Topology, by_subtopology,
 };
+use crate::group::records::modern::write_key;
 use crate::record_codec::RecordWriter;
 
 impl StreamsGroupRecord {
@@ -22,12 +23,7 @@ impl StreamsGroupRecord {
             Self::Current(member, _) => (CURRENT_KEY, Some(member)),
             Self::Topology(_) => (TOPOLOGY_KEY, None),
         };
-        let mut out = RecordWriter::new(key_type);
-        out.string(group);
-        if let Some(member) = member {
-            out.string(member);
-        }
-        out.finish()
+        write_key(key_type, group, member)
     }
 
     /// `None` for a tombstone.
