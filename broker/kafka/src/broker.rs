@@ -15,7 +15,7 @@ use chronik_protocol::response_memory::ResponseMemory;
 use chronik_remote::read::RemoteReader;
 use tokio::sync::watch;
 
-use crate::authorization::AuditLog;
+use crate::audit_log::AuditLog;
 use crate::common::fenced_brokers::FencedBrokers;
 use crate::common::fetch_session::FetchSessionCache;
 use crate::common::offload::OffloadPools;

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 
 /// A batch that the source has appended, and that is committed in this cluster too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Forwarded {
+pub struct ForwardedBatch {
     pub base_offset: Offset,
     /// `None` unless the source has set the timestamps.
     pub log_append_time_ms: Option<i64>,
@@ -33,5 +33,5 @@ pub trait ProduceForwarder: Send + Sync {
         partition: Arc<Partition>,
         records: Bytes,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<Forwarded, ForwardError>>;
+    ) -> BoxFuture<'static, Result<ForwardedBatch, ForwardError>>;
 }

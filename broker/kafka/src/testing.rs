@@ -20,7 +20,7 @@ use kafka_wire::KafkaRequest;
 use kafka_wire_core::{ApiVersion, KafkaEncode};
 use tokio_util::sync::CancellationToken;
 
-use crate::authorization::AuditLog;
+use crate::audit_log::AuditLog;
 use crate::common::fenced_brokers::FencedBrokers;
 use crate::common::fetch_session::FetchSessionCache;
 use crate::common::offload::OffloadPools;

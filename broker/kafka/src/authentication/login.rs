@@ -17,12 +17,13 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
 use super::authenticator::{Authenticator, Reply, for_version};
-use super::{AuthenticationError, Reauthentication, SaslAcceptor};
+use super::{Reauthentication, SaslAcceptor};
 use crate::api_spec::{self, API_VERSIONS_KEY, ApiSpec, SASL_AUTHENTICATE_KEY, SASL_HANDSHAKE_KEY};
+use crate::close_reason::{AuthenticationError, CloseReason};
 use crate::common::fenced_brokers::is_librdkafka;
 use crate::common::version_negotiation;
 use crate::diagnostics::ClientTracker;
-use crate::network::connection::{CloseReason, frame_len};
+use crate::frame_size::frame_len;
 use crate::session::Session;
 
 /// The time for a login, without the failure delay.
@@ -49,7 +50,7 @@ impl SaslAcceptor {
         stream: &mut dyn LoginStream,
         listener: ListenerId,
         peer: SocketAddr,
-    ) -> Result<Session, CloseReason> {
+    ) -> Result<(Session, Option<Reauthentication>), CloseReason> {
         let mut driver = LoginDriver {
             acceptor: self,
             stream,
@@ -62,14 +63,13 @@ impl SaslAcceptor {
         let timeout = LOGIN_TIMEOUT + self.config.failure_delay;
         let principal = tokio::time::timeout(timeout, driver.run())
             .await
-            .map_err(|_| AuthenticationError::TimedOut)??;
+            .map_err(|_| AuthenticationError::TimedOut(LOGIN_TIMEOUT))??;
         let mut session = Session::new(listener, peer, principal);
         session.is_librdkafka = driver.is_librdkafka.into();
         if let (Some(diagnostics), Some(software)) = (&self.broker.diagnostics, driver.software) {
             session.track(diagnostics).set_software(software);
         }
-        session.reauthentication = Reauthentication::if_expiring(driver.authenticator);
-        Ok(session)
+        Ok((session, Reauthentication::if_expiring(driver.authenticator)))
     }
 }
 

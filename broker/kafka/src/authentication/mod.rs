@@ -10,7 +10,6 @@ mod audit;
 mod authenticator;
 mod jwks;
 mod login;
-mod metrics;
 mod reauthentication;
 #[cfg(test)]
 mod tests;
@@ -24,13 +23,11 @@ use tokio::sync::Semaphore;
 
 use self::address_locks::AddressLocks;
 use self::jwks::SigningKeys;
-use self::login::{LOGIN_TIMEOUT, MAX_LARGE_FRAMES};
-pub(super) use self::metrics::AuthenticationMetrics;
+use self::login::MAX_LARGE_FRAMES;
 pub(super) use self::reauthentication::Reauthentication;
 pub use self::web_login::{WebAuthenticator, WebLogin, WebLoginError};
 use crate::Broker;
-use crate::api_spec::ApiSpec;
-use crate::metrics::{ListenerMetrics, ReasonLabel};
+use crate::metrics::ListenerMetrics;
 
 /// Authenticates the clients of one listener.
 pub(super) struct SaslAcceptor {
@@ -77,42 +74,5 @@ impl SaslAcceptor {
             keys
         };
         self.keys.refresh(config, download).await
-    }
-}
-
-/// Why SASL ends a connection.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AuthenticationError {
-    /// The audit log has the cause.
-    #[error("authentication failed")]
-    Failed,
-    #[error("the client did not log in within {} s", LOGIN_TIMEOUT.as_secs())]
-    TimedOut,
-    #[error("the client sent too many requests without logging in")]
-    TooManyRequests,
-    #[error(
-        "{0:?} request before a login: this listener requires SASL, and the client seems not to use it"
-    )]
-    NotAuthenticated(&'static ApiSpec),
-    #[error("unexpected {0:?} request during a SASL exchange")]
-    UnexpectedRequest(&'static ApiSpec),
-    #[error("a SASL request is longer than sasl.server.max.receive.size")]
-    RequestTooLong,
-    #[error("the session has expired, and the client did not authenticate again")]
-    SessionExpired,
-}
-
-impl AuthenticationError {
-    /// The label in the metrics.
-    pub(super) fn label(&self) -> ReasonLabel {
-        match self {
-            Self::Failed => ReasonLabel::Authentication,
-            Self::TimedOut => ReasonLabel::Slow,
-            Self::TooManyRequests
-            | Self::NotAuthenticated(_)
-            | Self::UnexpectedRequest(_)
-            | Self::RequestTooLong => ReasonLabel::BadRequest,
-            Self::SessionExpired => ReasonLabel::SessionExpired,
-        }
     }
 }

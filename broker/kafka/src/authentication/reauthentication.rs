@@ -1,7 +1,6 @@
 //! Sessions that expire (KIP-368). A client renews its session by logging in again on the open
 //! connection. If it does not, its first request after the expiry closes the connection.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +10,9 @@ use kafka_wire::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::AuthenticationError;
 use super::authenticator::{Authenticator, Reply, for_version};
 use crate::api_spec::{ApiSpec, SASL_AUTHENTICATE_KEY, SASL_HANDSHAKE_KEY};
-use crate::network::connection::CloseReason;
+use crate::close_reason::{AuthenticationError, CloseReason};
 use crate::request_handler::{ApiResponse, ResponseFuture};
 
 /// The shortest time between two re-authentications. Otherwise a client could keep the broker busy
@@ -122,11 +120,5 @@ fn api_response(reply: Reply<impl EncodeResponse>, version: i16) -> ApiResponse 
         Reply::Send(body) => ApiResponse::Send(body),
         Reply::SendAndClose(body) => ApiResponse::AuthenticationFailed(body),
         Reply::Close => ApiResponse::CloseConnection,
-    }
-}
-
-impl fmt::Debug for Reauthentication {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reauthentication").finish_non_exhaustive()
     }
 }

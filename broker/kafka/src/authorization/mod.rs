@@ -3,11 +3,11 @@
 //! a missing one.
 
 mod audit;
-mod cache;
 pub(super) mod operations;
 
 use std::sync::Arc;
 
+use chronik_base::ids::TopicId;
 use chronik_base::security::acl::{AclOperation, Acls, ResourceType};
 use chronik_base::security::authorizer::{Authorizer, AuthorizerConfig, Resource};
 use chronik_coordinator::group::TopicFilter;
@@ -15,11 +15,8 @@ use chronik_core::metadata::Image;
 use chronik_protocol::ErrorCode;
 use chronik_protocol::fields::TopicRef;
 
-pub use self::audit::AuditLog;
-pub(super) use self::cache::DecisionCache;
 use crate::RequestContext;
 use crate::common::errors::ApiError;
-use crate::common::group_requests::topic;
 
 /// No topic has a name this long. The rest of a name would only cost time in Produce and Fetch, which
 /// ask for each partition, and room in the audit log.
@@ -123,7 +120,10 @@ impl Access<'_> {
         let image = client.image();
         let name = match requested {
             TopicRef::Name(name) => shortened(name.as_str()),
-            TopicRef::Id(id) => &topic(&image, "", *id, true)?.name,
+            TopicRef::Id(id) => {
+                let topic = TopicId::from_bytes(id.to_bytes()).and_then(|id| image.topic_by_id(id));
+                &topic.ok_or(ErrorCode::UnknownTopicId)?.name
+            }
         };
         client.authorize(&image, operation, Resource::Topic(name))
     }
@@ -220,7 +220,7 @@ impl<'a> Client<'a> {
             audit::log_allowed(context, operation, resource, rule);
             return Ok(());
         }
-        (context.broker.audit).denied(context, operation, resource, rule);
+        audit::record_denial(context, operation, resource, rule);
         Err(match resource {
             Resource::Topic(_) => ErrorCode::TopicAuthorizationFailed,
             Resource::Group(_) => ErrorCode::GroupAuthorizationFailed,

@@ -12,7 +12,6 @@ pub(crate) mod listener_view;
 pub(crate) mod mirrors;
 pub mod offload;
 pub(crate) mod partition_reads;
-pub(crate) mod refused_batches;
 pub(crate) mod replica_lookup;
 pub(crate) mod share_requests;
 pub(crate) mod time_search;

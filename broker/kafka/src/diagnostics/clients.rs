@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 
 use super::{Diagnostics, Meter, bounded};
 use crate::api_spec::ApiSpec;
-use crate::session::Session;
 
 /// Further topics of a connection count only in its totals.
 const MAX_TOPICS: usize = 64;
@@ -119,12 +118,17 @@ pub(crate) struct ClientTracker {
 }
 
 impl ClientTracker {
-    pub(crate) fn new(diagnostics: &Arc<Diagnostics>, session: &Session) -> Self {
+    pub(crate) fn new(
+        diagnostics: &Arc<Diagnostics>,
+        principal: Principal,
+        address: IpAddr,
+        listener: &str,
+    ) -> Self {
         let activity = Arc::new(Mutex::new(ClientActivity {
             identity: ClientIdentity {
-                principal: session.principal.clone(),
-                address: session.peer.ip(),
-                listener: session.listener_name().to_owned(),
+                principal,
+                address,
+                listener: listener.to_owned(),
                 client_id: String::new(),
                 software: None,
             },
@@ -218,14 +222,16 @@ mod tests {
     #[test]
     fn topics_and_closed_connections_are_bounded() {
         let diagnostics = Diagnostics::new(Arc::new(SystemClock::start()));
-        let session = Session::anonymous(([127, 0, 0, 1], 1).into());
-        let busy = ClientTracker::new(&diagnostics, &session);
+        let address = IpAddr::from([127, 0, 0, 1]);
+        let connect =
+            || ClientTracker::new(&diagnostics, Principal::anonymous(), address, "PLAINTEXT");
+        let busy = connect();
         for topic in 0..100 {
             busy.produced(&topic.to_string().into(), 10);
         }
         for _ in 0..MAX_CLOSED + 5 {
-            ClientTracker::new(&diagnostics, &session).fetched(&"t".into(), 1);
-            drop(ClientTracker::new(&diagnostics, &session));
+            connect().fetched(&"t".into(), 1);
+            drop(connect());
         }
         let clients = &diagnostics.clients;
         assert_eq!(

@@ -16,9 +16,9 @@ use chronik_config::{JwksEndpoint, JwksTrust, ListenerConfig, SaslConfig};
 use chronik_core::metadata::ListenerId;
 use tokio::net::TcpStream;
 
-use super::connection::CloseReason;
 use crate::Broker;
-use crate::authentication::{SaslAcceptor, WebAuthenticator};
+use crate::authentication::{Reauthentication, SaslAcceptor, WebAuthenticator};
+use crate::close_reason::CloseReason;
 use crate::metrics::ListenerMetrics;
 use crate::session::Session;
 
@@ -168,27 +168,30 @@ impl Handshake {
         }
     }
 
-    /// Runs the handshake with a client, within a limited time.
+    /// Runs the handshake with a client, within a limited time. A session that expires comes with
+    /// the means to renew it.
     pub(crate) async fn run(
         &self,
         mut stream: TcpStream,
         peer: SocketAddr,
-    ) -> Result<(ClientStream, Session), CloseReason> {
+    ) -> Result<(ClientStream, Session, Option<Reauthentication>), CloseReason> {
         let listener = self.listener.clone();
         let Some(tls) = &self.tls else {
-            let session = match self.sasl_acceptor() {
+            let (session, reauthentication) = match self.sasl_acceptor() {
                 Some(sasl) => sasl.login(&mut stream, listener, peer).await?,
-                None => Session::new(listener, peer, Principal::anonymous()),
+                None => (Session::new(listener, peer, Principal::anonymous()), None),
             };
-            return Ok((ClientStream::Plaintext(stream), session));
+            return Ok((ClientStream::Plaintext(stream), session, reauthentication));
         };
         let mut stream = Box::new(tls.acceptor.accept(stream).await?);
         // With SASL, a client certificate does not decide who the client is.
-        let session = match self.sasl_acceptor() {
-            Some(sasl) => sasl.login(&mut stream, listener, peer).await?,
-            None => Session::new(listener, peer, tls.principal(&stream, &self.name, peer)?),
+        let (session, reauthentication) = if let Some(sasl) = self.sasl_acceptor() {
+            sasl.login(&mut stream, listener, peer).await?
+        } else {
+            let principal = tls.principal(&stream, &self.name, peer)?;
+            (Session::new(listener, peer, principal), None)
         };
-        Ok((ClientStream::Tls(stream), session))
+        Ok((ClientStream::Tls(stream), session, reauthentication))
     }
 }
 

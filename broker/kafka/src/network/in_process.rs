@@ -12,9 +12,10 @@ use tokio::sync::Semaphore;
 
 use super::connection::Connection;
 use super::limits::ConnectionLimits;
-use super::listener_context::{ListenerContext, ListenerEvent};
+use super::listener_context::ListenerContext;
 use super::request_memory::RequestMemory;
 use crate::Broker;
+use crate::close_reason::ListenerEvent;
 use crate::metrics::ListenerMetrics;
 use crate::session::Session;
 

@@ -18,14 +18,15 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{CloseReason, Connection};
+use super::connection::Connection;
 use super::connection_quotas::{ConnectionQuotas, ConnectionSlot, QuotaExceeded};
 use super::handshake::{ClientStream, Handshake};
 use super::limits::ConnectionLimits;
-use super::listener_context::{ListenerContext, ListenerEvent};
+use super::listener_context::ListenerContext;
 use super::open_sockets::OpenSockets;
 use super::pending_connections::{PendingConnection, PendingConnections};
 use super::request_memory::RequestMemory;
+use crate::close_reason::{CloseReason, ListenerEvent};
 use crate::diagnostics::{Diagnostics, Refusal};
 use crate::metrics::{ListenerMetrics, ReasonLabel};
 use crate::request_handler::{ApiRequestHandler, ResponseFuture};
@@ -97,7 +98,7 @@ pub struct NetworkThreads {
 }
 
 /// A connection that was accepted and is not served yet.
-struct Accepted {
+struct AcceptedSocket {
     stream: TcpStream,
     peer: SocketAddr,
     handshake: Arc<Handshake>,
@@ -143,7 +144,7 @@ pub async fn serve<H: ApiRequestHandler>(
     let mut apis_changed = context.handler.apis_changed();
     let mut withdrawn = context.handler.withdrawn();
     // The connection that was accepted last, until it is served or closed.
-    let mut next: Option<Accepted> = None;
+    let mut next: Option<AcceptedSocket> = None;
     loop {
         next = next.and_then(|accepted| connections.admit(accepted));
         tokio::select! {
@@ -185,7 +186,10 @@ pub async fn serve<H: ApiRequestHandler>(
 
 /// Accepts the next connection. The listeners take turns, so that a flood on one of them does not
 /// stop the others.
-async fn accept(listeners: &mut [Listener], quotas: &ConnectionQuotas) -> io::Result<Accepted> {
+async fn accept(
+    listeners: &mut [Listener],
+    quotas: &ConnectionQuotas,
+) -> io::Result<AcceptedSocket> {
     if let Some(until) = quotas.paused_until() {
         if let Some(line) = DELAYED_CONNECTIONS.line() {
             let left_out = line.left_out();
@@ -206,7 +210,7 @@ async fn accept(listeners: &mut [Listener], quotas: &ConnectionQuotas) -> io::Re
                 // An IPv4 client of an IPv6 socket has a mapped address.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 let handshake = Arc::clone(handshake);
-                return Poll::Ready(Ok(Accepted {
+                return Poll::Ready(Ok(AcceptedSocket {
                     stream,
                     peer,
                     handshake,
@@ -239,7 +243,7 @@ impl<H: ApiRequestHandler> Connections<H> {
     }
 
     /// Serves or closes a connection. Returns it if it has to wait for room.
-    fn admit(&mut self, accepted: Accepted) -> Option<Accepted> {
+    fn admit(&mut self, accepted: AcceptedSocket) -> Option<AcceptedSocket> {
         let peer = accepted.peer;
         if *self.withdrawn.borrow() {
             tracing::debug!(%peer, "connection rejected: {}", ListenerEvent::DiskStalled);
@@ -275,7 +279,7 @@ impl<H: ApiRequestHandler> Connections<H> {
     }
 
     /// Closes a connection whose address has exceeded its quota.
-    fn close_after(&mut self, pause: Duration, accepted: Accepted) {
+    fn close_after(&mut self, pause: Duration, accepted: AcceptedSocket) {
         let (stream, peer) = (accepted.stream, accepted.peer);
         let cause = "connection_creation_rate is reached";
         tracing::debug!(%peer, "connection rejected: {cause}");
@@ -296,7 +300,7 @@ impl<H: ApiRequestHandler> Connections<H> {
         });
     }
 
-    fn spawn(&mut self, accepted: Accepted, slot: ConnectionSlot) {
+    fn spawn(&mut self, accepted: AcceptedSocket, slot: ConnectionSlot) {
         // This only fails on a broken socket. The first read reports that.
         let _ = accepted.stream.set_nodelay(true);
         let (peer, handshake) = (accepted.peer, Arc::clone(&accepted.handshake));
@@ -352,11 +356,11 @@ impl<H: ApiRequestHandler> Connections<H> {
 /// for which the handshake ended.
 async fn serve_connection<H: ApiRequestHandler>(
     context: Arc<ListenerContext<H>>,
-    Accepted {
+    AcceptedSocket {
         stream,
         peer,
         handshake,
-    }: Accepted,
+    }: AcceptedSocket,
     pending: Option<PendingConnection>,
     slot: ConnectionSlot,
 ) -> Result<(CloseReason, Option<ResponseFuture>), CloseReason> {
@@ -370,7 +374,7 @@ async fn serve_connection<H: ApiRequestHandler>(
         }
     };
     // The state of a TLS handshake is large, and the task outlasts it.
-    let (stream, mut session) = tokio::select! {
+    let (stream, mut session, reauthentication) = tokio::select! {
         biased;
         done = Box::pin(handshake.run(stream, peer)) => done?,
         () = evicted => return Err(CloseReason::Evicted),
@@ -382,8 +386,18 @@ async fn serve_connection<H: ApiRequestHandler>(
     }
     let session = Arc::new(session);
     let served = match stream {
-        ClientStream::Plaintext(stream) => Connection::new(context, stream, session).serve().await,
-        ClientStream::Tls(stream) => Connection::new(context, stream, session).serve().await,
+        ClientStream::Plaintext(stream) => {
+            Connection::new(context, stream, session)
+                .with_reauthentication(reauthentication)
+                .serve()
+                .await
+        }
+        ClientStream::Tls(stream) => {
+            Connection::new(context, stream, session)
+                .with_reauthentication(reauthentication)
+                .serve()
+                .await
+        }
     };
     drop(slot);
     Ok(served)

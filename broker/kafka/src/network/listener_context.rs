@@ -8,6 +8,7 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::limits::ConnectionLimits;
 use super::request_memory::RequestMemory;
+use crate::close_reason::ListenerEvent;
 use crate::metrics::ListenerMetrics;
 
 /// The state that all connections of a listener share.
@@ -19,19 +20,6 @@ pub(crate) struct ListenerContext<H> {
     pub(crate) metrics: Arc<ListenerMetrics>,
     /// The signal that new connections obey.
     pub(crate) close_signal: ArcSwap<CloseSignal>,
-}
-
-/// Why a listener closes all its connections.
-#[derive(Debug, Clone, Copy, thiserror::Error)]
-pub(crate) enum ListenerEvent {
-    #[error("the node is shutting down")]
-    Shutdown,
-    /// Clients ask for the APIs once for each connection, so they must connect again to use new ones.
-    #[error("the cluster was upgraded and has new APIs")]
-    Upgrade,
-    /// Running requests get no response, because they may wait for the disk.
-    #[error("the disk has stalled, and other nodes have taken over")]
-    DiskStalled,
 }
 
 /// Tells connections to finish their requests and close. Connections check it at every wake-up, so

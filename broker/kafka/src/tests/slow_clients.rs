@@ -12,8 +12,9 @@ use tokio::time::{Instant, advance};
 use super::manual_handler::{
     ECHO, JOIN, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, ManualHandler, PRODUCE, frame, with_timeout,
 };
+use crate::close_reason::CloseReason;
 use crate::metrics::ListenerMetrics;
-use crate::network::connection::{CloseReason, Connection};
+use crate::network::connection::Connection;
 use crate::network::limits::ConnectionLimits;
 use crate::network::listener_context::ListenerContext;
 use crate::network::request_memory::RequestMemory;

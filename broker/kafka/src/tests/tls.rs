@@ -65,7 +65,7 @@ impl Fixture {
             handshake
                 .run(stream, peer)
                 .await
-                .map(|(_, session)| session.principal)
+                .map(|(_, session, _)| session.principal)
         })
         .await;
         server.map_or_else(

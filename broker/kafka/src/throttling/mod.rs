@@ -2,7 +2,7 @@
 //!
 //! The [`Throttler`] gives each request a [`RequestThrottle`], which records what the request uses
 //! and computes its throttle time. The response is sent at once, with that time (KIP-219). The
-//! connection takes the time from its [`ConnectionThrottle`], and starts no request for that long.
+//! connection takes the time from its session, and starts no request for that long.
 
 mod metrics;
 mod request;
@@ -12,18 +12,16 @@ mod tests;
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use chronik_base::io::clock::Clock;
 use chronik_base::security::quota::{
-    ClientQuotas, EffectiveQuota, Meter, MeterTable, QuotaKey, QuotaWindow, SharedMeter,
+    ClientQuotas, EffectiveQuota, MeterTable, QuotaKey, QuotaWindow,
 };
 use chronik_config::BrokerConfig;
 use chronik_core::metadata::{Image, MetadataPlane};
-use chronik_protocol::StrBytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -31,6 +29,7 @@ pub use self::metrics::ThrottleMetrics;
 pub use self::request::RequestThrottle;
 pub(super) use self::responses::ThrottledResponse;
 use crate::request_handler::ApiRequest;
+use crate::session::{ClientMeters, MeteredQuota};
 
 /// Applies the quotas of the cluster to the clients of this node.
 pub struct Throttler {
@@ -167,55 +166,5 @@ impl Throttler {
 
     fn now(&self) -> Duration {
         self.start.elapsed()
-    }
-}
-
-/// A quota with its meter.
-#[derive(Debug)]
-struct MeteredQuota {
-    key: QuotaKey,
-    limit: f64,
-    meter: SharedMeter,
-}
-
-impl MeteredQuota {
-    /// Locks the meter and sets its limit, because the meter may be older than the quota.
-    fn lock(&self, now: Duration) -> MutexGuard<'_, Meter> {
-        let mut meter = self.meter.lock();
-        meter.set_limit(self.limit, now);
-        meter
-    }
-}
-
-/// The quotas of one user with one client id.
-#[derive(Debug)]
-struct ClientMeters {
-    /// The quotas of the cluster in which they were found.
-    quotas: Arc<ClientQuotas>,
-    client_id: StrBytes,
-    meters: Vec<MeteredQuota>,
-}
-
-/// The quotas of a connection. Only the connection's task uses the atomics.
-#[derive(Debug, Default)]
-pub(super) struct ConnectionThrottle {
-    /// Those of the last request.
-    client: Mutex<Option<Arc<ClientMeters>>>,
-    /// A throttle time that the connection has not taken yet, in ms.
-    pending_ms: AtomicU32,
-    /// Whether `consumer_byte_rate` has throttled the last fetch.
-    fetch_was_throttled: AtomicBool,
-}
-
-impl ConnectionThrottle {
-    /// Whether a request was throttled, and the connection has not begun to wait yet.
-    pub(super) fn is_pending(&self) -> bool {
-        self.pending_ms.load(Ordering::Relaxed) > 0
-    }
-
-    /// Takes the time for which the connection must not start a request.
-    pub(super) fn take_pending(&self) -> Option<Duration> {
-        self.is_pending()
-            .then(|| Duration::from_millis(self.pending_ms.swap(0, Ordering::Relaxed).into()))
     }
 }

@@ -14,10 +14,10 @@ use kafka_wire::{
 };
 use parking_lot::Mutex;
 
-use super::{ClientMeters, MeteredQuota, Throttler};
+use super::Throttler;
 use crate::common::errors::ApiError;
 use crate::request_handler::{ApiRequest, StartedRequest};
-use crate::session::Session;
+use crate::session::{ClientMeters, MeteredQuota, Session};
 
 /// The quotas of a request. The default has none, and all its methods do nothing.
 #[derive(Clone, Default)]

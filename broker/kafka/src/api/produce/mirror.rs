@@ -17,14 +17,14 @@ use super::response::PartitionOutcome;
 use super::{PartitionBatch, RequestAppender, count_request};
 use crate::common::errors::{ApiError, shortened};
 use crate::common::mirrors::check_not_mirrored;
-use crate::forwarding::{ForwardError, Forwarded};
+use crate::forwarding::{ForwardError, ForwardedBatch};
 
 /// A batch on its way to the source and back.
 pub(super) struct PendingForward {
     /// Its place among the outcomes of the request.
     outcome: usize,
     partition: Arc<Partition>,
-    result: BoxFuture<'static, Result<Forwarded, ForwardError>>,
+    result: BoxFuture<'static, Result<ForwardedBatch, ForwardError>>,
 }
 
 /// Checks whether a batch for a mirror partition goes to the source.

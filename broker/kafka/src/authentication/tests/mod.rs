@@ -96,9 +96,10 @@ impl TestListener {
             let mut stream = BufWriter::new(server);
             let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 9));
             match acceptor.login(&mut stream, ListenerId::UNNAMED, peer).await {
-                Ok(session) => {
+                Ok((session, reauthentication)) => {
                     let user = session.principal.to_string();
-                    let connection = Connection::new(context, stream, Arc::new(session));
+                    let connection = Connection::new(context, stream, Arc::new(session))
+                        .with_reauthentication(reauthentication);
                     format!("{user}: {}", connection.serve().await.0)
                 }
                 Err(reason) => reason.to_string(),

@@ -6,7 +6,6 @@
 //! flush. All responses that are ready at a wake-up are sent in one write, so a commit round of the
 //! WAL costs a connection one wake-up and one system call.
 
-mod close_reason;
 mod progress;
 mod receive_buffer;
 mod requests;
@@ -28,16 +27,15 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
-pub(crate) use self::close_reason::CloseReason;
 use self::receive_buffer::ReceiveBuffer;
-pub(crate) use self::receive_buffer::frame_len;
 use self::requests::MemoryRequest;
 use self::send_buffer::SendBuffer;
 use self::transport::Transport;
-use super::listener_context::{CloseSignal, ListenerContext, ListenerEvent};
+use super::listener_context::{CloseSignal, ListenerContext};
 use super::request_memory::RequestReservation;
 use crate::api_spec::ApiSpec;
-use crate::authentication::AuthenticationError;
+use crate::authentication::Reauthentication;
+use crate::close_reason::{AuthenticationError, CloseReason, ListenerEvent};
 use crate::request_handler::{ApiRequestHandler, ApiResponse, ResponseFuture};
 use crate::session::Session;
 
@@ -84,6 +82,8 @@ pub(crate) struct Connection<H: ApiRequestHandler, T> {
     listener: Arc<ListenerContext<H>>,
     stream: T,
     session: Arc<Session>,
+    /// `None` unless the session expires.
+    reauthentication: Option<Reauthentication>,
     /// The `client.id` of the last request. Does not reference the receive buffer.
     client_id: StrBytes,
     received: ReceiveBuffer,
@@ -127,6 +127,7 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             listener,
             stream,
             session,
+            reauthentication: None,
             client_id: StrBytes::default(),
             received: ReceiveBuffer::new(),
             memory: MemoryRequest::None,
@@ -142,6 +143,15 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             receiving_since: None,
             unread_since: None,
         }
+    }
+
+    /// Lets the session expire, unless its client logs in again.
+    pub(crate) fn with_reauthentication(
+        mut self,
+        reauthentication: Option<Reauthentication>,
+    ) -> Self {
+        self.reauthentication = reauthentication;
+        self
     }
 
     /// Serves the client until the connection is closed. If a request is still running that must be

@@ -3,7 +3,7 @@
 
 use tokio::time::Instant;
 
-use super::CloseReason;
+use crate::close_reason::CloseReason;
 use crate::network::limits::ConnectionLimits;
 
 /// A request of which only a part has been received.

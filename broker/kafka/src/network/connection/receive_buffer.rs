@@ -7,6 +7,8 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
+use crate::frame_size::{InvalidFrameSize, frame_len};
+
 /// The length of the size field.
 const SIZE_BYTES: usize = 4;
 /// The length of the size and the API key. The memory for a frame depends on its API.
@@ -17,32 +19,6 @@ const MIN_BLOCK_BYTES: usize = 4 << 10;
 const MAX_BLOCK_BYTES: usize = 128 << 10;
 /// A block with less free space than this is replaced.
 const MIN_FREE_BYTES: usize = 512;
-
-/// The size of a frame is negative or above the limit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("invalid request size {size} (the limit is {max} bytes){}", other_protocol(.size.to_be_bytes()))]
-pub(crate) struct InvalidFrameSize {
-    size: i32,
-    max: usize,
-}
-
-/// The length of a frame with this size field.
-pub(crate) fn frame_len(size: i32, max: usize) -> Result<usize, InvalidFrameSize> {
-    match usize::try_from(size) {
-        Ok(len) if len <= max => Ok(len),
-        _ => Err(InvalidFrameSize { size, max }),
-    }
-}
-
-/// A hint for the protocols that clients most often use by mistake. `start` has the first bytes that
-/// arrived.
-fn other_protocol(start: [u8; 4]) -> &'static str {
-    match start {
-        [0x16, 3, _, _] => ": the client seems to use TLS, and this listener does not",
-        [b'G', b'E', b'T', b' '] => ": the client seems to use HTTP",
-        _ => "",
-    }
-}
 
 /// The next frame, which may not have arrived completely.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

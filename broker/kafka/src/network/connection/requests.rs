@@ -9,11 +9,13 @@ use chronik_protocol::{RequestHeader, ResponseBody, StrBytes};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, Sleep};
 
-use super::receive_buffer::{InvalidFrameSize, NextFrame};
+use super::receive_buffer::NextFrame;
 use super::transport::Transport;
-use super::{CloseReason, Connection, DeferredRequest, InFlightRequest, SerialRequest};
+use super::{Connection, DeferredRequest, InFlightRequest, SerialRequest};
 use crate::api_spec::API_VERSIONS_KEY;
+use crate::close_reason::CloseReason;
 use crate::common::version_negotiation;
+use crate::frame_size::InvalidFrameSize;
 use crate::network::request_memory::RequestReservation;
 use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 
@@ -171,7 +173,7 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
         let body = header
             .finish(frame, api.is_flexible(version))
             .map_err(CloseReason::InvalidHeader)?;
-        if let Some(reauthentication) = &self.session.reauthentication
+        if let Some(reauthentication) = &self.reauthentication
             && let Some(response) =
                 reauthentication.intercept(api, version, &body, request.received_at)?
         {

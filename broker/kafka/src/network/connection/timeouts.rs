@@ -8,7 +8,8 @@ use tokio::time::Instant;
 use super::progress::{ConnectionProgress, PartialRequest};
 use super::requests::{MemoryRequest, required_memory};
 use super::transport::Transport;
-use super::{BUFFER_RELEASE_TIMEOUT, CloseReason, Connection};
+use super::{BUFFER_RELEASE_TIMEOUT, Connection};
+use crate::close_reason::CloseReason;
 use crate::request_handler::ApiRequestHandler;
 
 impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {

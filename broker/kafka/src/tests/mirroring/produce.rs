@@ -18,13 +18,13 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::api::produce::{DelayedProduce, handle};
-use crate::forwarding::{ForwardError, Forwarded, ProduceForwarder};
+use crate::forwarding::{ForwardError, ForwardedBatch, ProduceForwarder};
 use crate::request_handler::{ApiResponse, StartedRequest};
 use crate::testing::{decoded, encoded};
 
 const VERSION: i16 = 9;
 
-type Outcome = Result<Forwarded, ForwardError>;
+type Outcome = Result<ForwardedBatch, ForwardError>;
 
 /// Keeps the batches, until the test decides about them.
 #[derive(Default)]
@@ -164,7 +164,7 @@ async fn mirror_rule_23_batches_are_forwarded_in_order_and_answered_when_they_ar
     let (batches, mut senders): (Vec<_>, Vec<_>) = forwarder.0.lock().drain(..).unzip();
     assert_eq!(batches, [batch(1), batch(2), batch(3)]);
 
-    let acknowledged = Forwarded {
+    let acknowledged = ForwardedBatch {
         base_offset: Offset::new(41),
         log_append_time_ms: Some(7),
     };

@@ -31,10 +31,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::close_reason::{CloseReason, ListenerEvent};
 use crate::metrics::ListenerMetrics;
-use crate::network::connection::{CloseReason, Connection};
+use crate::network::connection::Connection;
 use crate::network::limits::ConnectionLimits;
-use crate::network::listener_context::{ListenerContext, ListenerEvent};
+use crate::network::listener_context::ListenerContext;
 use crate::network::request_memory::RequestMemory;
 use crate::session::Session;
 use crate::testing::{TestBroker, encoded};

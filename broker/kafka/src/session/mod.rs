@@ -1,5 +1,9 @@
 //! What is known about the client of a connection.
 
+mod decision_cache;
+mod quotas;
+mod refused_batches;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -7,11 +11,11 @@ use std::sync::atomic::AtomicBool;
 use chronik_base::security::Principal;
 use chronik_core::metadata::ListenerId;
 
-use crate::authentication::Reauthentication;
-use crate::authorization::DecisionCache;
-use crate::common::refused_batches::RefusedBatches;
+use self::decision_cache::DecisionCache;
+use self::quotas::ConnectionThrottle;
+pub(crate) use self::quotas::{ClientMeters, MeteredQuota};
+use self::refused_batches::RefusedBatches;
 use crate::diagnostics::{ClientTracker, Diagnostics};
-use crate::throttling::ConnectionThrottle;
 
 /// The client of a connection. It exists from the end of the authentication on, and all requests
 /// of the connection share it.
@@ -26,8 +30,6 @@ pub struct Session {
     pub(super) is_admin_port: bool,
     /// Set by ApiVersions. See [`crate::common::fenced_brokers`].
     pub(super) is_librdkafka: AtomicBool,
-    /// `None` unless the session expires.
-    pub(super) reauthentication: Option<Reauthentication>,
     pub(super) decisions: DecisionCache,
     pub(super) throttle: ConnectionThrottle,
     pub(super) refused_batches: RefusedBatches,
@@ -43,7 +45,6 @@ impl Session {
             principal,
             is_admin_port: false,
             is_librdkafka: AtomicBool::new(false),
-            reauthentication: None,
             decisions: DecisionCache::default(),
             throttle: ConnectionThrottle::default(),
             refused_batches: RefusedBatches::default(),
@@ -58,7 +59,10 @@ impl Session {
     /// Lists the client among those of the node, unless it is listed already.
     pub(crate) fn track(&mut self, diagnostics: &Arc<Diagnostics>) -> &ClientTracker {
         let tracker = self.tracker.take();
-        let tracker = tracker.unwrap_or_else(|| ClientTracker::new(diagnostics, self));
+        let tracker = tracker.unwrap_or_else(|| {
+            let principal = self.principal.clone();
+            ClientTracker::new(diagnostics, principal, self.peer.ip(), self.listener_name())
+        });
         self.tracker.insert(tracker)
     }
 

@@ -1,15 +1,14 @@
 //! The reasons for closing a connection.
 
 use std::io;
+use std::time::Duration;
 
 use chronik_base::io::net::tls::acceptor::HandshakeError;
 use chronik_protocol::DecodeError;
 
-use super::receive_buffer::InvalidFrameSize;
 use crate::api_spec::ApiSpec;
-use crate::authentication::AuthenticationError;
+use crate::frame_size::InvalidFrameSize;
 use crate::metrics::ReasonLabel;
-use crate::network::listener_context::ListenerEvent;
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +82,56 @@ impl CloseReason {
             Self::Listener(ListenerEvent::Shutdown) => ReasonLabel::Shutdown,
             Self::Listener(ListenerEvent::Upgrade) => ReasonLabel::Upgrade,
             Self::Listener(ListenerEvent::DiskStalled) => ReasonLabel::DiskStalled,
+        }
+    }
+}
+
+/// Why a listener closes all its connections.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(crate) enum ListenerEvent {
+    #[error("the node is shutting down")]
+    Shutdown,
+    /// Clients ask for the APIs once for each connection, so they must connect again to use new ones.
+    #[error("the cluster was upgraded and has new APIs")]
+    Upgrade,
+    /// Running requests get no response, because they may wait for the disk.
+    #[error("the disk has stalled, and other nodes have taken over")]
+    DiskStalled,
+}
+
+/// Why SASL ends a connection.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AuthenticationError {
+    /// The audit log has the cause.
+    #[error("authentication failed")]
+    Failed,
+    #[error("the client did not log in within {} s", .0.as_secs())]
+    TimedOut(Duration),
+    #[error("the client sent too many requests without logging in")]
+    TooManyRequests,
+    #[error(
+        "{0:?} request before a login: this listener requires SASL, and the client seems not to use it"
+    )]
+    NotAuthenticated(&'static ApiSpec),
+    #[error("unexpected {0:?} request during a SASL exchange")]
+    UnexpectedRequest(&'static ApiSpec),
+    #[error("a SASL request is longer than sasl.server.max.receive.size")]
+    RequestTooLong,
+    #[error("the session has expired, and the client did not authenticate again")]
+    SessionExpired,
+}
+
+impl AuthenticationError {
+    /// The label in the metrics.
+    fn label(&self) -> ReasonLabel {
+        match self {
+            Self::Failed => ReasonLabel::Authentication,
+            Self::TimedOut(_) => ReasonLabel::Slow,
+            Self::TooManyRequests
+            | Self::NotAuthenticated(_)
+            | Self::UnexpectedRequest(_)
+            | Self::RequestTooLong => ReasonLabel::BadRequest,
+            Self::SessionExpired => ReasonLabel::SessionExpired,
         }
     }
 }

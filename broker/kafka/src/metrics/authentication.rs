@@ -67,7 +67,7 @@ impl AuthenticationMetrics {
 
     /// Creates the counters of a listener. An alert on their increase needs a sample from before the
     /// first failure.
-    pub(super) fn add_listener(&self, listener: &str, config: &SaslConfig) {
+    pub(crate) fn add_listener(&self, listener: &str, config: &SaslConfig) {
         for succeeded in [true, false] {
             for enabled in &config.mechanisms {
                 let labels = LoginLabels::new(listener, Some(enabled.mechanism), succeeded);
@@ -84,7 +84,7 @@ impl AuthenticationMetrics {
     }
 
     /// `mechanism` is `None` if the client asked for one that is not enabled.
-    pub(super) fn login_ended(
+    pub(crate) fn login_ended(
         &self,
         listener: &str,
         mechanism: Option<SaslMechanism>,
@@ -100,7 +100,7 @@ impl AuthenticationMetrics {
         family.get_or_create(&labels).inc();
     }
 
-    pub(super) fn key_set_downloaded(&self, listener: &str, succeeded: bool) {
+    pub(crate) fn key_set_downloaded(&self, listener: &str, succeeded: bool) {
         let labels = DownloadLabels::new(listener, succeeded);
         self.downloads.get_or_create(&labels).inc();
     }

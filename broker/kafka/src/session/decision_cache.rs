@@ -28,7 +28,7 @@ struct Decisions {
 }
 
 impl DecisionCache {
-    pub(super) fn is_allowed(
+    pub(crate) fn is_allowed(
         &self,
         acls: &Arc<Acls>,
         operation: AclOperation,
@@ -39,7 +39,7 @@ impl DecisionCache {
         decisions.are_of(acls) && allowed.is_some_and(|it| it & bit(operation, resource) != 0)
     }
 
-    pub(super) fn insert(&self, acls: &Arc<Acls>, operation: AclOperation, resource: Resource<'_>) {
+    pub(crate) fn insert(&self, acls: &Arc<Acls>, operation: AclOperation, resource: Resource<'_>) {
         let bytes = ENTRY_BYTES + resource.name().len();
         if bytes > MAX_BYTES {
             return;

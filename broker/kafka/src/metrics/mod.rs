@@ -1,4 +1,6 @@
-//! The metrics of the Kafka listener: requests and connections.
+//! The metrics of the Kafka listener: requests, connections and logins.
+
+mod authentication;
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -12,8 +14,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
+use self::authentication::AuthenticationMetrics;
 use crate::api_spec::{APIS, ApiSpec};
-use crate::authentication::AuthenticationMetrics;
 
 /// The upper bounds of the latency histogram in seconds, from a cached read to a long poll.
 const LATENCY_BUCKETS: [f64; 14] = [
