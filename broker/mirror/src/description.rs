@@ -40,13 +40,13 @@ pub(crate) async fn describe(
         "" => image.mirrors().collect(),
         name => vec![image.mirror(name).ok_or_else(|| unknown_mirror(name))?],
     };
-    let mut reports = Gathered::default();
+    let mut reports = NodeReports::default();
     if !mirrors.is_empty() {
-        let question = DescribeNodeRequest {
+        let node_request = DescribeNodeRequest {
             mirror: request.name.clone(),
             groups: request.groups,
         };
-        let answers = nodes.reports(image, question, limit).await;
+        let answers = nodes.reports(image, node_request, limit).await;
         let controller = nodes.local.context.metadata.leader();
         for (node, answer) in answers {
             reports.add(image, node, controller == Some(node), answer);
@@ -86,20 +86,20 @@ pub(crate) fn promotion(promotion: &Promotion, obstacles: Vec<String>) -> proto:
 }
 
 #[derive(Default)]
-struct GatheredMirror {
+struct MirrorReports {
     controller: ControllerReport,
     groups: BTreeMap<String, MirrorGroup>,
     group_errors: BTreeSet<String>,
 }
 
 #[derive(Default)]
-struct Gathered {
+struct NodeReports {
     leaders: BTreeMap<TopicPartition, LeaderReport>,
-    mirrors: BTreeMap<String, GatheredMirror>,
+    mirrors: BTreeMap<String, MirrorReports>,
     silent_nodes: Vec<Finding>,
 }
 
-impl Gathered {
+impl NodeReports {
     fn add(
         &mut self,
         image: &Image,
@@ -121,21 +121,21 @@ impl Gathered {
             self.leaders.extend(id.map(|id| (id, leader)));
         }
         for mirror in report.mirrors {
-            let gathered = self.mirrors.entry(mirror.name).or_default();
+            let reports = self.mirrors.entry(mirror.name).or_default();
             if let Some(controller) = mirror.controller.filter(|_| is_controller) {
-                gathered.controller = controller;
+                reports.controller = controller;
             }
-            gathered
+            reports
                 .groups
                 .extend(mirror.groups.into_iter().map(|it| (it.name.clone(), it)));
-            gathered
+            reports
                 .group_errors
                 .extend(Some(mirror.group_error).filter(|it| !it.is_empty()));
         }
     }
 
     fn mirror(&mut self, image: &Image, mirror: &Mirror, all_partitions: bool) -> proto::Mirror {
-        let GatheredMirror {
+        let MirrorReports {
             controller,
             groups,
             group_errors,
@@ -317,20 +317,20 @@ mod tests {
                 mirrors: vec![],
             })
         };
-        let lag = |gathered: &mut Gathered| {
-            let topic = gathered
+        let lag = |reports: &mut NodeReports| {
+            let topic = reports
                 .mirror(&image, image.mirror("m").unwrap(), false)
                 .topics
                 .remove(0);
             assert_eq!(topic.partitions, []);
             (topic.lag_records, topic.lag_ms, topic.records)
         };
-        let mut gathered = Gathered::default();
-        gathered.add(&image, NodeId::new(0), true, report(0));
+        let mut reports = NodeReports::default();
+        reports.add(&image, NodeId::new(0), true, report(0));
         // It is not the leader of that one.
-        gathered.add(&image, NodeId::new(0), true, report(1));
-        assert_eq!(lag(&mut gathered), (None, None, 7));
-        gathered.add(&image, NodeId::new(1), false, report(1));
-        assert_eq!(lag(&mut gathered), (Some(4), Some(1), 14));
+        reports.add(&image, NodeId::new(0), true, report(1));
+        assert_eq!(lag(&mut reports), (None, None, 7));
+        reports.add(&image, NodeId::new(1), false, report(1));
+        assert_eq!(lag(&mut reports), (Some(4), Some(1), 14));
     }
 }

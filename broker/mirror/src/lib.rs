@@ -2,7 +2,7 @@
 //!
 //! [`Mirroring`] is all that a node runs:
 //!
-//! - [`source`] reaches the other cluster, and `inspector` asks it about its topics.
+//! - [`source`] reaches the other cluster, and `source_admin` asks it about its topics.
 //! - [`fetcher`] copies records, and [`forwarder`] passes writes on. They run on partition leaders.
 //! - [`groups`] copies offsets, on coordinators.
 //! - `controller` copies topics, settings, ACLs and quotas, and promotes. It runs on the Raft leader.
@@ -20,13 +20,13 @@ pub mod fetcher;
 mod findings;
 pub mod forwarder;
 pub mod groups;
-mod inspector;
 mod mirroring;
 mod nodes;
 mod options;
 pub mod reversal;
 mod service;
 pub mod source;
+mod source_admin;
 mod spec;
 
 pub use context::MirrorContext;

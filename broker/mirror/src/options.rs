@@ -25,7 +25,7 @@ pub struct ControllerOptions {
     /// How long the source's brokers must agree that a topic is gone before it fails.
     pub deletion_delay: Duration,
     /// How long the source's log ends must stand still before a promotion (rule 21).
-    pub standstill: Duration,
+    pub stable_end_time: Duration,
     /// Between two looks at them. Forwarding producers wait meanwhile.
     pub verify_interval: Duration,
     /// Between two searches for records that were written at the source after a promotion.
@@ -45,7 +45,7 @@ impl Default for ControllerOptions {
             settings_interval: Duration::from_secs(30),
             security_interval: Duration::from_secs(30),
             deletion_delay: Duration::from_secs(5),
-            standstill: Duration::from_secs(5),
+            stable_end_time: Duration::from_secs(5),
             verify_interval: Duration::from_millis(100),
             late_write_interval: Duration::from_secs(30),
             late_write_watch: Duration::from_hours(24),

@@ -30,7 +30,7 @@ use crate::ownership::OwnershipState;
 use crate::recovery::Recovery;
 use crate::retention::Retention;
 use crate::store::sim::SimStore;
-use crate::upload::{Behind, UploadOptions, Uploader};
+use crate::upload::{UploadDelay, UploadOptions, Uploader};
 
 pub(crate) const RETENTION_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -214,7 +214,7 @@ impl TestLeader {
     }
 
     /// Asks as a backup does, for at most a minute.
-    pub(crate) async fn back_up(&self, partition: &Partition) -> Option<Behind> {
+    pub(crate) async fn back_up(&self, partition: &Partition) -> Option<UploadDelay> {
         let epoch = LeaderEpoch::FIRST;
         let mut progress = self.uploader.request(&partition.id(), epoch, None);
         for _ in 0..300 {

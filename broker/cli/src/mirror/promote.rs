@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use chronik_client::units::parse_duration;
 use chronik_mirror::proto::{CancelPromotionRequest, PromoteGroupsRequest, PromoteTopicsRequest};
-use chronik_mirror::reversal::{self, Polling, Progress, Promoted, Reversal, ReversalError};
+use chronik_mirror::reversal::{
+    self, PollOptions, Progress, PromotionResult, Reversal, ReversalError,
+};
 use clap::{ArgGroup, Args, ValueEnum};
 use serde::Serialize;
 
@@ -142,7 +144,7 @@ pub(super) async fn run(args: PromoteArgs, session: &Session<'_>) -> Result<(), 
         let line = StatusLine::new(SHOW_AFTER);
         let show = |step: Progress<'_>| line.show(&describe_step(&step));
         let mut client = session.client();
-        Ok(reversal::promote_and_wait(&mut client, request, Polling::default(), &show).await)
+        Ok(reversal::promote_and_wait(&mut client, request, PollOptions::default(), &show).await)
     };
     let outcome = wait_unless_interrupted(&still_running, promotion).await?;
     report(outcome)?.finish("nothing was promoted, and mirroring continues", session)
@@ -159,7 +161,7 @@ pub(super) async fn reverse(args: ReverseArgs, session: &Session<'_>) -> Result<
         name: args.name,
         topics: args.topics.selection(),
         timeout: args.timeout,
-        polling: Polling::default(),
+        polling: PollOptions::default(),
     };
     let interrupted = "the reversal is not finished, and the source may refuse writes; repeat this command to finish it";
     let steps = async {
@@ -179,9 +181,9 @@ pub(super) async fn reverse(args: ReverseArgs, session: &Session<'_>) -> Result<
     Ok(())
 }
 
-fn report(outcome: Result<Promoted, ReversalError>) -> Result<Report, Failure> {
+fn report(outcome: Result<PromotionResult, ReversalError>) -> Result<Report, Failure> {
     match outcome {
-        Ok(Promoted { topics, notes }) => Ok(Report {
+        Ok(PromotionResult { topics, notes }) => Ok(Report {
             outcome: if topics.is_empty() {
                 "unchanged"
             } else {

@@ -13,12 +13,12 @@ use kafka_wire::{DescribeDelegationTokenRequest, ListGroupsRequest};
 
 use crate::findings::{error, explained, line, note, some_of, warning};
 use crate::groups::list_source_groups;
-use crate::inspector::{Inspector, SourceCluster};
 use crate::proto::Finding;
+use crate::source_admin::{SourceAdmin, SourceCluster};
 
 /// The groups that would be copied, and the findings about groups.
 pub(super) async fn groups(
-    inspector: &Inspector,
+    source_admin: &SourceAdmin,
     spec: &MirrorSpec,
     source: &SourceCluster,
 ) -> (Vec<String>, Vec<Finding>) {
@@ -26,7 +26,9 @@ pub(super) async fn groups(
         let message = "none are included, so consumers would not find their offsets here";
         return (Vec::new(), vec![note("groups", message)]);
     }
-    let listed = list_source_groups(inspector.source()).await.map_err(line);
+    let listed = list_source_groups(source_admin.source())
+        .await
+        .map_err(line);
     let included = listed.and_then(|mut groups| {
         let matcher = NameMatcher::new(&spec.groups).map_err(line)?;
         groups.retain(|it| matcher.matches(it));
@@ -46,7 +48,7 @@ pub(super) async fn groups(
         let message = "none of the source's is included; a pattern must match a whole name, and the mirror's user sees only groups that it may describe";
         findings.push(note("groups", message));
     }
-    let share_groups = share_groups(inspector, source).await;
+    let share_groups = share_groups(source_admin, source).await;
     if !share_groups.is_disjoint(&groups) {
         let message = format!(
             "only the start offsets of {} are copied, so they may get records again that they have acknowledged",
@@ -58,11 +60,11 @@ pub(super) async fn groups(
 }
 
 /// A broker that does not answer has failed the listing of all groups already.
-async fn share_groups(inspector: &Inspector, source: &SourceCluster) -> BTreeSet<String> {
+async fn share_groups(source_admin: &SourceAdmin, source: &SourceCluster) -> BTreeSet<String> {
     let mut requests = Vec::new();
     for &broker in &source.brokers {
-        requests.push(inspector.in_time("ListGroups", async move {
-            let connection = inspector.client().broker(broker).await?;
+        requests.push(source_admin.in_time("ListGroups", async move {
+            let connection = source_admin.client().broker(broker).await?;
             connection.send(&ListGroupsRequest::default()).await
         }));
     }
@@ -72,12 +74,15 @@ async fn share_groups(inspector: &Inspector, source: &SourceCluster) -> BTreeSet
     share_groups.map(|it| it.group_id.to_string()).collect()
 }
 
-pub(super) async fn logins_and_transactions(inspector: &Inspector, image: &Image) -> Vec<Finding> {
+pub(super) async fn logins_and_transactions(
+    source_admin: &SourceAdmin,
+    image: &Image,
+) -> Vec<Finding> {
     let (users, tokens, transactions) = tokio::join!(
         biased;
-        Box::pin(missing_users(inspector, image)),
-        Box::pin(delegation_tokens(inspector)),
-        Box::pin(transactional_ids(inspector)),
+        Box::pin(missing_users(source_admin, image)),
+        Box::pin(delegation_tokens(source_admin)),
+        Box::pin(transactional_ids(source_admin)),
     );
     users
         .into_iter()
@@ -97,9 +102,9 @@ fn unchecked(subject: &str, why: &ClientError) -> Finding {
 }
 
 /// Mirroring rule 17.
-async fn missing_users(inspector: &Inspector, image: &Image) -> Vec<Finding> {
-    let listing = list_users(inspector.client());
-    let users = match inspector
+async fn missing_users(source_admin: &SourceAdmin, image: &Image) -> Vec<Finding> {
+    let listing = list_users(source_admin.client());
+    let users = match source_admin
         .in_time("DescribeUserScramCredentials", listing)
         .await
     {
@@ -118,11 +123,21 @@ async fn missing_users(inspector: &Inspector, image: &Image) -> Vec<Finding> {
 }
 
 /// The response has the tokens' secrets, so only their owners leave this function.
-async fn delegation_tokens(inspector: &Inspector) -> Option<Finding> {
+async fn delegation_tokens(source_admin: &SourceAdmin) -> Option<Finding> {
     const SUBJECT: &str = "delegation tokens";
     let request = message!(DescribeDelegationTokenRequest { owners: None });
-    let exchange = async { inspector.client().any_broker().await?.send(&request).await };
-    let response = match inspector.in_time("DescribeDelegationToken", exchange).await {
+    let exchange = async {
+        source_admin
+            .client()
+            .any_broker()
+            .await?
+            .send(&request)
+            .await
+    };
+    let response = match source_admin
+        .in_time("DescribeDelegationToken", exchange)
+        .await
+    {
         Ok(response) => response,
         Err(ClientError::Unsupported { .. }) => return None,
         Err(why) => return Some(unchecked(SUBJECT, &why)),
@@ -158,10 +173,10 @@ async fn delegation_tokens(inspector: &Inspector) -> Option<Finding> {
     })
 }
 
-async fn transactional_ids(inspector: &Inspector) -> Option<Finding> {
+async fn transactional_ids(source_admin: &SourceAdmin) -> Option<Finding> {
     const SUBJECT: &str = "transactional ids";
-    let listing = list_transactions(inspector.client(), false);
-    match inspector.in_time("ListTransactions", listing).await {
+    let listing = list_transactions(source_admin.client(), false);
+    match source_admin.in_time("ListTransactions", listing).await {
         Ok(listed) if listed.is_empty() => None,
         Ok(listed) => {
             let ids = some_of(listed.iter().map(|(_, it)| it.transactional_id.as_str()));

@@ -17,13 +17,13 @@ use crate::controller::security_sync::plan_security;
 use crate::controller::topic_sync::plan_new_topics;
 use crate::controller::topics::{includes, original, other_ids, read_only_topics};
 use crate::findings::{error, note, ranked, warning};
-use crate::inspector::{Inspector, SourceCluster};
 use crate::nodes::Nodes;
 use crate::proto::{CheckMirrorResponse, Finding};
+use crate::source_admin::{SourceAdmin, SourceCluster};
 
 pub(crate) struct Check<'a> {
     pub(crate) nodes: &'a Nodes,
-    pub(crate) inspector: &'a Inspector,
+    pub(crate) source_admin: &'a SourceAdmin,
     pub(crate) image: &'a Image,
     pub(crate) name: &'a str,
     pub(crate) spec: &'a MirrorSpec,
@@ -31,16 +31,16 @@ pub(crate) struct Check<'a> {
 
 impl Check<'_> {
     pub(crate) async fn run(&self) -> Result<CheckMirrorResponse, SyncError> {
-        let source = self.inspector.cluster(None).await?;
+        let source = self.source_admin.cluster(None).await?;
         let (names, mut findings) = self.topics(&source).await?;
         let context = &self.nodes.local.context;
         let (cluster, (security, _), (groups, group_findings), clients, (topics, record_findings)) = tokio::join!(
             biased;
             Box::pin(self.this_cluster()),
-            Box::pin(plan_security(context, self.inspector, self.spec, self.existing())),
-            Box::pin(clients::groups(self.inspector, self.spec, &source)),
-            Box::pin(clients::logins_and_transactions(self.inspector, self.image)),
-            Box::pin(records::read(self.inspector, &source, &names)),
+            Box::pin(plan_security(context, self.source_admin, self.spec, self.existing())),
+            Box::pin(clients::groups(self.source_admin, self.spec, &source)),
+            Box::pin(clients::logins_and_transactions(self.source_admin, self.image)),
+            Box::pin(records::read(self.source_admin, &source, &names)),
         );
         findings.extend(
             [
@@ -53,7 +53,7 @@ impl Check<'_> {
             .concat(),
         );
         Ok(CheckMirrorResponse {
-            source_cluster_id: self.inspector.source().cluster_id().to_owned(),
+            source_cluster_id: self.source_admin.source().cluster_id().to_owned(),
             source_brokers: source.brokers.len() as u32,
             topics,
             groups,
@@ -74,7 +74,8 @@ impl Check<'_> {
         source: &SourceCluster,
     ) -> Result<(BTreeSet<String>, Vec<Finding>), SyncError> {
         let context = &self.nodes.local.context;
-        let plan = plan_new_topics(context, self.inspector, self.name, self.spec, source).await?;
+        let plan =
+            plan_new_topics(context, self.source_admin, self.name, self.spec, source).await?;
         let mut findings = plan.findings;
         let with_other_id = plan
             .topics
@@ -145,7 +146,7 @@ impl Check<'_> {
             );
             findings.push(error("cluster", message));
         }
-        let found = self.inspector.source().cluster_id();
+        let found = self.source_admin.source().cluster_id();
         if let Some(mirror) = self
             .existing()
             .filter(|it| it.is_active() && &*it.source_cluster_id != found)

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_base::record::batch::MAGIC;
 
 use crate::findings::{error, explained, note, some_of};
-use crate::inspector::{Bound, Inspector, PartitionKey, SourceCluster};
 use crate::proto::{Finding, SourceTopic};
+use crate::source_admin::{Bound, PartitionKey, SourceAdmin, SourceCluster};
 
 /// Returns the topics with their sizes, and the findings.
 pub(super) async fn read(
-    inspector: &Inspector,
+    source_admin: &SourceAdmin,
     source: &SourceCluster,
     names: &BTreeSet<String>,
 ) -> (Vec<SourceTopic>, Vec<Finding>) {
@@ -33,11 +33,13 @@ pub(super) async fn read(
         keys.extend((0..partitions as i32).map(|index| (name.clone(), index)));
     }
     // In this order, only an open transaction keeps the last stable offset below the end.
-    let ends = inspector.offsets(source, &keys, Bound::HighWatermark).await;
+    let ends = source_admin
+        .offsets(source, &keys, Bound::HighWatermark)
+        .await;
     let (starts, stable) = tokio::join!(
         biased;
-        inspector.offsets(source, &keys, Bound::LogStart),
-        inspector.offsets(source, &keys, Bound::LastStable),
+        source_admin.offsets(source, &keys, Bound::LogStart),
+        source_admin.offsets(source, &keys, Bound::LastStable),
     );
 
     let mut unreadable = BTreeMap::new();
@@ -68,7 +70,7 @@ pub(super) async fn read(
     filled.extend(empty.into_values());
 
     let mut old_formats: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for ((topic, index), batch) in inspector.batches_at(source, filled).await {
+    for ((topic, index), batch) in source_admin.batches_at(source, filled).await {
         match batch {
             Ok(Some(batch)) if batch.magic != MAGIC => {
                 old_formats.entry(topic).or_default().push(index);

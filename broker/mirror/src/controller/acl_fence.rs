@@ -13,7 +13,7 @@ use chronik_protocol::ErrorCode;
 
 use super::worker::{SyncError, Worker};
 use crate::findings::explained;
-use crate::inspector::Inspector;
+use crate::source_admin::SourceAdmin;
 
 pub(super) fn fence_of(topic: &str) -> AclBinding {
     AclBinding {
@@ -60,12 +60,12 @@ pub(super) fn objection(acls: &[AclBinding], topic: &str, is_ours: bool) -> Opti
 
 /// Why these topics can't be fenced. Empty if they can.
 pub(crate) async fn objections(
-    inspector: &Inspector,
+    source_admin: &SourceAdmin,
     mirror: &Mirror,
     topics: &[&Topic],
 ) -> Vec<String> {
-    let listing = Box::pin(list_acls(inspector.client()));
-    match inspector.in_time("DescribeAcls", listing).await {
+    let listing = Box::pin(list_acls(source_admin.client()));
+    match source_admin.in_time("DescribeAcls", listing).await {
         Ok(acls) => topics
             .iter()
             .filter_map(|it| objection(&acls, &it.name, mirror.acl_fences.contains(&it.id)))
@@ -97,15 +97,15 @@ impl Worker {
     ) -> Result<(), SyncError> {
         let topics = leftovers(image, mirror);
         let acls: Vec<_> = topics.iter().map(|it| fence_of(&it.name)).collect();
-        let inspector = self.inspector(mirror).await?;
-        let client = inspector.client();
+        let source_admin = self.source_admin(mirror).await?;
+        let client = source_admin.client();
         let deletion = Box::pin(delete_acls(client, &acls));
-        if let Err(why) = inspector.in_time("DeleteAcls", deletion).await {
+        if let Err(why) = source_admin.in_time("DeleteAcls", deletion).await {
             if why.is_retriable() {
                 return Err(why.into());
             }
             // A user who may not delete them may never have created them.
-            let existing = inspector
+            let existing = source_admin
                 .in_time("DescribeAcls", Box::pin(list_acls(client)))
                 .await?;
             if acls.iter().any(|it| existing.contains(it)) {

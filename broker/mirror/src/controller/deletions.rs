@@ -9,7 +9,7 @@ use chronik_core::metadata::mirror::{MirrorTopic, TopicFailure};
 use tokio::time::Instant;
 
 use super::topics::original;
-use crate::inspector::SourceCluster;
+use crate::source_admin::SourceCluster;
 
 /// What has happened to a topic, according to the brokers that were asked for it by name. A broker may
 /// have old metadata, so most of the `brokers` must say so, and none may still have the topic.
@@ -41,10 +41,10 @@ pub(crate) fn fate(
 
 /// Since when topics have seemed to be gone. All brokers of a source that is starting may lack one.
 #[derive(Debug, Default)]
-pub(super) struct Suspects(BTreeMap<TopicId, Instant>);
+pub(super) struct MissingTopics(BTreeMap<TopicId, Instant>);
 
-impl Suspects {
-    /// Replaces the suspects, and returns those that have been for at least `delay`.
+impl MissingTopics {
+    /// Replaces the topics, and returns those that have been missing for at least `delay`.
     pub(super) fn confirm(
         &mut self,
         mut gone: Vec<(TopicId, TopicFailure)>,

@@ -6,11 +6,11 @@ use chronik_base::ids::Offset;
 use chronik_core::metadata::Image;
 use chronik_core::metadata::mirror::{Mirror, MirrorState, MirrorTopic};
 
-use super::report::Concern;
+use super::report::SyncTask;
 use super::topics::topics_of;
 use super::worker::{SyncError, Worker};
 use crate::findings::note;
-use crate::inspector::{Answers, Bound, PartitionKey, is_mirror_topic};
+use crate::source_admin::{Bound, PartitionKey, PartitionResults, is_mirror_topic};
 
 impl Worker {
     pub(super) async fn watch_late_writes(&self) {
@@ -54,7 +54,7 @@ impl Worker {
                     format!("it is not watched for late writes: {why}"),
                 )),
             }
-            self.report_findings(Concern::LateWrites, findings);
+            self.report_findings(SyncTask::LateWrites, findings);
         }
     }
 
@@ -81,8 +81,8 @@ impl Worker {
         let mut topics = topics_of(image, &self.name);
         topics.retain(|(_, it)| self.watched_ends(it).is_some());
         let names: BTreeSet<String> = topics.iter().map(|(it, _)| it.name.to_string()).collect();
-        let inspector = self.inspector(mirror).await?;
-        let source = inspector.cluster(Some(&names)).await?;
+        let source_admin = self.source_admin(mirror).await?;
+        let source = source_admin.cluster(Some(&names)).await?;
         let mut promoted_ends = BTreeMap::new();
         for (topic, state) in topics {
             let ends = self.watched_ends(state).unwrap_or_default();
@@ -94,7 +94,7 @@ impl Worker {
             }
         }
         let keys: Vec<PartitionKey> = promoted_ends.keys().cloned().collect();
-        let ends = inspector.offsets(&source, &keys, Bound::LogEnd).await;
+        let ends = source_admin.offsets(&source, &keys, Bound::LogEnd).await;
         let mut counts = late_records(&promoted_ends, &ends);
         // A partition without a leader must not end an alert.
         for (topic, &before) in &self.report.lock().late_records {
@@ -105,7 +105,7 @@ impl Worker {
         }
         // After a reversal the source's logs grow by this cluster's records.
         let grown: Vec<String> = counts.keys().cloned().collect();
-        for (topic, settings) in inspector.settings(&grown).await? {
+        for (topic, settings) in source_admin.settings(&grown).await? {
             if is_mirror_topic(&settings?) {
                 counts.remove(&topic);
             }
@@ -117,7 +117,7 @@ impl Worker {
 /// By how many offsets the topics have grown. Leaves out those that have not.
 pub(super) fn late_records(
     promoted_ends: &BTreeMap<PartitionKey, Offset>,
-    ends: &Answers<Offset>,
+    ends: &PartitionResults<Offset>,
 ) -> BTreeMap<String, u64> {
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for (key, promoted) in promoted_ends {

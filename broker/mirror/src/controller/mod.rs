@@ -6,7 +6,7 @@
 //! | topics, partitions, leader epochs | `topics`, `deletions` | `topic_sync` |
 //! | settings | `settings` | `topic_sync` |
 //! | ACLs and quotas | `security` | `security_sync` |
-//! | promotions | `promotion::verdict` | `promotion`, `acl_fence` |
+//! | promotions | `promotion::verifier` | `promotion`, `acl_fence` |
 //!
 //! `late_writes` watches the source after a promotion, and `report` has what users are shown.
 

@@ -8,7 +8,7 @@ use crate::proto::{ControllerReport, Finding, LateRecords};
 
 /// A part of the controller's work. Each round of it replaces its findings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Concern {
+pub(super) enum SyncTask {
     Topics,
     Settings,
     Security,
@@ -19,7 +19,7 @@ pub(super) enum Concern {
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) source_error: Option<String>,
-    pub(super) findings: BTreeMap<Concern, Vec<Finding>>,
+    pub(super) findings: BTreeMap<SyncTask, Vec<Finding>>,
     /// The id of the promotion that the obstacles belong to.
     pub(super) promotion: u64,
     pub(super) obstacles: Vec<String>,
@@ -32,7 +32,7 @@ impl Report {
     pub(super) fn clear_running(&mut self) {
         self.source_error = None;
         self.findings
-            .retain(|concern, _| matches!(concern, Concern::Fence | Concern::LateWrites));
+            .retain(|task, _| matches!(task, SyncTask::Fence | SyncTask::LateWrites));
     }
 
     pub(super) fn encode(&self) -> ControllerReport {

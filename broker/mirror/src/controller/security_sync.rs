@@ -7,18 +7,18 @@ use chronik_core::metadata::audit::{Requester, propose_audited};
 use chronik_core::metadata::mirror::{Mirror, MirrorSpec};
 use chronik_protocol::ErrorCode;
 
-use super::report::Concern;
+use super::report::SyncTask;
 use super::security::SecurityPlan;
 use super::worker::{SyncError, Worker};
 use crate::MirrorContext;
 use crate::findings::{error, explained, warning};
-use crate::inspector::Inspector;
+use crate::source_admin::SourceAdmin;
 
 /// Plans what the spec asks for. What could not be read is left as it is. Also returns the first error
 /// that does not just mean that the source has nothing to tell.
 pub(crate) async fn plan_security(
     context: &MirrorContext,
-    inspector: &Inspector,
+    source_admin: &SourceAdmin,
     spec: &MirrorSpec,
     mirror: Option<&Mirror>,
 ) -> (SecurityPlan, Option<ClientError>) {
@@ -28,8 +28,8 @@ pub(crate) async fn plan_security(
             let message = "this cluster has no authorizer, so the copied ACLs have no effect and every client may do everything; set authorizer.class.name";
             plan.findings.push(warning("ACLs", message));
         }
-        let listing = Box::pin(list_acls(inspector.client()));
-        match inspector.in_time("DescribeAcls", listing).await {
+        let listing = Box::pin(list_acls(source_admin.client()));
+        match source_admin.in_time("DescribeAcls", listing).await {
             Ok(acls) => {
                 plan.follow_acls(&context.metadata.image(), spec, mirror, acls);
             }
@@ -49,8 +49,8 @@ pub(crate) async fn plan_security(
         }
     }
     if spec.copies_quotas {
-        let listing = Box::pin(list_quotas(inspector.client()));
-        match inspector.in_time("DescribeClientQuotas", listing).await {
+        let listing = Box::pin(list_quotas(source_admin.client()));
+        match source_admin.in_time("DescribeClientQuotas", listing).await {
             Ok(quotas) => {
                 plan.follow_quotas(&context.metadata.image(), spec, mirror, quotas);
             }
@@ -91,15 +91,15 @@ impl Worker {
     pub(super) async fn sync_security(&self, mirror: &Mirror) -> Result<(), SyncError> {
         let _turn = self.security_turn.lock().await;
         if !mirror.spec.copies_acls && !mirror.spec.copies_quotas {
-            self.report_findings(Concern::Security, Vec::new());
+            self.report_findings(SyncTask::Security, Vec::new());
             return Ok(());
         }
-        let inspector = self.inspector(mirror).await?;
+        let source_admin = self.source_admin(mirror).await?;
         // The last turn may have changed what the mirror owns.
         let image = self.context().metadata.image();
         let mirror = self.mirror_in(&image).map_or(mirror, |it| it);
         let (mut plan, failure) =
-            plan_security(self.context(), &inspector, &mirror.spec, Some(mirror)).await;
+            plan_security(self.context(), &source_admin, &mirror.spec, Some(mirror)).await;
         let requester = Requester {
             principal: format!("mirror {}", self.name),
             host: None,
@@ -127,7 +127,7 @@ impl Worker {
                 break;
             }
         }
-        self.report_findings(Concern::Security, plan.findings);
+        self.report_findings(SyncTask::Security, plan.findings);
         result
     }
 }

@@ -8,8 +8,8 @@ use chronik_core::metadata::ConfigChange;
 use chronik_core::metadata::mirror::is_local_setting;
 
 use crate::findings::{some_of, warning};
-use crate::inspector::{MIRROR_NAME, Origin, SourceSettings};
 use crate::proto::Finding;
+use crate::source_admin::{MIRROR_NAME, Origin, SourceSettings};
 
 /// Kafka 3.6 has replaced this setting by the other two.
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";

@@ -17,13 +17,13 @@ use chronik_protocol::ErrorCode;
 use tokio::time::Instant;
 
 use super::acl_fence::{fence_of, objection};
-use super::deletions::{Suspects, fate};
+use super::deletions::{MissingTopics, fate};
 use super::late_writes::late_records;
 use super::topics::{NewTopics, Planner, epochs_to_raise, missing_topics, topics_of};
-use crate::inspector::{
+use crate::proto::Severity;
+use crate::source_admin::{
     MIRROR_NAME, Origin, SourceCluster, SourcePartition, SourceSettings, SourceTopic,
 };
-use crate::proto::Severity;
 
 /// Three nodes with the mirror `m` of all topics. It has the topic `t` with id 1, in leader epoch 10.
 pub(crate) fn mirrored(assignment: &[&[i32]]) -> Cluster {
@@ -244,10 +244,10 @@ fn mirror_rule_12_a_stale_broker_or_a_missing_right_is_no_deletion() {
 
 #[test]
 fn mirror_rule_12_a_topic_fails_only_if_it_stays_gone() {
-    let (mut suspects, start) = (Suspects::default(), Instant::now());
+    let (mut missing, start) = (MissingTopics::default(), Instant::now());
     let mut fails = |second: u64, is_gone: bool| {
         let gone = Vec::from_iter(is_gone.then_some((Cluster::topic_id(1), TopicFailure::Deleted)));
-        !suspects
+        !missing
             .confirm(
                 gone,
                 start + Duration::from_secs(second),

@@ -11,8 +11,8 @@ use chronik_core::metadata::{Command, ConfigResource, Image, Topic};
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use super::deletions::{Suspects, fate};
-use super::report::Concern;
+use super::deletions::{MissingTopics, fate};
+use super::report::SyncTask;
 use super::settings::{self, SkippedSettings};
 use super::topics::{
     NewTopics, PARTITIONS_PER_COMMAND, Planner, epochs_to_raise, followed_topics, missing_topics,
@@ -21,8 +21,8 @@ use super::topics::{
 use super::worker::{SyncError, Worker};
 use crate::MirrorContext;
 use crate::findings::{error, explained, line};
-use crate::inspector::{Inspector, SourceCluster};
 use crate::proto::Finding;
+use crate::source_admin::{SourceAdmin, SourceCluster};
 
 const TOPICS_PER_COMMAND: usize = 500;
 /// How many commands for single topics share a round of Raft.
@@ -31,14 +31,14 @@ const CONCURRENT_CHANGES: usize = 64;
 /// Plans the topics that a mirror lacks. The mirror need not exist.
 pub(crate) async fn plan_new_topics(
     context: &MirrorContext,
-    inspector: &Inspector,
+    source_admin: &SourceAdmin,
     mirror: &str,
     spec: &MirrorSpec,
     source: &SourceCluster,
 ) -> Result<NewTopics, SyncError> {
     let matcher = NameMatcher::new(&spec.topics)?;
     let missing = missing_topics(&context.metadata.image(), mirror, &matcher, source);
-    let described = inspector.settings(&missing).await?;
+    let described = source_admin.settings(&missing).await?;
     let planner = Planner {
         image: &context.metadata.image(),
         settings: &context.settings,
@@ -53,18 +53,18 @@ pub(crate) async fn plan_new_topics(
 
 /// What one round leaves for the next.
 #[derive(Default)]
-struct Memory {
-    suspects: Suspects,
+struct SyncState {
+    missing: MissingTopics,
     /// When the settings were copied, and of how many topics.
     settings: Option<(Instant, usize)>,
 }
 
 impl Worker {
     pub(super) async fn follow_topics(&self) {
-        let mut memory = Memory::default();
+        let mut sync_state = SyncState::default();
         loop {
             let mirror = self.wait_until_running().await;
-            let result = self.sync_topics(&mirror, &mut memory).await;
+            let result = self.sync_topics(&mirror, &mut sync_state).await;
             let source_error = match result {
                 Ok(()) => None,
                 // The metadata has changed meanwhile, or Raft has no majority.
@@ -73,11 +73,11 @@ impl Worker {
                         "topics",
                         format!("they do not follow the source's yet: {why}"),
                     );
-                    self.report_findings(Concern::Topics, vec![finding]);
+                    self.report_findings(SyncTask::Topics, vec![finding]);
                     None
                 }
                 Err(why) => {
-                    memory.suspects = Suspects::default();
+                    sync_state.missing = MissingTopics::default();
                     Some(line(why))
                 }
             };
@@ -98,17 +98,22 @@ impl Worker {
         }
     }
 
-    async fn sync_topics(&self, mirror: &Mirror, memory: &mut Memory) -> Result<(), SyncError> {
+    async fn sync_topics(
+        &self,
+        mirror: &Mirror,
+        sync_state: &mut SyncState,
+    ) -> Result<(), SyncError> {
         let context = self.context();
-        let inspector = self.inspector(mirror).await?;
-        let source = inspector.cluster(None).await?;
+        let source_admin = self.source_admin(mirror).await?;
+        let source = source_admin.cluster(None).await?;
         let raised = epochs_to_raise(&context.metadata.image(), &self.name, &source);
         for epochs in raised.chunks(PARTITIONS_PER_COMMAND) {
             let command = MirrorCommand::RaiseLeaderEpochs(epochs.to_vec());
             self.propose(Command::Mirror(command)).await?;
         }
 
-        let plan = plan_new_topics(context, &inspector, &self.name, &mirror.spec, &source).await?;
+        let plan =
+            plan_new_topics(context, &source_admin, &self.name, &mirror.spec, &source).await?;
         let mut findings = plan.findings;
         for topics in in_commands(plan.topics) {
             let count = topics.len();
@@ -142,18 +147,18 @@ impl Worker {
             &with_other_id.map(|(it, _)| &*it.name).collect::<Vec<_>>(),
         ));
         findings.extend(
-            self.fail_lost_topics(&inspector, &source, &topics, &mut memory.suspects)
+            self.fail_lost_topics(&source_admin, &source, &topics, &mut sync_state.missing)
                 .await?,
         );
-        self.report_findings(Concern::Topics, findings);
+        self.report_findings(SyncTask::Topics, findings);
 
         let is_fresh = |(at, count): (Instant, usize)| {
             count == topics.len() && at.elapsed() < self.options().settings_interval
         };
-        if !memory.settings.is_some_and(is_fresh) {
-            let findings = self.sync_settings(&inspector, &topics).await?;
-            self.report_findings(Concern::Settings, findings);
-            memory.settings = Some((Instant::now(), topics.len()));
+        if !sync_state.settings.is_some_and(is_fresh) {
+            let findings = self.sync_settings(&source_admin, &topics).await?;
+            self.report_findings(SyncTask::Settings, findings);
+            sync_state.settings = Some((Instant::now(), topics.len()));
         }
         Ok(())
     }
@@ -161,10 +166,10 @@ impl Worker {
     /// Fails the topics that the source no longer has. Returns findings for those that it only hides.
     async fn fail_lost_topics(
         &self,
-        inspector: &Inspector,
+        source_admin: &SourceAdmin,
         source: &SourceCluster,
         topics: &[(&Topic, &MirrorTopic)],
-        suspects: &mut Suspects,
+        missing: &mut MissingTopics,
     ) -> Result<Vec<Finding>, SyncError> {
         let mut unseen = topics.to_vec();
         unseen.retain(|(topic, state)| original(source, topic, state).is_none());
@@ -172,8 +177,8 @@ impl Worker {
         if !unseen.is_empty() {
             let names: BTreeSet<String> =
                 unseen.iter().map(|(it, _)| it.name.to_string()).collect();
-            let hurried = inspector.with_timeout(self.options().peer_timeout);
-            let views = hurried.views_of(&source.brokers, Some(&names)).await;
+            let short_timeout = source_admin.with_timeout(self.options().peer_timeout);
+            let views = short_timeout.views_of(&source.brokers, Some(&names)).await;
             for (topic, state) in unseen {
                 if let Some(failure) = fate(&views, source.brokers.len(), topic, state) {
                     gone.push((topic.id, failure));
@@ -183,7 +188,7 @@ impl Worker {
                 }
             }
         }
-        let failed = suspects.confirm(gone, Instant::now(), self.options().deletion_delay);
+        let failed = missing.confirm(gone, Instant::now(), self.options().deletion_delay);
         if !failed.is_empty() {
             self.change(MirrorChange::FailTopics(failed.clone()))
                 .await?;
@@ -203,14 +208,14 @@ impl Worker {
     /// Copies the settings of topics. Findings that are errors name the topics that got none.
     pub(super) async fn sync_settings(
         &self,
-        inspector: &Inspector,
+        source_admin: &SourceAdmin,
         topics: &[(&Topic, &MirrorTopic)],
     ) -> Result<Vec<Finding>, SyncError> {
         let _turn = self.settings_turn.lock().await;
         let names: Vec<String> = topics.iter().map(|(it, _)| it.name.to_string()).collect();
-        let described = inspector.settings(&names).await?;
+        let described = source_admin.settings(&names).await?;
         // The settings have no topic id. Those of a re-created topic could delete the only copy.
-        let source = inspector
+        let source = source_admin
             .cluster(Some(&names.into_iter().collect()))
             .await?;
         let image = self.context().metadata.image();

@@ -20,10 +20,10 @@ use chronik_core::metadata::{FullDisks, Image, NewTopic, Topic};
 
 use super::settings::{self, SkippedSettings};
 use crate::findings::{NOT_COPIED, error, explained, note, some_of, warning};
-use crate::inspector::{
+use crate::proto::Finding;
+use crate::source_admin::{
     DescribedTopics, SourceCluster, SourcePartition, SourceTopic, is_mirror_topic,
 };
-use crate::proto::Finding;
 
 /// A larger topic gets its other partitions in later rounds.
 pub(crate) const PARTITIONS_PER_COMMAND: usize = MAX_NEW_PARTITIONS as usize;

@@ -10,12 +10,12 @@ use chronik_core::metadata::propose::CommandError;
 use chronik_core::metadata::{Command, Image, ProposeError, Refused};
 use parking_lot::Mutex;
 
-use super::report::{Concern, Report};
+use super::report::{Report, SyncTask};
 use crate::findings::ranked;
-use crate::inspector::Inspector;
 use crate::nodes::Nodes;
 use crate::proto::Finding;
 use crate::source::SourceError;
+use crate::source_admin::SourceAdmin;
 use crate::{ControllerOptions, MirrorContext};
 
 /// Why a round of copying did not finish.
@@ -53,11 +53,11 @@ pub(crate) async fn connect(
     context: &MirrorContext,
     options: &ControllerOptions,
     mirror: &Mirror,
-) -> Result<Inspector, SyncError> {
+) -> Result<SourceAdmin, SyncError> {
     let source = Box::pin(context.sources.of(mirror));
     let source = tokio::time::timeout(options.source_timeout, source).await;
     let source = source.map_err(|_elapsed| SyncError::TimedOut)??;
-    Ok(Inspector::new(source, options.source_timeout))
+    Ok(SourceAdmin::new(source, options.source_timeout))
 }
 
 pub(super) struct Worker {
@@ -155,7 +155,7 @@ impl Worker {
         }
     }
 
-    pub(super) async fn inspector(&self, mirror: &Mirror) -> Result<Inspector, SyncError> {
+    pub(super) async fn source_admin(&self, mirror: &Mirror) -> Result<SourceAdmin, SyncError> {
         connect(self.context(), self.options(), mirror).await
     }
 
@@ -181,10 +181,7 @@ impl Worker {
         outcome.refused().map_or(Ok(()), |why| Err(why.into()))
     }
 
-    pub(super) fn report_findings(&self, concern: Concern, findings: Vec<Finding>) {
-        self.report
-            .lock()
-            .findings
-            .insert(concern, ranked(findings));
+    pub(super) fn report_findings(&self, task: SyncTask, findings: Vec<Finding>) {
+        self.report.lock().findings.insert(task, ranked(findings));
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn first_gap(records: &[u8], end: Offset) -> Option<Gap> {
 
 /// What a batch of the source says about a local batch with records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Likeness {
+pub(super) enum BatchMatch {
     Same,
     /// Compaction or retention has removed what could be compared.
     Unknown,
@@ -48,9 +48,9 @@ pub(super) enum Likeness {
 
 /// Compares a local batch with the first one that the source returns for its last offset.
 /// `is_copy` is false if this cluster may have written the batch itself.
-pub(super) fn compare(ours: &BatchHeader, theirs: &BatchHeader, is_copy: bool) -> Likeness {
+pub(super) fn compare(ours: &BatchHeader, theirs: &BatchHeader, is_copy: bool) -> BatchMatch {
     if theirs.count == 0 || theirs.base_offset > ours.last_offset() {
-        return Likeness::Unknown;
+        return BatchMatch::Unknown;
     }
     // The append raises an epoch that is negative or falls (mirroring rule 2).
     let has_same_epoch = theirs.leader_epoch == ours.leader_epoch
@@ -58,13 +58,13 @@ pub(super) fn compare(ours: &BatchHeader, theirs: &BatchHeader, is_copy: bool) -
     let identity = |it: &BatchHeader| (it.base_offset, it.last_offset_delta, it.producer_id);
     let is_compacted = |it: &BatchHeader| it.has_gaps() || it.delete_horizon_ms().is_some();
     if !has_same_epoch || identity(ours) != identity(theirs) {
-        Likeness::Different
+        BatchMatch::Different
     } else if ours.crc == theirs.crc {
-        Likeness::Same
+        BatchMatch::Same
     } else if is_compacted(ours) || is_compacted(theirs) {
-        Likeness::Unknown
+        BatchMatch::Unknown
     } else {
-        Likeness::Different
+        BatchMatch::Different
     }
 }
 
@@ -131,26 +131,26 @@ pub(super) mod tests {
         let ours = header(10, 20, 3, 1);
         let other = BatchHeader { crc: 2, ..ours };
         for (theirs, expected) in [
-            (ours, Likeness::Same),
-            (header(10, 20, -1, 1), Likeness::Same),
-            (header(10, 20, 4, 1), Likeness::Different),
-            (other, Likeness::Different),
-            (header(15, 25, 3, 1), Likeness::Different),
-            (BatchHeader { count: 3, ..other }, Likeness::Unknown),
+            (ours, BatchMatch::Same),
+            (header(10, 20, -1, 1), BatchMatch::Same),
+            (header(10, 20, 4, 1), BatchMatch::Different),
+            (other, BatchMatch::Different),
+            (header(15, 25, 3, 1), BatchMatch::Different),
+            (BatchHeader { count: 3, ..other }, BatchMatch::Unknown),
             (
                 BatchHeader {
                     count: 0,
                     ..header(0, 90, 2, 2)
                 },
-                Likeness::Unknown,
+                BatchMatch::Unknown,
             ),
-            (header(20, 30, 9, 2), Likeness::Unknown),
+            (header(20, 30, 9, 2), BatchMatch::Unknown),
         ] {
             assert_eq!(compare(&ours, &theirs, true), expected, "{theirs:?}");
         }
         assert_eq!(
             compare(&ours, &header(10, 20, 2, 1), false),
-            Likeness::Different
+            BatchMatch::Different
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Begins the check of a partition, and acts on its verdict.
+//! Begins the check of a partition, and acts on its result.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use chronik_core::log::Log;
 use chronik_core::metadata::mirror::{LogReset, PartitionFailure};
 use tokio::time::Instant;
 
-use super::comparison::{Comparison, Verdict};
+use super::comparison::{Comparison, ComparisonResult};
 use super::probes::{Probes, SourcePartition};
 use super::proposals::Proposal;
-use super::slot::{Cursor, Phase, Slot, Suspicion};
-use super::{Setback, Shared};
+use super::slot::{Cursor, Phase, Slot, UnconfirmedError};
+use super::{RetryReason, Shared};
 
 /// How many responses without records make a partition look for a gap at the source's end.
 pub(super) const EMPTY_RESPONSES: u32 = 4;
@@ -24,14 +24,14 @@ const STALE_CHECKS: u32 = 20;
 
 /// What a check is about.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Checked {
+pub(super) struct CheckTarget {
     pub(super) attempt: u64,
     epoch: LeaderEpoch,
     end: Offset,
 }
 
 pub(super) struct Check {
-    pub(super) about: Checked,
+    pub(super) about: CheckTarget,
     comparison: Comparison,
     log: Arc<Log>,
     partition: SourcePartition,
@@ -39,7 +39,7 @@ pub(super) struct Check {
 
 impl Check {
     /// Moves a waiting partition to its next phase. That is a check, unless its epoch is too low.
-    pub(super) fn begin(slot: &mut Slot, attempt: u64) -> Result<Option<Self>, Setback> {
+    pub(super) fn begin(slot: &mut Slot, attempt: u64) -> Result<Option<Self>, RetryReason> {
         let position = slot.partition.mirror_position()?;
         let source_epoch = slot.source_epoch();
         if let Some(epoch) = source_epoch.filter(|it| *it > position.leader_epoch) {
@@ -47,18 +47,18 @@ impl Check {
             return Ok(None);
         }
         if !position.has_minimum_isr {
-            return Err(Setback::new(
+            return Err(RetryReason::new(
                 "the partition has fewer in-sync replicas here than min.insync.replicas",
             ));
         }
         let log = Arc::clone(slot.partition.log());
         // Only durable batches can be read.
         if log.offsets().flushed_end < position.log_end {
-            return Err(Setback::new("the local log waits for its disk"));
+            return Err(RetryReason::new("the local log waits for its disk"));
         }
         slot.phase = Phase::Checking(attempt);
         Ok(Some(Self {
-            about: Checked {
+            about: CheckTarget {
                 attempt,
                 epoch: position.leader_epoch,
                 end: position.log_end,
@@ -77,34 +77,42 @@ impl Check {
         }))
     }
 
-    pub(super) async fn run(self, connection: Arc<BrokerConnection>) -> Result<Verdict, Setback> {
+    pub(super) async fn run(
+        self,
+        connection: Arc<BrokerConnection>,
+    ) -> Result<ComparisonResult, RetryReason> {
         let probes = Probes {
             log: self.log,
             partition: self.partition,
             connection,
         };
-        let verdict = self.comparison.run(&probes).await?;
+        let result = self.comparison.run(&probes).await?;
         // What is fetched later has a proof of its own.
-        if !matches!(verdict, Verdict::Continues(_) | Verdict::StaleLeader) {
+        if !matches!(
+            result,
+            ComparisonResult::Continues(_) | ComparisonResult::StaleLeader
+        ) {
             probes.confirm_topic(self.about.end).await?;
         }
-        Ok(verdict)
+        Ok(result)
     }
 }
 
-impl Checked {
+impl CheckTarget {
     /// The partition's next phase.
     pub(super) fn conclude(
         self,
-        verdict: Verdict,
+        result: ComparisonResult,
         slot: &mut Slot,
         shared: &Shared,
         now: Instant,
-    ) -> Result<Phase, Setback> {
+    ) -> Result<Phase, RetryReason> {
         let Self { epoch, end, .. } = self;
         let continues = matches!(
-            verdict,
-            Verdict::Continues(_) | Verdict::ContinuesWithin(_) | Verdict::ContinuesAt(_)
+            result,
+            ComparisonResult::Continues(_)
+                | ComparisonResult::ContinuesWithin(_)
+                | ComparisonResult::ContinuesAt(_)
         );
         slot.partition.set_matches_source(epoch, continues)?;
         let cursor = Cursor {
@@ -116,17 +124,17 @@ impl Checked {
             last_epoch: None,
             source_start: Offset::FIRST,
         };
-        let proposal = match verdict {
-            Verdict::Continues(anchor) => {
+        let proposal = match result {
+            ComparisonResult::Continues(anchor) => {
                 slot.empty_responses = 0;
                 return Ok(Phase::Fetching(Cursor { anchor, ..cursor }));
             }
-            Verdict::ContinuesWithin(next) => {
+            ComparisonResult::ContinuesWithin(next) => {
                 return Ok(Phase::Fetching(Cursor { next, ..cursor }));
             }
-            Verdict::ContinuesAt(next) => {
+            ComparisonResult::ContinuesAt(next) => {
                 let why = "the source returns no records, although it reports more";
-                slot.suspect(Suspicion::GapTo(next), CONFIRMATIONS, why)?;
+                slot.confirm(UnconfirmedError::GapTo(next), CONFIRMATIONS, why)?;
                 if !slot.may_miss_tombstones(end, NO_TIMESTAMP, shared, now) {
                     slot.partition.fill_mirrored(epoch, end, next)?;
                     slot.recover();
@@ -139,26 +147,26 @@ impl Checked {
                 }
                 Proposal::fail(epoch, PartitionFailure::MissedTombstones(end))
             }
-            Verdict::StartsAt { start, missed } => {
+            ComparisonResult::StartsAt { start, missed } => {
                 Proposal::reset(epoch, LogReset::RestartAt(start), missed)
             }
-            Verdict::Diverged(offset) => {
+            ComparisonResult::Diverged(offset) => {
                 let failure = PartitionFailure::Diverged(offset);
                 let why = "the log seems to have diverged from the source";
-                slot.suspect(Suspicion::Failure(failure), CONFIRMATIONS, why)?;
+                slot.confirm(UnconfirmedError::Failure(failure), CONFIRMATIONS, why)?;
                 Proposal::fail(epoch, failure)
             }
-            Verdict::Recreated => {
+            ComparisonResult::Recreated => {
                 let why = "the source seems to have another topic under this name";
-                slot.suspect(Suspicion::Recreated, CONFIRMATIONS, why)?;
+                slot.confirm(UnconfirmedError::Recreated, CONFIRMATIONS, why)?;
                 Proposal::FailAsRecreated
             }
-            Verdict::StaleLeader => {
+            ComparisonResult::StaleLeader => {
                 let why = "the source's leader has an older epoch than records that were copied from the source; it is probably cut off from its cluster";
                 if slot.source_id.is_some() {
-                    return Err(Setback::new(why));
+                    return Err(RetryReason::new(why));
                 }
-                slot.suspect(Suspicion::StaleLeader, STALE_CHECKS, why)?;
+                slot.confirm(UnconfirmedError::StaleLeader, STALE_CHECKS, why)?;
                 Proposal::FailAsRecreated
             }
         };

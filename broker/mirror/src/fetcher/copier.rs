@@ -11,28 +11,32 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::check::{Check, Checked};
-use super::comparison::Verdict;
-use super::delivery::{Delivered, deliver};
+use super::check::{Check, CheckTarget};
+use super::comparison::ComparisonResult;
+use super::delivery::{DeliveryResult, deliver};
 use super::link::{Connections, Link};
 use super::proposals::{MAX_PROPOSALS, Outcomes, propose_all};
 use super::slot::{Phase, Slot, Slots};
-use super::{Setback, Shared};
+use super::{RetryReason, Shared};
 use crate::source::leaders::{Leaders, NoLeader};
 use crate::source::within;
 
 enum Event {
-    LookedUp(Result<MetadataResponse, Setback>),
-    Checked(TopicPartition, Checked, Result<Verdict, Setback>),
+    LookedUp(Result<MetadataResponse, RetryReason>),
+    Checked(
+        TopicPartition,
+        CheckTarget,
+        Result<ComparisonResult, RetryReason>,
+    ),
     Proposed(Outcomes),
     /// The broker and the serial of a link, and the end of its task.
-    Link(i32, u64, Result<LinkStep, Setback>),
+    Link(i32, u64, Result<LinkStep, RetryReason>),
 }
 
 enum LinkStep {
     Connected(Connections),
     Fetched(FetchResponse),
-    Delivered(Vec<Delivered>),
+    Delivered(Vec<DeliveryResult>),
 }
 
 pub(super) struct Copier {
@@ -133,7 +137,9 @@ impl Copier {
         }
         let shared = Arc::clone(&self.shared);
         // A partition has not failed while the first lookup of its leader is on its way.
-        let unknown = self.is_looking_up.then(|| Setback::new(NoLeader::Unknown));
+        let unknown = self
+            .is_looking_up
+            .then(|| RetryReason::new(NoLeader::Unknown));
         for slot in slots.values_mut().filter(|slot| slot.is_copied) {
             if matches!(slot.phase, Phase::Waiting(until) if until <= now)
                 && (unknown.is_none() || slot.leader.as_ref().err() != unknown.as_ref())
@@ -163,7 +169,7 @@ impl Copier {
     }
 
     /// The partition keeps waiting if its link is not ready.
-    fn begin_check(&mut self, slot: &mut Slot, now: Instant) -> Result<(), Setback> {
+    fn begin_check(&mut self, slot: &mut Slot, now: Instant) -> Result<(), RetryReason> {
         let (broker, serial) = (slot.leader.clone()?.broker, self.next_serial());
         let link = self.links.entry(broker).or_insert_with(|| {
             let (shared, mirror) = (Arc::clone(&self.shared), Arc::clone(&self.mirror));
@@ -181,9 +187,9 @@ impl Copier {
             let probes = Arc::clone(&connections.probes);
             let timeout = self.shared.options.request_timeout;
             self.tasks.spawn(async move {
-                let verdict = probes.lend(timeout, |it| check.run(it)).await;
+                let result = probes.lend(timeout, |it| check.run(it)).await;
                 drop(permit);
-                Event::Checked(id, about, verdict)
+                Event::Checked(id, about, result)
             });
         }
         Ok(())
@@ -257,9 +263,9 @@ impl Copier {
         self.tasks.spawn(async move {
             let (options, image) = (&shared.options, shared.context.metadata.image());
             let sources = &shared.context.sources;
-            let response = lookup.send(sources, &image, &mirror, options.metadata_patience);
+            let response = lookup.send(sources, &image, &mirror, options.metadata_timeout);
             let response = within(options.request_timeout, response).await;
-            Event::LookedUp(response.map_err(Setback::from))
+            Event::LookedUp(response.map_err(RetryReason::from))
         });
         None
     }
@@ -281,11 +287,11 @@ impl Copier {
                     slot.leader = Err(why.clone());
                 }
             }
-            Event::Checked(id, about, verdict) => {
+            Event::Checked(id, about, result) => {
                 if let Some(slot) = slots.get_mut(&id)
                     && matches!(slot.phase, Phase::Checking(it) if it == about.attempt)
                 {
-                    let phase = verdict.and_then(|it| about.conclude(it, slot, &shared, now));
+                    let phase = result.and_then(|it| about.conclude(it, slot, &shared, now));
                     slot.enter(phase, &shared, now);
                 }
             }
@@ -313,10 +319,10 @@ impl Copier {
         &mut self,
         broker: i32,
         serial: u64,
-        step: Result<LinkStep, Setback>,
+        step: Result<LinkStep, RetryReason>,
         slots: &mut Slots,
         now: Instant,
-    ) -> Result<(), Setback> {
+    ) -> Result<(), RetryReason> {
         let (shared, turn) = (Arc::clone(&self.shared), self.next_serial());
         let Some(link) = self.links.get_mut(&broker).filter(|it| it.serial == serial) else {
             return Ok(());
@@ -348,7 +354,7 @@ impl Copier {
         Ok(())
     }
 
-    fn fail_link(&mut self, broker: i32, why: &Setback, slots: &mut Slots, now: Instant) {
+    fn fail_link(&mut self, broker: i32, why: &RetryReason, slots: &mut Slots, now: Instant) {
         self.links.remove(&broker);
         for slot in slots.values_mut().filter(|slot| slot.is_at(broker)) {
             if !matches!(slot.phase, Phase::Waiting(until) if until > now) {

@@ -11,12 +11,12 @@ use chronik_core::stream::{MirrorStop, Partition};
 use kafka_wire::fetch_response::PartitionData;
 use tokio::time::{Instant, timeout_at};
 
-use super::batches::{Likeness, compare, first_gap, headers};
+use super::batches::{BatchMatch, compare, first_gap, headers};
 use super::comparison::SourceRead;
 use super::probes::{SourcePartition, confirm_id, read_batches, topic_ids};
 use super::proposals::Proposal;
-use super::slot::{Cursor, Phase, Slot, Suspicion};
-use super::{Setback, Shared};
+use super::slot::{Cursor, Phase, Slot, UnconfirmedError};
+use super::{RetryReason, Shared};
 use crate::source::within;
 
 /// How often the same batch has to arrive unusable. The network may have damaged it.
@@ -34,13 +34,13 @@ pub(super) struct Delivery {
 }
 
 /// What has become of a delivery.
-pub(super) struct Delivered {
+pub(super) struct DeliveryResult {
     pub(super) id: TopicPartition,
     pub(super) attempt: u64,
-    outcome: Result<Appended, Setback>,
+    outcome: Result<AppendedBatches, RetryReason>,
 }
 
-struct Appended {
+struct AppendedBatches {
     cursor: Cursor,
     stop: Option<MirrorStop>,
     misses_tombstones: bool,
@@ -83,7 +83,11 @@ impl Delivery {
         })
     }
 
-    async fn append(&self, shared: &Shared, deadline: Instant) -> Result<Appended, Setback> {
+    async fn append(
+        &self,
+        shared: &Shared,
+        deadline: Instant,
+    ) -> Result<AppendedBatches, RetryReason> {
         let Self {
             partition, records, ..
         } = self;
@@ -92,9 +96,10 @@ impl Delivery {
         if !records.is_empty() {
             let admission = timeout_at(deadline, partition.log().admit_mirrored(records.len()));
             let admission = admission.await;
-            let admission = admission.map_err(|_| Setback::new("the local disk is too slow"))?;
+            let admission =
+                admission.map_err(|_| RetryReason::new("the local disk is too slow"))?;
             if !shared.context.metadata.image().is_copied(&partition.id()) {
-                return Err(Setback::new("the partition is no longer copied"));
+                return Err(RetryReason::new("the partition is no longer copied"));
             }
             let appended =
                 partition.append_mirrored(cursor.epoch, cursor.end, records.clone(), admission)?;
@@ -105,7 +110,7 @@ impl Delivery {
             advance(&mut cursor, records, appended.end);
             stop = appended.stop;
         }
-        Ok(Appended {
+        Ok(AppendedBatches {
             cursor,
             stop,
             misses_tombstones: self.misses_tombstones,
@@ -134,7 +139,7 @@ pub(super) async fn deliver(
     deliveries: Vec<Delivery>,
     by_name: Option<Arc<BrokerConnection>>,
     shared: &Shared,
-) -> Result<Vec<Delivered>, Setback> {
+) -> Result<Vec<DeliveryResult>, RetryReason> {
     let options = &shared.options;
     let confirmed = match by_name {
         Some(it) => within(options.request_timeout, confirm_topics(&it, &deliveries)).await?,
@@ -143,7 +148,7 @@ pub(super) async fn deliver(
     let deadline = Instant::now() + options.admission_timeout;
     let mut delivered = Vec::with_capacity(deliveries.len());
     for (delivery, confirmed) in deliveries.into_iter().zip(confirmed) {
-        delivered.push(Delivered {
+        delivered.push(DeliveryResult {
             id: delivery.partition.id(),
             attempt: delivery.cursor.attempt,
             outcome: match confirmed {
@@ -161,7 +166,7 @@ pub(super) async fn deliver(
 async fn confirm_topics(
     connection: &BrokerConnection,
     deliveries: &[Delivery],
-) -> Result<Vec<Result<(), Setback>>, Setback> {
+) -> Result<Vec<Result<(), RetryReason>>, RetryReason> {
     let anchor = |it: &Delivery| it.cursor.anchor.filter(|_| it.source.topic_id.is_none());
     let (mut names, mut anchors) = (BTreeSet::new(), Vec::new());
     for delivery in deliveries {
@@ -184,10 +189,12 @@ async fn confirm_topics(
         (Some(id), _) => confirm_id(&ids, &delivery.source.topic, id),
         (None, None) => Ok(()),
         (None, Some(ours)) => match reads.next().transpose()? {
-            Some(SourceRead::Batch(theirs)) if compare(&ours, &theirs, true) == Likeness::Same => {
+            Some(SourceRead::Batch(theirs))
+                if compare(&ours, &theirs, true) == BatchMatch::Same =>
+            {
                 Ok(())
             }
-            _ => Err(Setback::new(
+            _ => Err(RetryReason::new(
                 "the source no longer has the last copied batch",
             )),
         },
@@ -195,9 +202,9 @@ async fn confirm_topics(
     Ok(deliveries.iter().map(confirm).collect())
 }
 
-impl Delivered {
+impl DeliveryResult {
     /// The partition's next phase. `before` is its cursor.
-    pub(super) fn conclude(self, slot: &mut Slot, before: Cursor) -> Result<Phase, Setback> {
+    pub(super) fn conclude(self, slot: &mut Slot, before: Cursor) -> Result<Phase, RetryReason> {
         let appended = self.outcome?;
         let Cursor { epoch, end, .. } = appended.cursor;
         if end > before.end {
@@ -219,7 +226,7 @@ impl Delivered {
         };
         if appended.stop.is_some() {
             let why = format!("the source's batch at offset {end} can't be appended");
-            slot.suspect(Suspicion::Failure(failure), CONFIRMATIONS, why)?;
+            slot.confirm(UnconfirmedError::Failure(failure), CONFIRMATIONS, why)?;
         }
         Ok(Phase::Proposing(Proposal::fail(epoch, failure)))
     }

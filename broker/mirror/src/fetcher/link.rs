@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use super::check::EMPTY_RESPONSES;
 use super::delivery::Delivery;
 use super::probes::{ProbeConnection, fetch_refusal, high_watermark, wire_size};
-use super::session::{FETCH_BY_NAME, FetchSession, Position, Wanted};
+use super::session::{FETCH_BY_NAME, FetchSession, Position, WantedPartition};
 use super::slot::{Phase, Slot, Slots};
 use super::throttle::fetch_bytes;
-use super::{Setback, Shared};
+use super::{RetryReason, Shared};
 use crate::source::{existing_mirror, within};
 
 /// How many partitions of a broker are checked at the same time.
@@ -37,7 +37,11 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    pub(super) async fn open(shared: &Shared, mirror: &str, broker: i32) -> Result<Self, Setback> {
+    pub(super) async fn open(
+        shared: &Shared,
+        mirror: &str,
+        broker: i32,
+    ) -> Result<Self, RetryReason> {
         let context = &shared.context;
         let open = async {
             let mirror = existing_mirror(&context.metadata.image(), mirror)?;
@@ -62,7 +66,7 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    pub(super) async fn send(self) -> Result<FetchResponse, Setback> {
+    pub(super) async fn send(self) -> Result<FetchResponse, RetryReason> {
         let send = async {
             Ok(self
                 .connection
@@ -121,7 +125,7 @@ impl Link {
         memory_bytes: usize,
         shared: &Shared,
         now: Instant,
-    ) -> Result<Option<Fetch>, Setback> {
+    ) -> Result<Option<Fetch>, RetryReason> {
         let is_due = self.task.is_none() && self.next_at <= now;
         let Some(connections) = self.connections.as_ref().filter(|_| is_due) else {
             return Ok(None);
@@ -135,7 +139,7 @@ impl Link {
             slot.is_stopping && matches!(slot.phase, Phase::Fetching(it) if slot.is_behind(it.end))
         });
         let fetched = own().filter(|slot| slot.is_stopping || !is_urgent);
-        let wanted: Vec<Wanted<'_>> = fetched.filter_map(wanted).collect();
+        let wanted: Vec<WantedPartition<'_>> = fetched.filter_map(wanted).collect();
         if wanted.is_empty() {
             return Ok(None);
         }
@@ -185,7 +189,7 @@ impl Link {
         slots: &mut Slots,
         shared: &Shared,
         now: Instant,
-    ) -> Result<Vec<Delivery>, Setback> {
+    ) -> Result<Vec<Delivery>, RetryReason> {
         if response.error_code != 0 {
             return self
                 .on_refusal(response.error_code, shared, now)
@@ -210,7 +214,7 @@ impl Link {
                     continue;
                 };
                 if data.error_code == 0 && data.diverging_epoch.end_offset >= 0 {
-                    let why = Setback::new("the source reports that the log diverges");
+                    let why = RetryReason::new("the source reports that the log diverges");
                     slot.set_back(why, shared, now);
                     continue;
                 }
@@ -233,7 +237,7 @@ impl Link {
         Ok(deliveries)
     }
 
-    fn on_refusal(&mut self, code: i16, shared: &Shared, now: Instant) -> Result<(), Setback> {
+    fn on_refusal(&mut self, code: i16, shared: &Shared, now: Instant) -> Result<(), RetryReason> {
         const OF_SESSIONS: [ErrorCode; 3] = [
             ErrorCode::FetchSessionIdNotFound,
             ErrorCode::InvalidFetchSessionEpoch,
@@ -309,11 +313,11 @@ impl Link {
     }
 }
 
-fn wanted(slot: &Slot) -> Option<Wanted<'_>> {
+fn wanted(slot: &Slot) -> Option<WantedPartition<'_>> {
     let Phase::Fetching(cursor) = &slot.phase else {
         return None;
     };
-    Some(Wanted {
+    Some(WantedPartition {
         id: slot.partition.id(),
         name: slot.partition.topic(),
         source_id: slot.source_id,

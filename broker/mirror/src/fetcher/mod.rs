@@ -5,7 +5,7 @@
 //!
 //! 1. It **waits** for a leader at the source, a connection, the minimum ISR, or the end of a pause.
 //! 2. It is **checked**: `comparison` decides whether the source's log continues the local one. It
-//!    asks through `probes`, and `check` acts on its verdict.
+//!    asks through `probes`, and `check` acts on its result.
 //! 3. It is **fetched** in its link's `session`, and `delivery` appends what arrives. Each request
 //!    names the leader epoch of the check, so it reads the log that was checked.
 //!
@@ -60,7 +60,7 @@ pub struct FetcherOptions {
     /// How often the leaders are looked up while nothing fails.
     pub metadata_interval: Duration,
     /// How long a lookup waits for one broker before it asks another.
-    pub metadata_patience: Duration,
+    pub metadata_timeout: Duration,
     /// The time limit of connecting, of a fetch, and of a partition's check.
     pub request_timeout: Duration,
     /// How long a response waits for room in the WAL, before the rest of it is dropped.
@@ -80,7 +80,7 @@ impl Default for FetcherOptions {
             partition_max_bytes: 4 << 20,
             min_session_partitions: 8,
             metadata_interval: Duration::from_secs(3),
-            metadata_patience: Duration::from_secs(2),
+            metadata_timeout: Duration::from_secs(2),
             request_timeout: Duration::from_secs(30),
             admission_timeout: Duration::from_secs(2),
             backoff: Backoff {
@@ -121,33 +121,33 @@ pub struct FetcherTotals {
 
 /// Why a partition pauses and begins again. The text is for users.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Setback(String);
+struct RetryReason(String);
 
-impl Setback {
+impl RetryReason {
     fn new(why: impl ToString) -> Self {
         Self(why.to_string())
     }
 }
 
-impl From<SourceError> for Setback {
+impl From<SourceError> for RetryReason {
     fn from(error: SourceError) -> Self {
         Self::new(error)
     }
 }
 
-impl From<ClientError> for Setback {
+impl From<ClientError> for RetryReason {
     fn from(error: ClientError) -> Self {
         SourceError::from(error).into()
     }
 }
 
-impl From<PartitionError> for Setback {
+impl From<PartitionError> for RetryReason {
     fn from(error: PartitionError) -> Self {
         Self(format!("can't write to the local log: {error}"))
     }
 }
 
-impl From<ReadError> for Setback {
+impl From<ReadError> for RetryReason {
     fn from(error: ReadError) -> Self {
         Self(format!("can't read the local log: {error}"))
     }

@@ -20,7 +20,7 @@ use kafka_wire::{FetchRequest, ListOffsetsRequest, MetadataRequest, OffsetForLea
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::Setback;
+use super::RetryReason;
 use super::comparison::{Logs, SourceRead};
 use super::session::{FETCH_BY_NAME, TopicKey, push_partition, topic_key};
 use crate::source::leaders::refusal;
@@ -70,11 +70,11 @@ impl ProbeConnection {
 
     /// Gives `work` the connection for a limited time. If that is not enough, the next call opens
     /// another one, because a firewall may have dropped this one silently while it was idle.
-    pub(super) async fn lend<T, F: Future<Output = Result<T, Setback>>>(
+    pub(super) async fn lend<T, F: Future<Output = Result<T, RetryReason>>>(
         &self,
         limit: Duration,
         work: impl FnOnce(Arc<BrokerConnection>) -> F,
-    ) -> Result<T, Setback> {
+    ) -> Result<T, RetryReason> {
         let outcome = timeout(limit, async { work(self.get().await?).await }).await;
         outcome.unwrap_or_else(|_| {
             // The lock is held for long only while the connection is being replaced.
@@ -85,7 +85,7 @@ impl ProbeConnection {
         })
     }
 
-    async fn get(&self) -> Result<Arc<BrokerConnection>, Setback> {
+    async fn get(&self) -> Result<Arc<BrokerConnection>, RetryReason> {
         let mut connection = self.connection.lock().await;
         if let Some(open) = connection.as_ref().filter(|it| !it.is_closed()) {
             return Ok(Arc::clone(open));
@@ -105,7 +105,7 @@ pub(super) struct Probes {
 
 impl Probes {
     /// Fails if the answers so far may have been about another topic of the same name.
-    pub(super) async fn confirm_topic(&self, offset: Offset) -> Result<(), Setback> {
+    pub(super) async fn confirm_topic(&self, offset: Offset) -> Result<(), RetryReason> {
         let Some(id) = self.partition.topic_id else {
             return Ok(());
         };
@@ -116,7 +116,7 @@ impl Probes {
         confirm_id(&ids, &self.partition.topic, id)
     }
 
-    async fn list_offset(&self, timestamp: i64) -> Result<Offset, Setback> {
+    async fn list_offset(&self, timestamp: i64) -> Result<Offset, RetryReason> {
         let partition = message!(ListOffsetsPartition {
             partition_index: self.partition.index.get(),
             current_leader_epoch: self.partition.current_leader_epoch(),
@@ -140,11 +140,11 @@ impl Probes {
 }
 
 impl Logs for Probes {
-    async fn local_batch(&self, offset: Offset) -> Result<Option<BatchHeader>, Setback> {
+    async fn local_batch(&self, offset: Offset) -> Result<Option<BatchHeader>, RetryReason> {
         Ok(local_batch(&self.log, offset).await?)
     }
 
-    async fn source_batch(&self, offset: Offset) -> Result<SourceRead, Setback> {
+    async fn source_batch(&self, offset: Offset) -> Result<SourceRead, RetryReason> {
         let mut read = read_batches(&self.connection, &[(&self.partition, offset, 1)]).await?;
         read.pop().ok_or_else(left_out)?
     }
@@ -152,7 +152,7 @@ impl Logs for Probes {
     async fn source_epoch_end(
         &self,
         epoch: LeaderEpoch,
-    ) -> Result<Option<(LeaderEpoch, Offset)>, Setback> {
+    ) -> Result<Option<(LeaderEpoch, Offset)>, RetryReason> {
         let partition = message!(OffsetForLeaderPartition {
             partition: self.partition.index.get(),
             current_leader_epoch: self.partition.current_leader_epoch(),
@@ -179,11 +179,11 @@ impl Logs for Probes {
         }
     }
 
-    async fn source_start(&self) -> Result<Offset, Setback> {
+    async fn source_start(&self) -> Result<Offset, RetryReason> {
         self.list_offset(EARLIEST).await
     }
 
-    async fn source_local_start(&self) -> Result<Offset, Setback> {
+    async fn source_local_start(&self) -> Result<Offset, RetryReason> {
         let is_known = self.connection.version_of::<ListOffsetsRequest>()? >= LIST_EARLIEST_LOCAL;
         let timestamp = if is_known { EARLIEST_LOCAL } else { EARLIEST };
         self.list_offset(timestamp).await
@@ -219,7 +219,7 @@ pub(crate) async fn local_batch(
 pub(super) async fn read_batches(
     connection: &BrokerConnection,
     wanted: &[(&SourcePartition, Offset, usize)],
-) -> Result<Vec<Result<SourceRead, Setback>>, Setback> {
+) -> Result<Vec<Result<SourceRead, RetryReason>>, RetryReason> {
     let mut version = connection.version_of::<FetchRequest>()?;
     if wanted.iter().any(|it| it.0.topic_id.is_none()) {
         version = version.min(FETCH_BY_NAME);
@@ -261,7 +261,7 @@ pub(super) async fn read_batches(
     Ok(wanted.iter().map(|it| read(it.0)).collect())
 }
 
-fn source_read(data: &PartitionData) -> Result<SourceRead, Setback> {
+fn source_read(data: &PartitionData) -> Result<SourceRead, RetryReason> {
     if data.error_code == ErrorCode::OffsetOutOfRange.code() {
         return Ok(SourceRead::OutOfRange);
     }
@@ -273,12 +273,12 @@ fn source_read(data: &PartitionData) -> Result<SourceRead, Setback> {
 }
 
 /// The high watermark in a response, if the leader has served the partition.
-pub(super) fn high_watermark(data: &PartitionData) -> Result<Offset, Setback> {
+pub(super) fn high_watermark(data: &PartitionData) -> Result<Offset, RetryReason> {
     if data.error_code != 0 {
         return Err(fetch_refusal(data.error_code));
     }
     if data.preferred_read_replica >= 0 {
-        return Err(Setback::new(
+        return Err(RetryReason::new(
             "the source sends the mirror to a follower; its replica.selector.class must leave clients without a rack at the leader",
         ));
     }
@@ -289,7 +289,7 @@ pub(super) fn high_watermark(data: &PartitionData) -> Result<Offset, Setback> {
 pub(super) async fn topic_ids<'a>(
     connection: &BrokerConnection,
     names: impl IntoIterator<Item = &'a str>,
-) -> Result<BTreeMap<String, TopicId>, Setback> {
+) -> Result<BTreeMap<String, TopicId>, RetryReason> {
     let topic = |name: &str| {
         message!(MetadataRequestTopic {
             name: Some(name.into())
@@ -311,14 +311,14 @@ pub(super) fn confirm_id(
     ids: &BTreeMap<String, TopicId>,
     name: &str,
     id: TopicId,
-) -> Result<(), Setback> {
+) -> Result<(), RetryReason> {
     if ids.get(name) == Some(&id) {
         return Ok(());
     }
-    Err(Setback::new("the source no longer has the topic's id"))
+    Err(RetryReason::new("the source no longer has the topic's id"))
 }
 
-pub(super) fn fetch_refusal(code: i16) -> Setback {
+pub(super) fn fetch_refusal(code: i16) -> RetryReason {
     refusal("fetch from the source", code).into()
 }
 
@@ -326,15 +326,15 @@ pub(super) fn wire_size(bytes: usize) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
-fn source_offset(offset: i64) -> Result<Offset, Setback> {
+fn source_offset(offset: i64) -> Result<Offset, RetryReason> {
     if !(0..=MAX_SOURCE_OFFSET).contains(&offset) {
-        return Err(Setback(format!("the source names the offset {offset}")));
+        return Err(RetryReason(format!("the source names the offset {offset}")));
     }
     Ok(Offset::new(offset))
 }
 
-fn left_out() -> Setback {
-    Setback::new("the source has left the partition out of its response")
+fn left_out() -> RetryReason {
+    RetryReason::new("the source has left the partition out of its response")
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use chronik_core::metadata::propose::{CommandError, propose};
 use chronik_core::metadata::{Command, MetadataPlane, Outcome, Refused};
 use chronik_core::stream::Partition;
 
-use super::Setback;
+use super::RetryReason;
 
 /// Keeps a command far below the size of an entry of the metadata log.
 pub(super) const MAX_PROPOSALS: usize = 2_000;
@@ -29,8 +29,8 @@ pub(super) enum Proposal {
 
 impl Proposal {
     /// Raises the local epoch above one of the source (mirroring rule 5).
-    pub(super) fn raise_above(source: LeaderEpoch) -> Result<Self, Setback> {
-        let too_high = || Setback(format!("the source's leader epoch {source} is too high"));
+    pub(super) fn raise_above(source: LeaderEpoch) -> Result<Self, RetryReason> {
+        let too_high = || RetryReason(format!("the source's leader epoch {source} is too high"));
         epoch_above(source)
             .map(Self::RaiseEpoch)
             .ok_or_else(too_high)
@@ -69,7 +69,7 @@ impl Proposal {
     }
 }
 
-pub(super) type Outcomes = Vec<(TopicPartition, Result<(), Setback>)>;
+pub(super) type Outcomes = Vec<(TopicPartition, Result<(), RetryReason>)>;
 
 /// Proposes at most three commands, and returns the outcome for each partition.
 pub(super) async fn propose_all(
@@ -135,12 +135,12 @@ fn commands(
     commands.filter(|(ids, _)| !ids.is_empty()).collect()
 }
 
-fn refused(why: Refused) -> Setback {
+fn refused(why: Refused) -> RetryReason {
     unchanged(&why)
 }
 
-fn unchanged(why: &dyn std::fmt::Display) -> Setback {
-    Setback(format!("can't change the partition's metadata: {why}"))
+fn unchanged(why: &dyn std::fmt::Display) -> RetryReason {
+    RetryReason(format!("can't change the partition's metadata: {why}"))
 }
 
 #[cfg(test)]

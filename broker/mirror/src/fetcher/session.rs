@@ -49,7 +49,7 @@ pub(super) struct Position {
     pub(super) last_epoch: Option<LeaderEpoch>,
 }
 
-pub(super) struct Wanted<'a> {
+pub(super) struct WantedPartition<'a> {
     pub(super) id: TopicPartition,
     pub(super) name: &'a Arc<str>,
     pub(super) source_id: Option<TopicId>,
@@ -84,7 +84,7 @@ impl FetchSession {
     /// The next request, without its limits. `wanted` is ordered by id.
     pub(super) fn request(
         &mut self,
-        mut wanted: Vec<Wanted<'_>>,
+        mut wanted: Vec<WantedPartition<'_>>,
         newest_version: i16,
         partition_max_bytes: i32,
         wants_session: bool,
@@ -92,7 +92,7 @@ impl FetchSession {
         let has_ids = wanted.iter().all(|it| it.source_id.is_some());
         let version = newest_version.min(if has_ids { i16::MAX } else { FETCH_BY_NAME });
         // The broker would not repeat what it has told the earlier attempt.
-        let has_begun_again = |wanted: &Wanted<'_>| {
+        let has_begun_again = |wanted: &WantedPartition<'_>| {
             let sent = self.partitions.get(&wanted.id);
             sent.is_some_and(|(sent, _)| sent.attempt != wanted.position.attempt)
         };
@@ -136,7 +136,7 @@ impl FetchSession {
         request
     }
 
-    fn forget_all_but(&mut self, wanted: &[Wanted<'_>]) -> Vec<ForgottenTopic> {
+    fn forget_all_but(&mut self, wanted: &[WantedPartition<'_>]) -> Vec<ForgottenTopic> {
         let mut forgotten: BTreeMap<TopicKey, Vec<i32>> = BTreeMap::new();
         self.partitions.retain(|id, (_, key)| {
             let is_wanted = wanted.binary_search_by_key(id, |it| it.id).is_ok();
@@ -196,21 +196,23 @@ mod tests {
         has_id: bool,
     ) -> FetchRequest {
         let (name, topic) = (Arc::from("t"), TopicId::from_bytes([1; 16]).unwrap());
-        let wanted = partitions.iter().map(|&(index, attempt, offset)| Wanted {
-            id: TopicPartition {
-                topic,
-                partition: PartitionIndex::new(index),
-            },
-            name: &name,
-            source_id: TopicId::from_bytes([u8::from(has_id) * 2; 16]),
-            position: Position {
-                attempt,
-                source_epoch: Some(LeaderEpoch::new(3)),
-                offset: Offset::new(offset),
-                last_epoch: Some(LeaderEpoch::new(2)),
-            },
-            turn: offset as u64,
-        });
+        let wanted = partitions
+            .iter()
+            .map(|&(index, attempt, offset)| WantedPartition {
+                id: TopicPartition {
+                    topic,
+                    partition: PartitionIndex::new(index),
+                },
+                name: &name,
+                source_id: TopicId::from_bytes([u8::from(has_id) * 2; 16]),
+                position: Position {
+                    attempt,
+                    source_epoch: Some(LeaderEpoch::new(3)),
+                    offset: Offset::new(offset),
+                    last_epoch: Some(LeaderEpoch::new(2)),
+                },
+                turn: offset as u64,
+            });
         let request = session.request(wanted.collect(), version, 100, partitions.len() > 1);
         let encoded = request.encode_to_bytes(ApiVersion::new(session.version()));
         encoded.expect("the version has all fields of the request");

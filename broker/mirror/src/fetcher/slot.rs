@@ -15,13 +15,13 @@ use tokio::time::Instant;
 use super::lag::Lag;
 use super::probes::SourcePartition;
 use super::proposals::Proposal;
-use super::{FetcherOptions, PartitionStatus, Setback, Shared};
+use super::{FetcherOptions, PartitionStatus, RetryReason, Shared};
 use crate::source::leaders::{Leader, Leaders};
 
 /// Fewer failures in a row are normal, for example while a leader moves.
 const REPORTED_FAILURES: u32 = 3;
 
-static SETBACKS: RateLimitedLog = RateLimitedLog::new("errors of mirror partitions");
+static PARTITION_ERRORS: RateLimitedLog = RateLimitedLog::new("errors of mirror partitions");
 static LONG_LAGS: RateLimitedLog = RateLimitedLog::new("mirror partitions that are far behind");
 
 pub(super) type Slots = BTreeMap<TopicPartition, Slot>;
@@ -57,7 +57,7 @@ pub(super) enum Phase {
 
 /// What has consequences only if several attempts find it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Suspicion {
+pub(super) enum UnconfirmedError {
     Failure(PartitionFailure),
     Recreated,
     GapTo(Offset),
@@ -72,7 +72,7 @@ pub(super) struct Slot {
     pub(super) is_copied: bool,
     /// Whether a promotion waits for it.
     pub(super) is_stopping: bool,
-    pub(super) leader: Result<Leader, Setback>,
+    pub(super) leader: Result<Leader, RetryReason>,
     pub(super) phase: Phase,
     pub(super) lag: Lag,
     /// The number of the last fetch that brought records.
@@ -81,8 +81,8 @@ pub(super) struct Slot {
     pub(super) empty_responses: u32,
     /// How many attempts in a row have failed.
     pub(super) failures: u32,
-    error: Option<Setback>,
-    suspicion: Option<(Suspicion, u32)>,
+    error: Option<RetryReason>,
+    unconfirmed: Option<(UnconfirmedError, u32)>,
     was_near_retention: bool,
 }
 
@@ -100,14 +100,14 @@ impl Slot {
             partition_epoch: PartitionEpoch::FIRST,
             is_copied: false,
             is_stopping: false,
-            leader: leader.map_err(Setback::new),
+            leader: leader.map_err(RetryReason::new),
             phase: Phase::Waiting(now),
             lag: Lag::new(now, partition.log().last_append_ms()),
             turn: 0,
             empty_responses: 0,
             failures: 0,
             error: None,
-            suspicion: None,
+            unconfirmed: None,
             was_near_retention: false,
             partition,
         }
@@ -144,7 +144,7 @@ impl Slot {
             self.failures = 0;
             self.restart(now);
         }
-        self.leader = leader.map_err(Setback::new);
+        self.leader = leader.map_err(RetryReason::new);
     }
 
     pub(super) fn is_at(&self, broker: i32) -> bool {
@@ -187,7 +187,12 @@ impl Slot {
     }
 
     /// Enters the phase that a step has led to, or pauses if it has failed.
-    pub(super) fn enter(&mut self, phase: Result<Phase, Setback>, shared: &Shared, now: Instant) {
+    pub(super) fn enter(
+        &mut self,
+        phase: Result<Phase, RetryReason>,
+        shared: &Shared,
+        now: Instant,
+    ) {
         match phase {
             Ok(phase) => self.phase = phase,
             Err(why) => self.set_back(why, shared, now),
@@ -196,7 +201,7 @@ impl Slot {
     }
 
     /// Begins again after a pause.
-    pub(super) fn set_back(&mut self, why: Setback, shared: &Shared, now: Instant) {
+    pub(super) fn set_back(&mut self, why: RetryReason, shared: &Shared, now: Instant) {
         self.failures = self.failures.saturating_add(1);
         self.phase = Phase::Waiting(now + shared.options.backoff.after(self.failures));
         if self.failures < REPORTED_FAILURES {
@@ -204,7 +209,7 @@ impl Slot {
         }
         shared.totals.lock().errors += 1;
         if self.error.as_ref() != Some(&why)
-            && let Some(line) = SETBACKS.line()
+            && let Some(line) = PARTITION_ERRORS.line()
         {
             tracing::warn!(
                 topic = %self.partition.topic(), partition = %self.partition.index(), error = why.0,
@@ -217,21 +222,21 @@ impl Slot {
     /// The partition makes progress, or has all that the source has.
     pub(super) fn recover(&mut self) {
         (self.failures, self.empty_responses) = (0, 0);
-        (self.error, self.suspicion) = (None, None);
+        (self.error, self.unconfirmed) = (None, None);
     }
 
     /// Fails with `why` until `needed` attempts without progress have found the same.
-    pub(super) fn suspect(
+    pub(super) fn confirm(
         &mut self,
-        found: Suspicion,
+        found: UnconfirmedError,
         needed: u32,
         why: impl ToString,
-    ) -> Result<(), Setback> {
-        let before = self.suspicion.filter(|it| it.0 == found);
+    ) -> Result<(), RetryReason> {
+        let before = self.unconfirmed.filter(|it| it.0 == found);
         let count = before.map_or(0, |it| it.1).saturating_add(1);
-        self.suspicion = Some((found, count));
+        self.unconfirmed = Some((found, count));
         if count < needed {
-            return Err(Setback::new(why));
+            return Err(RetryReason::new(why));
         }
         Ok(())
     }

@@ -50,7 +50,7 @@ pub struct ForwarderOptions {
     /// A batch waits no longer for its acknowledgement, whatever its producer allows.
     pub max_timeout: Duration,
     /// How long a lookup of the leaders waits for one broker before it asks another.
-    pub metadata_patience: Duration,
+    pub metadata_timeout: Duration,
     /// How often the leaders are looked up while batches wait.
     pub metadata_interval: Duration,
     pub backoff: Backoff,
@@ -66,7 +66,7 @@ impl Default for ForwarderOptions {
             max_in_flight: 5,
             request_timeout: Duration::from_secs(20),
             max_timeout: Duration::from_mins(1),
-            metadata_patience: Duration::from_secs(2),
+            metadata_timeout: Duration::from_secs(2),
             metadata_interval: Duration::from_secs(3),
             backoff: Backoff {
                 min: Duration::from_millis(50),
@@ -79,7 +79,7 @@ impl Default for ForwarderOptions {
 
 /// A batch that the source has appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Forwarded {
+pub struct ForwardedBatch {
     pub base_offset: Offset,
     /// `None` unless the source has set the timestamps.
     pub log_append_time_ms: Option<i64>,
@@ -120,12 +120,12 @@ pub struct Forwarder {
 }
 
 /// A queued batch, as its producer waits for it.
-struct Pending {
+struct PendingBatch {
     header: BatchHeader,
     /// How the partition was before the batch was sent.
     log_end: Offset,
     takeover: Option<Takeover>,
-    appended: oneshot::Receiver<Result<Forwarded, ForwardError>>,
+    appended: oneshot::Receiver<Result<ForwardedBatch, ForwardError>>,
 }
 
 impl Forwarder {
@@ -149,7 +149,7 @@ impl Forwarder {
         partition: Arc<Partition>,
         records: Bytes,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
+    ) -> BoxFuture<'static, Result<ForwardedBatch, ForwardError>> {
         let shared = Arc::clone(&self.shared);
         let deadline = Instant::now() + timeout.min(shared.options.max_timeout);
         let pending = self.submit(&partition, &records, deadline);
@@ -169,7 +169,7 @@ impl Forwarder {
         partition: &Arc<Partition>,
         records: &Bytes,
         deadline: Instant,
-    ) -> Result<Pending, ForwardError> {
+    ) -> Result<PendingBatch, ForwardError> {
         let Shared {
             context, options, ..
         } = &*self.shared;
@@ -200,7 +200,7 @@ impl Forwarder {
         let sender = sender.or_insert_with(|| self.start_sender(&topic.mirror));
         let stopped = |_| rules::not_sent("the node is stopping");
         sender.send(submission).map_err(stopped)?;
-        Ok(Pending {
+        Ok(PendingBatch {
             header,
             log_end: position.log_end,
             takeover: rules::takeover(&image, partition),
@@ -219,13 +219,13 @@ impl Forwarder {
     }
 }
 
-impl Pending {
+impl PendingBatch {
     async fn acknowledged(
         self,
         partition: &Partition,
         shared: &Shared,
         deadline: Instant,
-    ) -> Result<Forwarded, ForwardError> {
+    ) -> Result<ForwardedBatch, ForwardError> {
         let appended = timeout_at(deadline, self.appended).await;
         let appended =
             appended.map_err(|_| rules::timed_out("the mirror's source has not answered"))?;

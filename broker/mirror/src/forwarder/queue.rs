@@ -12,14 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 use super::rules::{self, Failure};
-use super::{ForwardError, Forwarded};
+use super::{ForwardError, ForwardedBatch};
 use crate::source::Backoff;
 
 pub(super) struct Batch {
     pub(super) records: Bytes,
     pub(super) header: BatchHeader,
     pub(super) deadline: Instant,
-    pub(super) reply: oneshot::Sender<Result<Forwarded, ForwardError>>,
+    pub(super) reply: oneshot::Sender<Result<ForwardedBatch, ForwardError>>,
     pub(super) _room: OwnedSemaphorePermit,
 }
 
@@ -30,7 +30,7 @@ struct Entry {
 }
 
 impl Entry {
-    fn answer(self, outcome: Result<Forwarded, ForwardError>) {
+    fn answer(self, outcome: Result<ForwardedBatch, ForwardError>) {
         // A producer with acks=0 does not wait.
         drop(self.batch.reply.send(outcome));
     }
@@ -103,7 +103,11 @@ impl Queue {
     }
 
     /// The source has appended a batch. Returns its header.
-    pub(super) fn succeed(&mut self, number: u64, forwarded: Forwarded) -> Option<BatchHeader> {
+    pub(super) fn succeed(
+        &mut self,
+        number: u64,
+        forwarded: ForwardedBatch,
+    ) -> Option<BatchHeader> {
         let entry = self.sent.remove(&number)?;
         let header = entry.batch.header;
         entry.answer(Ok(forwarded));
@@ -215,7 +219,7 @@ mod tests {
     struct Case {
         queue: Queue,
         now: Instant,
-        replies: Vec<oneshot::Receiver<Result<Forwarded, ForwardError>>>,
+        replies: Vec<oneshot::Receiver<Result<ForwardedBatch, ForwardError>>>,
     }
 
     impl Case {
@@ -280,7 +284,7 @@ mod tests {
         case.fail(2, ErrorCode::OutOfOrderSequenceNumber);
         assert_eq!([(); 3].map(|()| case.take(2)), [1, 2, 3].map(Some));
         assert_eq!(case.answers(), [None; 3]);
-        let forwarded = Forwarded {
+        let forwarded = ForwardedBatch {
             base_offset: Offset::FIRST,
             log_append_time_ms: None,
         };

@@ -16,7 +16,7 @@ use kafka_wire::{ProduceRequest, ProduceResponse};
 use tokio::sync::mpsc;
 
 use super::rules::Failure;
-use super::{Forwarded, ForwarderOptions};
+use super::{ForwardedBatch, ForwarderOptions};
 use crate::source::{SourceError, within};
 
 /// The last version with topic names.
@@ -31,7 +31,7 @@ pub(super) struct Item {
 }
 
 /// The outcome of each item of a request.
-pub(super) type Outcomes = Vec<Result<Forwarded, Failure>>;
+pub(super) type Outcomes = Vec<Result<ForwardedBatch, Failure>>;
 
 /// Sends requests in their order, and reports their outcomes in the same order. Ends when the
 /// connection fails, or nobody is left to send any.
@@ -113,14 +113,14 @@ fn outcomes(items: &[Item], version: i16, response: ProduceResponse) -> Outcomes
     items.iter().map(answer).map(outcome).collect()
 }
 
-fn outcome(answer: Option<&PartitionProduceResponse>) -> Result<Forwarded, Failure> {
+fn outcome(answer: Option<&PartitionProduceResponse>) -> Result<ForwardedBatch, Failure> {
     let invalid = || Failure::Unknown("the mirror's source names no offset for it".to_owned());
     let answer = answer.ok_or_else(invalid)?;
     if answer.error_code != 0 {
         let message = answer.error_message.as_deref();
         return Err(Failure::of(answer.error_code, message));
     }
-    Ok(Forwarded {
+    Ok(ForwardedBatch {
         base_offset: Offset::try_from(answer.base_offset).map_err(|_| invalid())?,
         log_append_time_ms: Some(answer.log_append_time_ms).filter(|ms| *ms >= 0),
     })

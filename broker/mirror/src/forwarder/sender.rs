@@ -299,7 +299,7 @@ impl Sender {
         self.tasks.spawn(async move {
             let (options, image) = (&shared.options, shared.context.metadata.image());
             let sources = &shared.context.sources;
-            let response = lookup.send(sources, &image, &mirror, options.metadata_patience);
+            let response = lookup.send(sources, &image, &mirror, options.metadata_timeout);
             let response = within(options.request_timeout, response).await;
             // This fails only while the sender ends.
             drop(report.send(Event::LookedUp(response)));

@@ -32,7 +32,7 @@ pub(super) struct Position {
 
 /// Why an offset here is not that of the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Obstacle {
+pub(super) enum OffsetMismatch {
     #[error("an open transaction at the source may change the offset")]
     Unstable,
     #[error("the partition is not mirrored yet")]
@@ -69,7 +69,7 @@ pub(super) struct Topics<'a> {
 #[derive(Debug, Default)]
 pub(super) struct GroupPlan {
     pub(super) offsets: Vec<(OffsetKey, CommittedOffset)>,
-    pub(super) obstacles: Vec<(OffsetKey, Obstacle)>,
+    pub(super) mismatches: Vec<(OffsetKey, OffsetMismatch)>,
     pub(super) promotes: bool,
 }
 
@@ -84,19 +84,22 @@ impl Topics<'_> {
     }
 
     /// `None` if offsets of the source mean nothing for this partition, now and later.
-    pub(super) fn target(self, key: &OffsetKey) -> Result<Option<Target>, Obstacle> {
+    pub(super) fn target(self, key: &OffsetKey) -> Result<Option<Target>, OffsetMismatch> {
         let partition = PartitionIndex::try_from(key.partition).ok();
         let Some(partition) = partition.filter(|_| self.includes(&key.topic)) else {
             return Ok(None);
         };
-        let topic = self.image.topic(&key.topic).ok_or(Obstacle::NotMirrored)?;
+        let topic = self
+            .image
+            .topic(&key.topic)
+            .ok_or(OffsetMismatch::NotMirrored)?;
         let source_id = self.source_ids.get(&key.topic).copied();
         let mirrored = self.image.mirror_topic(topic.id);
         let Some(mirrored) = mirrored.filter(|it| *it.mirror == *self.mirror) else {
             // With the source's id, it waits for a fail-back (rule 24). Otherwise it has only the name.
             let is_same = source_id == Some(Some(topic.id));
             return if is_same {
-                Err(Obstacle::NotMirrored)
+                Err(OffsetMismatch::NotMirrored)
             } else {
                 Ok(None)
             };
@@ -121,18 +124,21 @@ impl Topics<'_> {
             Some(TopicFailure::Recreated | TopicFailure::Deleted)
         );
         if !is_same || has_failed {
-            return promoted_at.map_or(Err(Obstacle::Recreated), |_| Ok(None));
+            return promoted_at.map_or(Err(OffsetMismatch::Recreated), |_| Ok(None));
         }
         let id = TopicPartition {
             topic: topic.id,
             partition,
         };
-        let registration = self.image.partition(&id).ok_or(Obstacle::NotMirrored)?;
+        let registration = self
+            .image
+            .partition(&id)
+            .ok_or(OffsetMismatch::NotMirrored)?;
         let failure = mirrored.failed_partitions.get(&partition);
         if matches!(failure, Some(PartitionFailure::Diverged(_)))
             || (registration.mirror.as_ref()).is_some_and(|marks| marks.reset.is_some())
         {
-            return Err(Obstacle::Diverged);
+            return Err(OffsetMismatch::Diverged);
         }
         Ok(Some(Target {
             id,
@@ -162,18 +168,18 @@ pub(super) fn plan_group(
         let planned = match topics.target(key) {
             Ok(None) => continue,
             Ok(Some(target)) => plan_offset(target, position.as_ref(), high_watermarks, now_ms),
-            Err(obstacle) => Err(obstacle),
+            Err(mismatch) => Err(mismatch),
         };
-        let obstacle = match planned {
-            Ok((offset, obstacle)) => {
+        let mismatch = match planned {
+            Ok((offset, mismatch)) => {
                 plan.offsets.push((key.clone(), offset));
-                obstacle
+                mismatch
             }
-            Err(obstacle) => Some(obstacle),
+            Err(mismatch) => Some(mismatch),
         };
-        plan.obstacles.extend(obstacle.map(|it| (key.clone(), it)));
+        plan.mismatches.extend(mismatch.map(|it| (key.clone(), it)));
     }
-    plan.promotes = has_waiting_members && !group.is_active && plan.obstacles.is_empty();
+    plan.promotes = has_waiting_members && !group.is_active && plan.mismatches.is_empty();
     plan
 }
 
@@ -183,11 +189,11 @@ fn plan_offset(
     position: Option<&Position>,
     high_watermarks: &BTreeMap<TopicPartition, i64>,
     now_ms: i64,
-) -> Result<(CommittedOffset, Option<Obstacle>), Obstacle> {
-    let position = position.ok_or(Obstacle::Unstable)?;
+) -> Result<(CommittedOffset, Option<OffsetMismatch>), OffsetMismatch> {
+    let position = position.ok_or(OffsetMismatch::Unstable)?;
     let high_watermark = high_watermarks.get(&target.id).copied();
     let end = target.promoted_at.or(high_watermark);
-    let end = end.ok_or(Obstacle::NoHighWatermark)?;
+    let end = end.ok_or(OffsetMismatch::NoHighWatermark)?;
     let is_clamped = position.offset > end;
     // Clients ignore all metadata with a lower epoch than that of their offset (rule 5).
     let keeps_epoch =
@@ -206,5 +212,5 @@ fn plan_offset(
     };
     // What was written at the source after the promotion never arrives.
     let may_advance = is_clamped && target.promoted_at.is_none();
-    Ok((offset, may_advance.then_some(Obstacle::Clamped)))
+    Ok((offset, may_advance.then_some(OffsetMismatch::Clamped)))
 }

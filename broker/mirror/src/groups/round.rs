@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::GroupSync;
 use super::error::GroupSyncError;
 use super::expiry::Expiry;
-use super::plan::{GroupPlan, Obstacle, SourceGroup, SourceIds, Topics, plan_group};
+use super::plan::{GroupPlan, OffsetMismatch, SourceGroup, SourceIds, Topics, plan_group};
 use super::source::{GroupReader, ListedGroup};
 use super::status::{GroupStatus, Report};
 use crate::source::source_text;
@@ -131,8 +131,8 @@ fn led_shards(image: &Image, node: NodeId) -> BTreeSet<PartitionIndex> {
     led.map(|(index, _)| PartitionIndex::new(index)).collect()
 }
 
-fn describe(key: &OffsetKey, obstacle: Obstacle) -> String {
-    format!("{}-{}: {obstacle}", key.topic, key.partition)
+fn describe(key: &OffsetKey, mismatch: OffsetMismatch) -> String {
+    format!("{}-{}: {mismatch}", key.topic, key.partition)
 }
 
 impl Round<'_> {
@@ -282,13 +282,13 @@ impl Round<'_> {
         plan: GroupPlan,
         topics: Topics<'_>,
     ) -> (Arc<str>, GroupStatus) {
-        let mut obstacles = plan.obstacles.iter();
+        let mut mismatches = plan.mismatches.iter();
         let mut status = GroupStatus {
             local: self.local.get(id).copied().unwrap_or_default(),
             is_read: true,
             is_active_at_source: group.is_active,
-            reason: plan.obstacles.first().map(|(key, it)| describe(key, *it)),
-            delays_promotion: obstacles
+            reason: plan.mismatches.first().map(|(key, it)| describe(key, *it)),
+            delays_promotion: mismatches
                 .find(|(key, _)| topics.is_stopping(&key.topic))
                 .map(|(key, it)| describe(key, *it)),
         };

@@ -45,18 +45,18 @@ impl<T> Transport for T where
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Polling {
+pub struct PollOptions {
     /// Between two calls that wait for something.
     pub interval: Duration,
     /// For how long a call is repeated while its cluster is not available.
-    pub patience: Duration,
+    pub retry_timeout: Duration,
 }
 
-impl Default for Polling {
+impl Default for PollOptions {
     fn default() -> Self {
         Self {
             interval: Duration::from_millis(200),
-            patience: Duration::from_secs(30),
+            retry_timeout: Duration::from_secs(30),
         }
     }
 }
@@ -85,7 +85,7 @@ pub(super) fn is_transient(status: &Status) -> bool {
 
 pub(super) struct Cluster<T> {
     pub(super) client: MirrorsClient<T>,
-    pub(super) polling: Polling,
+    pub(super) polling: PollOptions,
 }
 
 impl<T: Transport> Cluster<T> {
@@ -103,7 +103,7 @@ impl<T: Transport> Cluster<T> {
         method: Method<T, Q, A>,
         request: Q,
     ) -> Result<A, Status> {
-        let deadline = Instant::now() + self.polling.patience;
+        let deadline = Instant::now() + self.polling.retry_timeout;
         loop {
             match method(self.client.clone(), request.clone()).await {
                 Err(why) if should_repeat(&why) && Instant::now() < deadline => {}

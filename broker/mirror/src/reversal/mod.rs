@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use self::calls::{Cluster, is_transient, method};
-pub use self::calls::{Polling, Transport};
-use self::promotion::Running;
+pub use self::calls::{PollOptions, Transport};
+use self::promotion::RunningPromotion;
 pub use self::promotion::promote_and_wait;
 use crate::description::unknown_mirror;
 use crate::findings::STALE_SUBJECT;
@@ -39,7 +39,7 @@ pub enum Progress<'a> {
 pub type OnProgress<'a> = &'a (dyn Fn(Progress<'_>) + Send + Sync);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Promoted {
+pub struct PromotionResult {
     /// Empty if all were promoted before.
     pub topics: Vec<String>,
     pub notes: Vec<String>,
@@ -69,7 +69,7 @@ pub struct Reversal {
     pub topics: TopicSelection,
     /// For the end of open transactions, and again for the promotion.
     pub timeout: Duration,
-    pub polling: Polling,
+    pub polling: PollOptions,
 }
 
 /// Moves the writers of topics from a Chronik source to its mirror, and makes the source a mirror of it.
@@ -78,7 +78,7 @@ pub async fn reverse<T: Transport, U: Transport>(
     source: &mut MirrorsClient<U>,
     reversal: &Reversal,
     progress: OnProgress<'_>,
-) -> Result<Promoted, ReversalError> {
+) -> Result<PromotionResult, ReversalError> {
     let polling = reversal.polling;
     let steps = Steps {
         destination: Cluster {
@@ -249,13 +249,15 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
     async fn fence_and_promote(
         &self,
         fenced: &mut BTreeSet<String>,
-    ) -> Result<Promoted, ReversalError> {
+    ) -> Result<PromotionResult, ReversalError> {
         (self.progress)(Progress::Fencing);
         self.drain(fenced, Fence::Draining).await?;
         // A transaction may have reached a partition between the two steps.
         self.drain(fenced, Fence::Closed).await?;
-        let Some(running) = Running::begin(&self.destination, self.promotion(false)).await? else {
-            return Ok(Promoted::default());
+        let Some(running) =
+            RunningPromotion::begin(&self.destination, self.promotion(false)).await?
+        else {
+            return Ok(PromotionResult::default());
         };
         loop {
             let mirror = running.look(&self.destination).await?;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use super::calls::{Cluster, Polling, Transport, method};
-use super::{OnProgress, Progress, Promoted, ReversalError};
+use super::calls::{Cluster, PollOptions, Transport, method};
+use super::{OnProgress, Progress, PromotionResult, ReversalError};
 use crate::findings::FENCE_SUBJECT;
 use crate::proto::mirrors_client::MirrorsClient;
 use crate::proto::{Mirror, PromoteTopicsRequest, PromotionState, TopicState};
@@ -19,15 +19,15 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
 pub async fn promote_and_wait<T: Transport>(
     client: &mut MirrorsClient<T>,
     request: PromoteTopicsRequest,
-    polling: Polling,
+    polling: PollOptions,
     progress: OnProgress<'_>,
-) -> Result<Promoted, ReversalError> {
+) -> Result<PromotionResult, ReversalError> {
     let cluster = Cluster {
         client: client.clone(),
         polling,
     };
-    let Some(running) = Running::begin(&cluster, request).await? else {
-        return Ok(Promoted::default());
+    let Some(running) = RunningPromotion::begin(&cluster, request).await? else {
+        return Ok(PromotionResult::default());
     };
     loop {
         let mirror = running.look(&cluster).await?;
@@ -45,7 +45,7 @@ pub async fn promote_and_wait<T: Transport>(
 
 /// Waits for the removal of an ACL fence. If it stays, returns what the user should know.
 async fn remaining_fence<T: Transport>(cluster: &Cluster<T>, mut mirror: Mirror) -> Option<String> {
-    let deadline = Instant::now() + cluster.polling.patience / 6;
+    let deadline = Instant::now() + cluster.polling.retry_timeout / 6;
     loop {
         let fence = mirror
             .findings
@@ -63,7 +63,7 @@ async fn remaining_fence<T: Transport>(cluster: &Cluster<T>, mut mirror: Mirror)
 }
 
 /// A promotion that has begun.
-pub(super) struct Running {
+pub(super) struct RunningPromotion {
     name: String,
     id: u64,
     topics: Vec<String>,
@@ -71,7 +71,7 @@ pub(super) struct Running {
     give_up_at: Instant,
 }
 
-impl Running {
+impl RunningPromotion {
     /// `None` if there is nothing to promote.
     pub(super) async fn begin<T: Transport>(
         cluster: &Cluster<T>,
@@ -92,7 +92,7 @@ impl Running {
             return Ok(None);
         };
         let give_up_at =
-            Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT) + cluster.polling.patience;
+            Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT) + cluster.polling.retry_timeout;
         Ok(Some(Self {
             name,
             id: promotion.id,
@@ -113,8 +113,8 @@ impl Running {
     }
 
     /// `None` while it is being verified.
-    pub(super) fn result(&self, mirror: &Mirror) -> Option<Result<Promoted, ReversalError>> {
-        let promoted = |notes| Promoted {
+    pub(super) fn result(&self, mirror: &Mirror) -> Option<Result<PromotionResult, ReversalError>> {
+        let promoted = |notes| PromotionResult {
             topics: self.topics.clone(),
             notes,
         };

@@ -16,7 +16,7 @@ use crate::controller::SyncError;
 use crate::controller::topics::read_only_topics;
 use crate::description::unknown_mirror;
 use crate::findings::{STALE_SUBJECT, line, warning};
-use crate::inspector::Inspector;
+use crate::source_admin::SourceAdmin;
 use crate::{proto, spec};
 
 fn check_name(name: &str) -> Result<(), Status> {
@@ -36,10 +36,10 @@ fn unreadable(attempt: &str, why: SyncError) -> Status {
 
 impl MirrorService {
     /// The cluster that the properties file leads to, whichever that is.
-    async fn reach(&self, name: &str) -> Result<Inspector, SyncError> {
+    async fn reach(&self, name: &str) -> Result<SourceAdmin, SyncError> {
         let limit = self.nodes().options.source_timeout;
         let source = timeout(limit, Box::pin(self.context().sources.unpinned(name))).await;
-        Ok(Inspector::new(
+        Ok(SourceAdmin::new(
             source.map_err(|_elapsed| SyncError::TimedOut)??,
             limit,
         ))
@@ -62,10 +62,10 @@ impl MirrorService {
                 .clone(),
         };
         let check = async {
-            let inspector = self.reach(name).await?;
+            let source_admin = self.reach(name).await?;
             let check = Check {
                 nodes: self.nodes(),
-                inspector: &inspector,
+                source_admin: &source_admin,
                 image: &image,
                 name,
                 spec: &spec,
@@ -100,11 +100,11 @@ impl MirrorService {
                 created: false,
             });
         }
-        let inspector = self
+        let source_admin = self
             .reach(&name)
             .await
             .map_err(|why| unreadable(&attempt, why))?;
-        let source_cluster_id = inspector.source().cluster_id().to_owned();
+        let source_cluster_id = source_admin.source().cluster_id().to_owned();
         let command = MirrorCommand::Create {
             name: name.clone(),
             source_cluster_id: source_cluster_id.clone(),

@@ -10,7 +10,9 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use super::{MirrorRequest, MirrorService, ids_of, names_of, selection};
-use crate::controller::promotion::{Examiner, Obstacle, known_obstacles, listed, producer_note};
+use crate::controller::promotion::{
+    Obstacle, PromotionCheck, known_obstacles, listed, producer_note,
+};
 use crate::controller::topics::read_only_topics;
 use crate::controller::{acl_fence, connect};
 use crate::findings::{line, some_of};
@@ -127,7 +129,9 @@ impl MirrorService {
     ) -> Vec<String> {
         let topics: Vec<&Topic> = topics.iter().map(|(it, _)| *it).collect();
         match connect(self.context(), &self.nodes().options, &current.mirror).await {
-            Ok(inspector) => acl_fence::objections(&inspector, &current.mirror, &topics).await,
+            Ok(source_admin) => {
+                acl_fence::objections(&source_admin, &current.mirror, &topics).await
+            }
             Err(why) => vec![format!("the source can't be fenced: {why}")],
         }
     }
@@ -139,16 +143,17 @@ impl MirrorService {
         ends_mirror: bool,
     ) -> Vec<Obstacle> {
         let examine = async {
-            let inspector = connect(self.context(), &self.nodes().options, &current.mirror).await?;
-            let examiner = Examiner {
+            let source_admin =
+                connect(self.context(), &self.nodes().options, &current.mirror).await?;
+            let check = PromotionCheck {
                 nodes: self.nodes(),
-                inspector: &inspector,
+                source_admin: &source_admin,
                 image: &current.image,
                 mirror: &current.mirror,
                 topics,
                 ends_mirror,
             };
-            Box::pin(examiner.dry_run()).await
+            Box::pin(check.dry_run()).await
         };
         let obstacles = examine.await;
         obstacles.unwrap_or_else(|why| {
@@ -194,13 +199,13 @@ impl MirrorService {
         if selected.is_empty() && !(selection.all && current.mirror.is_active()) {
             return Ok(proto::FailOverTopicsResponse::default());
         }
-        let question = proto::DescribeMirrorsRequest {
+        let describe_request = proto::DescribeMirrorsRequest {
             name: request.name,
             ..Default::default()
         };
         let limit = self.nodes().options.peer_timeout / 4;
         let described =
-            description::describe(self.nodes(), &current.image, &question, limit).await?;
+            description::describe(self.nodes(), &current.image, &describe_request, limit).await?;
         if !request.dry_run {
             let topics = (!selection.all).then(|| ids_of(&selected));
             let at_ms = self.context().clock.wall_ms();

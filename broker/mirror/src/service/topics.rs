@@ -15,8 +15,8 @@ use super::{MirrorRequest, MirrorService, ids_of, names_of, selection};
 use crate::controller::topics::includes;
 use crate::controller::{SyncError, connect};
 use crate::findings::{explained, line, some_of};
-use crate::inspector::{SourceCluster, is_mirror_topic};
 use crate::proto::{self, Truncation};
+use crate::source_admin::{SourceCluster, is_mirror_topic};
 
 impl MirrorService {
     pub(super) async fn pause(
@@ -173,10 +173,10 @@ impl MirrorService {
         current.check_active()?;
         let image = &current.image;
         let unreadable = |why: SyncError| current.refused(why);
-        let inspector = connect(self.context(), &self.nodes().options, &current.mirror)
+        let source_admin = connect(self.context(), &self.nodes().options, &current.mirror)
             .await
             .map_err(unreadable)?;
-        let source = inspector
+        let source = source_admin
             .cluster(None)
             .await
             .map_err(|why| unreadable(why.into()))?;
@@ -209,7 +209,7 @@ impl MirrorService {
         topics.retain(|it| !is_adopted(it.id));
 
         let names: Vec<String> = topics.iter().map(|it| it.name.to_string()).collect();
-        let described = inspector
+        let described = source_admin
             .settings(&names)
             .await
             .map_err(|why| unreadable(why.into()))?;

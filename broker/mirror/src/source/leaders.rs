@@ -89,7 +89,7 @@ impl Leaders {
     pub(crate) fn update(&mut self, response: MetadataResponse) {
         self.brokers = response.brokers.iter().map(|it| it.node_id).collect();
         self.brokers.sort_unstable();
-        let patience = 2 * self.brokers.len();
+        let max_older_answers = 2 * self.brokers.len();
         for topic in response.topics {
             let name = topic.name.as_deref().unwrap_or_default().to_owned();
             let mut metadata = match topic.error_code {
@@ -99,7 +99,7 @@ impl Leaders {
             let mut older_answers = 0;
             if let Some(known) = self.topics.remove(&name)
                 && let Ok(before) = known.metadata
-                && known.older_answers < patience
+                && known.older_answers < max_older_answers
                 && keep_newer(before, &mut metadata)
             {
                 older_answers = known.older_answers + 1;
@@ -143,14 +143,14 @@ pub(crate) struct Lookup {
 }
 
 impl Lookup {
-    /// Asks the broker whose turn it is. If that one fails, or takes longer than `patience`, any
+    /// Asks the broker whose turn it is. If that one fails, or takes longer than `timeout`, any
     /// other will do.
     pub(crate) async fn send(
         self,
         sources: &Sources,
         image: &Image,
         mirror: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<MetadataResponse, SourceError> {
         let source = sources.named(image, mirror).await?;
         let client = source.client();
@@ -159,7 +159,7 @@ impl Lookup {
             // It runs to its own timeout, which closes the connection to a broker that hangs.
             let (client, topics) = (Arc::clone(client), self.topics.clone());
             let ask = async move { client.metadata_from(broker, Some(&names(&topics))).await };
-            let asked = tokio::time::timeout(patience, tokio::spawn(ask)).await;
+            let asked = tokio::time::timeout(timeout, tokio::spawn(ask)).await;
             // If the cause of an error is not this broker, the next request reports it.
             response = asked.ok().and_then(propagate_panic).and_then(Result::ok);
         }

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use super::catalog;
 use super::expiry::{Retention, still_kept};
 use super::format::{Backup, BackupError, PartitionBehind};
-use super::step::{self, Leaders, Patience, Step};
+use super::step::{self, Leaders, Step, StepTimeouts};
 use crate::keys;
 use crate::ownership::{NotOwner, Ownership};
 use crate::store::{Store, StoreError};
@@ -174,12 +174,12 @@ impl BackupContext {
     ) -> Step {
         let topics = image.topics().filter(|topic| includes(&topic.name));
         let step = Step::new(topics.flat_map(|topic| topic.indexed().map(|(id, _)| id)));
-        let patience = Patience {
+        let timeouts = StepTimeouts {
             deadline,
             offline_timeout: self.options.offline_timeout,
             poll_interval: self.options.poll_interval,
         };
-        step::run(step, &*self.metadata, &*self.leaders, patience).await
+        step::run(step, &*self.metadata, &*self.leaders, timeouts).await
     }
 
     /// Writes the backup and records it. `last` is the last backup of this node, which saves reading it.

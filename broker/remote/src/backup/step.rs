@@ -12,7 +12,7 @@ use chronik_core::metadata::{Image, MetadataPlane};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::upload::{Behind, Uploader};
+use crate::upload::{UploadDelay, Uploader};
 
 /// The most partitions in one call to a leader.
 pub const MAX_UPLOAD_REQUESTS: usize = 10_000;
@@ -41,7 +41,7 @@ impl UploadAnswer {
             target: progress.target,
             state: match progress.behind {
                 None => UploadState::Done,
-                Some(Behind::Disabled) => UploadState::CopyDisabled,
+                Some(UploadDelay::Disabled) => UploadState::CopyDisabled,
                 Some(why) => UploadState::Pending(why.to_string()),
             },
         }
@@ -147,7 +147,7 @@ impl Step {
 
 /// How long a step waits.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct StepTimeouts {
     pub(super) deadline: Instant,
     /// For how long it goes on when none of the remaining partitions has a leader.
     pub(super) offline_timeout: Duration,
@@ -159,7 +159,7 @@ pub(super) async fn run(
     mut step: Step,
     metadata: &dyn MetadataPlane,
     leaders: &dyn Leaders,
-    patience: Patience,
+    timeouts: StepTimeouts,
 ) -> Step {
     let started = Instant::now();
     let mut last_with_leader = started;
@@ -178,13 +178,13 @@ pub(super) async fn run(
         if !calls.is_empty() {
             last_with_leader = now;
         }
-        let is_offline = now - last_with_leader >= patience.offline_timeout;
-        if step.pending.is_empty() || is_offline || now >= patience.deadline {
+        let is_offline = now - last_with_leader >= timeouts.offline_timeout;
+        if step.pending.is_empty() || is_offline || now >= timeouts.deadline {
             return step;
         }
         // A step that has taken long is unlikely to end in the next moment.
         let delay =
-            ((now - started) / 10).clamp(patience.poll_interval, patience.poll_interval * 10);
-        sleep(delay.min(patience.deadline - now)).await;
+            ((now - started) / 10).clamp(timeouts.poll_interval, timeouts.poll_interval * 10);
+        sleep(delay.min(timeouts.deadline - now)).await;
     }
 }

@@ -17,7 +17,7 @@ use chronik_core::metadata::{ManifestLocation, MembershipError, ObjectId};
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use plan::{Plan, Verdict};
+use plan::{DeletionDecision, Plan};
 
 use crate::backup::{self, BackupError, Backups, NewBackup, while_controller};
 use crate::keys;
@@ -30,7 +30,7 @@ const KEYS_PER_REQUEST: usize = 1000;
 /// How many manifests are read at the same time.
 const MAX_MANIFESTS: usize = 8;
 /// The most objects that wait for the manifests that decide about them. Each takes 16 bytes.
-const MAX_UNDECIDED: usize = 250_000;
+const MAX_CANDIDATES: usize = 250_000;
 
 #[derive(Debug, thiserror::Error)]
 enum DeletionError {
@@ -142,7 +142,7 @@ impl Deletion {
             deletion: self,
             known_counts: std::mem::take(named_counts),
             named_counts,
-            undecided: Vec::new(),
+            candidates: Vec::new(),
             garbage: Vec::new(),
             lost_manifest: None,
         };
@@ -196,7 +196,7 @@ async fn list_topics(store: &Store) -> Result<BTreeSet<TopicId>, StoreError> {
 }
 
 /// Objects of one partition that are garbage unless a manifest names them.
-struct Undecided {
+struct GarbageCandidates {
     partition: TopicPartition,
     manifest: ManifestLocation,
     objects: Vec<ObjectId>,
@@ -208,7 +208,7 @@ struct Sweep<'a> {
     /// Those of the last round, and of this one.
     known_counts: NamedCounts,
     named_counts: &'a mut NamedCounts,
-    undecided: Vec<Undecided>,
+    candidates: Vec<GarbageCandidates>,
     garbage: Vec<String>,
     /// The first manifest that was missing or damaged. Its partition keeps its objects.
     lost_manifest: Option<ObjectError>,
@@ -223,10 +223,10 @@ impl Sweep<'_> {
             let Some((partition, id)) = keys::parse_log_object(&object.key) else {
                 continue;
             };
-            match plan.verdict(partition, id) {
-                Verdict::Keep => {}
-                Verdict::Delete => self.discard(object.key).await?,
-                Verdict::DeleteUnlessNamedBy(manifest) => {
+            match plan.decide(partition, id) {
+                DeletionDecision::Keep => {}
+                DeletionDecision::Delete => self.discard(object.key).await?,
+                DeletionDecision::DeleteUnlessNamedBy(manifest) => {
                     self.defer(partition, manifest, id).await?;
                 }
             }
@@ -251,16 +251,16 @@ impl Sweep<'_> {
         manifest: ManifestLocation,
         object: ObjectId,
     ) -> Result<(), DeletionError> {
-        let count: usize = self.undecided.iter().map(|it| it.objects.len()).sum();
-        let last = self.undecided.last_mut();
-        if let Some(last) = last.filter(|it| it.partition == partition && count < MAX_UNDECIDED) {
+        let count: usize = self.candidates.iter().map(|it| it.objects.len()).sum();
+        let last = self.candidates.last_mut();
+        if let Some(last) = last.filter(|it| it.partition == partition && count < MAX_CANDIDATES) {
             last.objects.push(object);
             return Ok(());
         }
-        if count >= MAX_UNDECIDED || self.undecided.len() >= MAX_MANIFESTS {
+        if count >= MAX_CANDIDATES || self.candidates.len() >= MAX_MANIFESTS {
             self.decide().await?;
         }
-        self.undecided.push(Undecided {
+        self.candidates.push(GarbageCandidates {
             partition,
             manifest,
             objects: vec![object],
@@ -268,11 +268,11 @@ impl Sweep<'_> {
         Ok(())
     }
 
-    /// Reads the manifests, and discards the undecided objects that they don't name.
+    /// Reads the manifests, and discards the candidates that they don't name.
     async fn decide(&mut self) -> Result<(), DeletionError> {
         let store = &self.deletion.backups.context().store;
-        let mut undecided = std::mem::take(&mut self.undecided);
-        undecided.retain(|it| {
+        let mut candidates = std::mem::take(&mut self.candidates);
+        candidates.retain(|it| {
             let count = (it.manifest.object, it.objects.len());
             let is_unchanged = self.known_counts.get(&it.partition) == Some(&count);
             if is_unchanged {
@@ -280,10 +280,10 @@ impl Sweep<'_> {
             }
             !is_unchanged
         });
-        let loads = undecided.iter();
+        let loads = candidates.iter();
         let loads = loads.map(|it| manifest::load(store, it.partition, it.manifest));
         let manifests = join_all(loads.collect::<Vec<_>>()).await;
-        for (it, manifest) in undecided.into_iter().zip(manifests) {
+        for (it, manifest) in candidates.into_iter().zip(manifests) {
             let named = match manifest {
                 Ok(manifest) => manifest.named(),
                 Err(error) if error.is_lost() => {

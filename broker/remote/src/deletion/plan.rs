@@ -11,7 +11,7 @@ use chronik_base::ids::{LeaderEpoch, TopicId, TopicPartition};
 use chronik_core::metadata::{Image, ManifestLocation, ObjectId, Timeline};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum DeletionDecision {
     Keep,
     Delete,
     DeleteUnlessNamedBy(ManifestLocation),
@@ -60,12 +60,12 @@ impl Plan {
         }
     }
 
-    pub(super) fn verdict(&self, partition: TopicPartition, object: ObjectId) -> Verdict {
+    pub(super) fn decide(&self, partition: TopicPartition, object: ObjectId) -> DeletionDecision {
         if object.timeline > self.timeline {
-            return Verdict::Keep;
+            return DeletionDecision::Keep;
         }
         if self.deleted_topics.contains(&partition.topic) {
-            return Verdict::Delete;
+            return DeletionDecision::Delete;
         }
         let oldest = self.oldest_manifests.get(&partition).copied();
         let present = self.present.remote_log(&partition);
@@ -76,10 +76,12 @@ impl Plan {
         let epoch = registration.map_or(LeaderEpoch::FIRST, |it| it.leader_epoch);
         let is_fenced = (object.timeline, object.leader_epoch) < (self.timeline, epoch);
         match oldest {
-            Some(manifest) if object == manifest.object => Verdict::Keep,
-            Some(manifest) if object < manifest.object => Verdict::DeleteUnlessNamedBy(manifest),
-            _ if is_idle && is_fenced => Verdict::Delete,
-            _ => Verdict::Keep,
+            Some(manifest) if object == manifest.object => DeletionDecision::Keep,
+            Some(manifest) if object < manifest.object => {
+                DeletionDecision::DeleteUnlessNamedBy(manifest)
+            }
+            _ if is_idle && is_fenced => DeletionDecision::Delete,
+            _ => DeletionDecision::Keep,
         }
     }
 }

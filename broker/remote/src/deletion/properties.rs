@@ -15,7 +15,7 @@ use chronik_core::metadata::{
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::plan::{Plan, Verdict};
+use super::plan::{DeletionDecision, Plan};
 
 const TOPICS: [&str; 3] = [OFFSETS_TOPIC, "a", "b"];
 
@@ -275,10 +275,10 @@ impl Model {
     fn sweep(&mut self, plan: usize) {
         let plan = &self.plans[plan];
         self.bucket
-            .retain(|&(partition, id)| match plan.verdict(partition, id) {
-                Verdict::Keep => true,
-                Verdict::Delete => false,
-                Verdict::DeleteUnlessNamedBy(at) => {
+            .retain(|&(partition, id)| match plan.decide(partition, id) {
+                DeletionDecision::Keep => true,
+                DeletionDecision::Delete => false,
+                DeletionDecision::DeleteUnlessNamedBy(at) => {
                     self.manifests[&(partition, at.object)].contains(&id)
                 }
             });
@@ -332,16 +332,20 @@ fn rule_21_the_objects_of_the_source_go_and_those_of_a_later_timeline_stay() {
     let partition = model.cluster.first_partition_of("a");
     let [source, own, later] = [1, 2, 3].map(|number| Timeline::new(number).expect("not 0"));
     let plan = Plan::new(own, BTreeSet::new(), model.cluster.image());
-    let verdict = |timeline| {
+    let decide = |timeline| {
         let object = ObjectId {
             timeline,
             leader_epoch: LeaderEpoch::new(9),
             sequence: 0,
         };
-        plan.verdict(partition, object)
+        plan.decide(partition, object)
     };
     assert_eq!(
-        [source, own, later].map(verdict),
-        [Verdict::Delete, Verdict::Keep, Verdict::Keep]
+        [source, own, later].map(decide),
+        [
+            DeletionDecision::Delete,
+            DeletionDecision::Keep,
+            DeletionDecision::Keep
+        ]
     );
 }

@@ -80,12 +80,12 @@ impl Chunk {
     }
 }
 
-/// Keeps a chunk in memory while responses refer to it. All of them share one loan.
+/// Keeps a chunk in memory while responses refer to it. All of them share one pin.
 #[derive(Debug)]
-pub(super) struct Loan {
+pub(super) struct ChunkPin {
     pub(super) chunk: Arc<Chunk>,
-    /// Counts the chunk as lent.
-    pub(super) _lent: Lease,
+    /// Counts the chunk as pinned.
+    pub(super) _pinned: Lease,
     /// Is dropped last, when the chunk can be evicted.
     pub(super) _on_return: NotifyOnDrop,
 }
@@ -99,9 +99,9 @@ impl Drop for NotifyOnDrop {
     }
 }
 
-struct LentBytes(Arc<Loan>);
+struct PinnedBytes(Arc<ChunkPin>);
 
-impl AsRef<[u8]> for LentBytes {
+impl AsRef<[u8]> for PinnedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.0.chunk.bytes
     }
@@ -114,8 +114,8 @@ pub(super) struct CacheHit {
     pub(super) chunk: Arc<Chunk>,
     /// Batches that begin here or later belong to another slot, or to the local log.
     pub(super) end: Offset,
-    /// `None` if too much is lent already. Reads copy their batches then.
-    pub(super) loan: Option<Arc<Loan>>,
+    /// `None` if too much is pinned already. Reads copy their batches then.
+    pub(super) pin: Option<Arc<ChunkPin>>,
 }
 
 impl CacheHit {
@@ -147,8 +147,8 @@ impl CacheHit {
             return Some(ReadBatches::default());
         };
         let taken = start..place.end;
-        let data = match &self.loan {
-            Some(loan) => Bytes::from_owner(LentBytes(Arc::clone(loan))).slice(taken),
+        let data = match &self.pin {
+            Some(pin) => Bytes::from_owner(PinnedBytes(Arc::clone(pin))).slice(taken),
             None => Bytes::copy_from_slice(&self.chunk.bytes[taken]),
         };
         let mut read = ReadBatches {

@@ -36,7 +36,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::cache::{BlockCache, Demand, Priority};
+use self::cache::{BlockCache, Priority, ReadCursor};
 use self::indexes::IndexCache;
 pub use self::timestamps::SearchRange;
 use crate::manifest::ObjectError;
@@ -176,21 +176,21 @@ impl RemoteReader {
     /// does so, because the next one will need it.
     pub fn read(&self, request: &RemoteReadRequest) -> Result<RemoteRead, RemoteReadError> {
         let now = Instant::now();
-        let mut demand = Demand {
+        let mut cursor = ReadCursor {
             partition: request.partition,
             offset: request.from,
             local_start: request.local_start,
             priority: Priority::Fetch,
         };
-        while demand.offset < request.local_start {
+        while cursor.offset < request.local_start {
             let mut cache = self.cache.lock();
-            let Some(hit) = cache.get(&demand, now)? else {
-                cache.read_ahead(&demand, demand.offset, 0, now);
-                return Ok(RemoteRead::Downloading(demand.offset));
+            let Some(hit) = cache.get(&cursor, now)? else {
+                cache.read_ahead(&cursor, cursor.offset, 0, now);
+                return Ok(RemoteRead::Downloading(cursor.offset));
             };
             drop(cache);
-            let Some(read) = hit.read(demand.offset, request) else {
-                demand.offset = hit.end;
+            let Some(read) = hit.read(cursor.offset, request) else {
+                cursor.offset = hit.end;
                 self.cache.lock().release(hit, true);
                 continue;
             };
@@ -199,7 +199,7 @@ impl RemoteReader {
             let is_consumed = read.end.is_some_and(|end| hit.is_consumed_at(end));
             cache.release(hit, is_consumed);
             if let Some(end) = read.end {
-                cache.read_ahead(&demand, end, bytes, now);
+                cache.read_ahead(&cursor, end, bytes, now);
             }
             return Ok(RemoteRead::Batches(read));
         }

@@ -14,7 +14,7 @@ use chronik_core::stream::DataWaiter;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::cache::{Demand, Priority};
+use super::cache::{Priority, ReadCursor};
 use super::chunk::CacheHit;
 use super::downloads::ManifestEntry;
 use super::{RemoteReadError, RemoteReader};
@@ -222,7 +222,7 @@ impl RemoteReader {
         range: &SearchRange,
         offset: Offset,
     ) -> Result<CacheHit, RemoteReadError> {
-        let demand = Demand {
+        let cursor = ReadCursor {
             partition: range.partition,
             offset,
             local_start: range.local_start,
@@ -232,7 +232,7 @@ impl RemoteReader {
         loop {
             {
                 let mut cache = self.cache.lock();
-                if let Some(hit) = cache.get(&demand, Instant::now())? {
+                if let Some(hit) = cache.get(&cursor, Instant::now())? {
                     return Ok(hit);
                 }
                 let weak: Weak<BlockWaiter> = Arc::downgrade(&waiter);

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::UploadOptions;
 use super::error::UploadError;
 use super::plan::{
-    Demand, LogFacts, ManifestSummary, Plan, Replacement, UploadMode, epoch_before, plan,
+    JobKind, LogFacts, ManifestSummary, Plan, Replacement, UploadMode, epoch_before, plan,
 };
 use super::quota::CopyQuota;
 use super::schedule::is_short;
@@ -114,8 +114,8 @@ impl Job {
         })
     }
 
-    pub(super) async fn run(self: Arc<Self>, demand: Demand) -> JobOutcome {
-        let result = self.upload_and_commit(demand).await;
+    pub(super) async fn run(self: Arc<Self>, kind: JobKind) -> JobOutcome {
+        let result = self.upload_and_commit(kind).await;
         JobOutcome {
             result,
             has_written: self.has_written.load(Ordering::Relaxed),
@@ -124,12 +124,12 @@ impl Job {
 
     async fn upload_and_commit(
         self: &Arc<Self>,
-        demand: Demand,
+        kind: JobKind,
     ) -> Result<Option<ManifestSummary>, UploadError> {
         let resources = &self.resources;
         let (change, summary) = {
             let _turn = resources.turns.acquire().await;
-            self.upload(demand).await?
+            self.upload(kind).await?
         };
         let Some(change) = change else {
             return Ok(summary);
@@ -147,7 +147,7 @@ impl Job {
     /// Writes what is needed. Returns what has to be committed, and the manifest after that.
     async fn upload(
         self: &Arc<Self>,
-        demand: Demand,
+        kind: JobKind,
     ) -> Result<(Option<RemoteChange>, Option<ManifestSummary>), UploadError> {
         let Resources {
             context, options, ..
@@ -156,7 +156,7 @@ impl Job {
         let record = remote_log(&context.metadata.image(), id);
         let previous = record.manifest.map(|at| at.object);
         let manifest = match record.manifest {
-            Some(at) if !matches!(demand, Demand::Repair | Demand::Drop) => {
+            Some(at) if !matches!(kind, JobKind::Repair | JobKind::Drop) => {
                 Some(self.load_manifest(at, record.end).await?)
             }
             _ => None,
@@ -173,7 +173,7 @@ impl Job {
             });
         }
         // The settings or the log may have changed while the job waited for its turn.
-        match demand {
+        match kind {
             _ if facts.mode == UploadMode::Off => {
                 let drop = RemoteChange::Drop {
                     previous,
@@ -181,20 +181,20 @@ impl Job {
                 };
                 return Ok((previous.map(|_| drop), None));
             }
-            Demand::Drop => return Ok((None, None)),
-            Demand::Repair if !facts.can_replace(&record) => return Ok((None, None)),
-            Demand::Repair => {
+            JobKind::Drop => return Ok((None, None)),
+            JobKind::Repair if !facts.can_replace(&record) => return Ok((None, None)),
+            JobKind::Repair => {
                 let (topic, partition) = (self.partition.topic(), id.partition);
                 tracing::warn!(%topic, %partition, "the manifest is lost, so the whole log is uploaded anew");
             }
-            Demand::Rewrite => {
+            JobKind::Rewrite => {
                 if !summary.is_some_and(|it| it.is_rewrite_due(&facts, &record, options, now_ms)) {
                     return Ok((None, summary));
                 }
             }
-            Demand::FullObjects | Demand::Everything | Demand::NewManifest => {}
+            JobKind::FullObjects | JobKind::Everything | JobKind::NewManifest => {}
         }
-        let Some(plan) = plan(demand, &facts, &record, manifest.as_ref(), options) else {
+        let Some(plan) = plan(kind, &facts, &record, manifest.as_ref(), options) else {
             let has_moved = log_start > record.log_start;
             return Ok((
                 has_moved.then_some(RemoteChange::LogStart(log_start)),

@@ -33,9 +33,9 @@ use job::{Job, JobOutcome, Resources};
 pub use options::UploadOptions;
 use parking_lot::Mutex;
 pub use plan::UploadMode;
-use plan::{Demand, LogFacts};
-pub use schedule::Behind;
+use plan::{JobKind, LogFacts};
 use schedule::Schedule;
+pub use schedule::UploadDelay;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -52,7 +52,7 @@ pub struct UploadProgress {
     /// The offset up to which it is uploaded. `None` while the high watermark is unknown.
     pub target: Option<Offset>,
     /// `None` once this node's image has the target.
-    pub behind: Option<Behind>,
+    pub behind: Option<UploadDelay>,
 }
 
 /// Numbers for the metrics. The counters begin with the process.
@@ -171,7 +171,7 @@ impl Uploader {
         let partition = context.partitions.get(id);
         let led = partition.and_then(|it| Some((it.led_epoch()?, it)));
         let Some((epoch, partition)) = led.filter(|(epoch, _)| *epoch >= min_leader_epoch) else {
-            return behind(Behind::NotLeader);
+            return behind(UploadDelay::NotLeader);
         };
         let record = remote_log(&context.metadata.image(), *id);
         let facts = LogFacts::of(partition.log(), &record, context.is_backup_enabled());
@@ -180,7 +180,7 @@ impl Uploader {
             || facts.offsets.log_end <= record.next_offset()
             || facts.mode == UploadMode::Off;
         if !is_known {
-            return behind(Behind::Uncommitted);
+            return behind(UploadDelay::Uncommitted);
         }
         // After the check, because the high watermark may have just reached the epoch's start.
         let latest = partition.offsets().high_watermark.max(record.next_offset());
@@ -190,8 +190,8 @@ impl Uploader {
         let schedule = &mut leadership.schedule;
         schedule.ask(end, target.is_none(), &facts, Instant::now());
         let mut behind = schedule.behind(end, &facts, &record);
-        if behind == Some(Behind::Slow) && !context.is_owner() {
-            behind = Some(Behind::NotOwner);
+        if behind == Some(UploadDelay::Slow) && !context.is_owner() {
+            behind = Some(UploadDelay::NotOwner);
         }
         leadership.idle_at = None;
         if behind.is_some() {
@@ -299,18 +299,18 @@ impl Uploader {
         schedule.set_reassigning(registration.is_some_and(|it| it.reassignment.is_some()));
         let now = (Instant::now(), context.clock.wall_ms());
         let rewrite = Arc::clone(&self.rewrites).try_acquire_owned().ok();
-        let demand = context
+        let kind = context
             .is_owner()
-            .then(|| schedule.demand(&facts, &record, options, rewrite.is_some(), now))
+            .then(|| schedule.next_job(&facts, &record, options, rewrite.is_some(), now))
             .flatten();
-        let is_idle = demand.is_none() && schedule.is_idle(&facts, &record);
+        let is_idle = kind.is_none() && schedule.is_idle(&facts, &record);
         leadership.idle_at = is_idle.then_some((facts.offsets.high_watermark, config));
-        if let Some(demand) = demand {
+        if let Some(kind) = kind {
             let job = Job::new(Arc::clone(&self.resources), Arc::clone(partition), epoch);
-            let rewrite = rewrite.filter(|_| demand == Demand::Rewrite);
+            let rewrite = rewrite.filter(|_| kind == JobKind::Rewrite);
             let task = async move {
                 let _rewrite = rewrite;
-                (id, epoch, job.run(demand).await)
+                (id, epoch, job.run(kind).await)
             };
             leadership.job = Some(jobs.spawn(task));
         }

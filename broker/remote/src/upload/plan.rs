@@ -169,7 +169,7 @@ impl ManifestSummary {
 
 /// What a job is started for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Demand {
+pub(super) enum JobKind {
     /// As many records as fill whole objects.
     FullObjects,
     /// All stable records, the log start, and a manifest without expired objects.
@@ -208,7 +208,7 @@ pub(super) struct Plan {
 
 /// Plans an upload. `None` if no object has to be written. `manifest` is that of `record`.
 pub(super) fn plan(
-    demand: Demand,
+    kind: JobKind,
     facts: &LogFacts,
     record: &RemoteLog,
     manifest: Option<&Manifest>,
@@ -228,14 +228,14 @@ pub(super) fn plan(
         },
         max_objects: options.max_objects,
     };
-    if demand == Demand::FullObjects {
+    if kind == JobKind::FullObjects {
         let full_objects = facts.stable_bytes / options.object_bytes as u64;
         plan.max_objects = (full_objects as usize).clamp(1, options.max_objects);
     }
     let is_small = |bytes| bytes < options.small_object_bytes as u64;
     // Compaction may have removed tombstones from the last object's range, and not yet from the remote
     // log what they delete. So a compacted log is only replaced as a whole.
-    let wants_whole_log = matches!(demand, Demand::Rewrite | Demand::Repair)
+    let wants_whole_log = matches!(kind, JobKind::Rewrite | JobKind::Repair)
         || (has_new_records && facts.has_diverged && !facts.is_tiered)
         || (has_new_records
             && facts.is_compacted
@@ -261,5 +261,5 @@ pub(super) fn plan(
     }
     let first_end = manifest.and_then(Manifest::first_end);
     let has_expired = first_end.is_some_and(|end| end <= log_start);
-    (has_new_records || has_expired || demand == Demand::NewManifest).then_some(plan)
+    (has_new_records || has_expired || kind == JobKind::NewManifest).then_some(plan)
 }

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::UploadOptions;
 use super::error::UploadError;
-use super::plan::{Demand, LogFacts, ManifestSummary, UploadMode};
+use super::plan::{JobKind, LogFacts, ManifestSummary, UploadMode};
 
 /// After so many attempts in a row have found the manifest missing or damaged, the log is uploaded
 /// anew.
@@ -14,7 +14,7 @@ const ATTEMPTS_BEFORE_REPAIR: u32 = 3;
 
 /// Why a partition's remote log does not have what a backup has asked for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Behind {
+pub enum UploadDelay {
     #[error("the node does not lead it")]
     NotLeader,
     #[error("its leader may not write to the object store")]
@@ -98,21 +98,21 @@ impl Schedule {
         end: Offset,
         facts: &LogFacts,
         record: &RemoteLog,
-    ) -> Option<Behind> {
+    ) -> Option<UploadDelay> {
         let lacks_records = facts.mode != UploadMode::Off && record.next_offset() < end;
         if lacks_records && facts.mode == UploadMode::CopyDisabled {
-            return Some(Behind::Disabled);
+            return Some(UploadDelay::Disabled);
         }
         if lacks_records || is_short(facts, record) {
             let is_open = facts.offsets.last_stable < end;
             return Some(match self.error() {
-                Some(error) => Behind::Failed(error.to_owned()),
-                None if is_open => Behind::OpenTransaction,
-                None => Behind::Slow,
+                Some(error) => UploadDelay::Failed(error.to_owned()),
+                None if is_open => UploadDelay::OpenTransaction,
+                None => UploadDelay::Slow,
             });
         }
         // The backup has all records. It waits for the rest only while that works.
-        (self.failures.is_none() && self.needs_cleanup(facts, record)).then_some(Behind::Slow)
+        (self.failures.is_none() && self.needs_cleanup(facts, record)).then_some(UploadDelay::Slow)
     }
 
     /// Whether the remote log may have records that were deleted.
@@ -133,29 +133,29 @@ impl Schedule {
     }
 
     /// What a job should do now, if anything. `now` is of the monotonic clock and of the wall clock.
-    pub(super) fn demand(
+    pub(super) fn next_job(
         &mut self,
         facts: &LogFacts,
         record: &RemoteLog,
         options: &UploadOptions,
         may_rewrite: bool,
         (now, now_ms): (Instant, i64),
-    ) -> Option<Demand> {
+    ) -> Option<JobKind> {
         if self.failures.as_ref().is_some_and(|it| now < it.retry_at) {
             return None;
         }
         if facts.mode == UploadMode::Off {
             *self = Self::default();
-            return record.manifest.map(|_| Demand::Drop);
+            return record.manifest.map(|_| JobKind::Drop);
         }
         if let Some(failures) = &self.failures {
             let is_lost = failures.lost_manifests >= ATTEMPTS_BEFORE_REPAIR;
             return Some(if is_lost && facts.can_replace(record) {
-                Demand::Repair
+                JobKind::Repair
             } else if failures.has_written {
-                Demand::NewManifest
+                JobKind::NewManifest
             } else {
-                Demand::Everything
+                JobKind::Everything
             });
         }
         let has_new_records = facts.has_new_records(record);
@@ -164,7 +164,7 @@ impl Schedule {
         if self.serves_goal(facts, record, options, now)
             || (has_new_records && (has_new_replicas || facts.local_retention_waits))
         {
-            return Some(Demand::Everything);
+            return Some(JobKind::Everything);
         }
         // After the upload for the backup, so that a rewrite has the time until the next one.
         if self.checks_rewrite && self.goal.is_none() {
@@ -172,11 +172,11 @@ impl Schedule {
             let may_be_due = record.bytes > 0 && self.summary(record).is_none_or(is_due);
             self.checks_rewrite = may_be_due && !may_rewrite;
             if may_be_due && may_rewrite {
-                return Some(Demand::Rewrite);
+                return Some(JobKind::Rewrite);
             }
         }
         let has_full_object = has_new_records && facts.stable_bytes >= options.object_bytes as u64;
-        has_full_object.then_some(Demand::FullObjects)
+        has_full_object.then_some(JobKind::FullObjects)
     }
 
     /// Whether an upload now would serve the backup. Forgets a goal that is reached.
@@ -206,7 +206,7 @@ impl Schedule {
             && !std::mem::replace(&mut goal.is_partly_uploaded, true)
     }
 
-    /// Whether there will be no demand until the high watermark or the settings change, or a backup
+    /// Whether there will be no job until the high watermark or the settings change, or a backup
     /// asks.
     pub(super) fn is_idle(&self, facts: &LogFacts, record: &RemoteLog) -> bool {
         let is_done = match facts.mode {

@@ -142,7 +142,7 @@ async fn rule_1_nothing_above_the_last_stable_offset_is_uploaded() {
     append(&partition, records(1000), 30).await;
     assert_eq!(
         leader.back_up(&partition).await,
-        Some(Behind::OpenTransaction)
+        Some(UploadDelay::OpenTransaction)
     );
     let manifest = leader.manifest(&partition).await.manifest;
     assert_eq!(manifest.end.get(), 2);
@@ -229,7 +229,7 @@ async fn rule_17_uploads_back_off_while_the_store_fails_and_then_catch_up() {
     append(&partition, records(1000), 5).await;
     let behind = leader.back_up(&partition).await;
     assert!(
-        matches!(&behind, Some(Behind::Failed(why)) if why.contains("logs/")),
+        matches!(&behind, Some(UploadDelay::Failed(why)) if why.contains("logs/")),
         "{behind:?}"
     );
     pass(4 * MINUTE).await;
@@ -256,7 +256,10 @@ async fn rule_21_nothing_is_written_without_the_ownership() {
         .send_replace(Err(NotOwner::ReadOnly))
         .unwrap();
     append(&partition, records(1000), 25).await;
-    assert_eq!(leader.back_up(&partition).await, Some(Behind::NotOwner));
+    assert_eq!(
+        leader.back_up(&partition).await,
+        Some(UploadDelay::NotOwner)
+    );
     assert_eq!(requests(&leader), (0, 0));
     leader
         .ownership
@@ -270,7 +273,7 @@ async fn rule_18_a_leader_of_an_older_epoch_does_not_answer_a_backup() {
     let (leader, partition) = start(LeaderSetup::default());
     let newer = partition.led_epoch().unwrap().next();
     let progress = leader.uploader.request(&partition.id(), newer, None);
-    assert_eq!(progress.behind, Some(Behind::NotLeader));
+    assert_eq!(progress.behind, Some(UploadDelay::NotLeader));
 }
 
 #[tokio::test(start_paused = true)]
@@ -334,7 +337,10 @@ async fn rule_16_uploads_stop_when_copying_is_disabled_and_the_remote_log_goes_w
 
     configure(&leader, &partition, |it| it.tiering.is_copy_disabled = true);
     append(&partition, records(1000), 25).await;
-    assert_eq!(leader.back_up(&partition).await, Some(Behind::Disabled));
+    assert_eq!(
+        leader.back_up(&partition).await,
+        Some(UploadDelay::Disabled)
+    );
     assert_eq!(leader.record(&partition), before);
 
     configure(&leader, &partition, |it| it.tiering = Default::default());

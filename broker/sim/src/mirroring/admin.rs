@@ -10,7 +10,9 @@ use chronik_core::metadata::MetadataPlane as _;
 use chronik_core::metadata::mirror::PartitionFailure;
 use chronik_mirror::proto::mirrors_client::MirrorsClient;
 use chronik_mirror::proto::{self, TopicSelection};
-use chronik_mirror::reversal::{self, Polling, Progress, Promoted, Reversal, ReversalError};
+use chronik_mirror::reversal::{
+    self, PollOptions, Progress, PromotionResult, Reversal, ReversalError,
+};
 use tokio::time::{sleep, timeout};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -31,9 +33,9 @@ const ADMINISTRATOR: ProcessId = ProcessId {
 };
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(3);
-const POLLING: Polling = Polling {
+const POLLING: PollOptions = PollOptions {
     interval: Duration::from_millis(40),
-    patience: Duration::from_millis(500),
+    retry_timeout: Duration::from_millis(500),
 };
 const MAX_BACKOFF_MS: u64 = 200;
 
@@ -206,7 +208,7 @@ impl Run {
         &self,
         side: Side,
         timeout: Duration,
-    ) -> Result<Promoted, ReversalError> {
+    ) -> Result<PromotionResult, ReversalError> {
         let request = proto::PromoteTopicsRequest {
             name: NAME.to_owned(),
             topics: Some(selection(None)),

@@ -178,7 +178,7 @@ impl MirrorPlan {
         controller.topics_interval = ms(400);
         controller.settings_interval = ms(4_000);
         controller.deletion_delay = ms(200);
-        controller.standstill = ms(STABLE_END_MS);
+        controller.stable_end_time = ms(STABLE_END_MS);
         controller.verify_interval = ms(30);
         controller.late_write_interval = ms(2_000);
         controller.source_timeout = ms(1_000);
@@ -196,12 +196,12 @@ impl MirrorPlan {
         fetcher.partition_max_bytes = self.partition_fetch_bytes;
         fetcher.min_session_partitions = self.min_session_partitions;
         fetcher.metadata_interval = ms(1_000);
-        fetcher.metadata_patience = ms(200);
+        fetcher.metadata_timeout = ms(200);
         fetcher.request_timeout = ms(1_000);
         fetcher.backoff = backoff;
         let forwarder = &mut options.forwarder;
         forwarder.request_timeout = ms(1_000);
-        forwarder.metadata_patience = ms(200);
+        forwarder.metadata_timeout = ms(200);
         forwarder.metadata_interval = ms(1_000);
         forwarder.backoff = backoff;
         options

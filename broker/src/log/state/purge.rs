@@ -118,13 +118,13 @@ impl PurgeState {
     }
 
     /// Lets the holds of followers expire that are below the high watermark and have not moved for
-    /// longer than `patience`.
-    pub fn expire_holds(&mut self, now: Duration, patience: Duration, high_watermark: Offset) {
+    /// longer than `timeout`.
+    pub fn expire_holds(&mut self, now: Duration, timeout: Duration, high_watermark: Offset) {
         for hold in &mut self.holds {
             if hold.offset >= high_watermark {
                 hold.active_at = None;
             }
-            hold.is_expired = now.saturating_sub(*hold.active_at.get_or_insert(now)) > patience;
+            hold.is_expired = now.saturating_sub(*hold.active_at.get_or_insert(now)) > timeout;
         }
     }
 
@@ -143,14 +143,14 @@ mod tests {
     use super::*;
 
     const FOLLOWER: NodeId = NodeId::new(1);
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     fn purged_to(end: i64) -> PurgeState {
         PurgeState::new(Offset::new(end), Offset::FIRST)
     }
 
     fn limit_at(purge: &mut PurgeState, second: u64) -> Option<i64> {
-        purge.expire_holds(Duration::from_secs(second), PATIENCE, Offset::new(100));
+        purge.expire_holds(Duration::from_secs(second), TIMEOUT, Offset::new(100));
         purge.limit().map(Offset::get)
     }
 

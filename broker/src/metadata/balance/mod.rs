@@ -5,7 +5,7 @@
 //! - `load`: the input, a [`ClusterLoad`]
 //! - `usage`: a node's distance from its share, and what a change gains
 //! - `model`: the placement, and the steps that are allowed in it
-//! - `relief`: takes replicas from disks that are nearly full
+//! - `full_disks`: takes replicas from disks that are nearly full
 //! - `search`: decides whether the cluster is worth changing, and finds the steps
 //! - `pairs`: two steps that help only together, such as a swap
 //! - `detours`: a step that helps only after many others
@@ -15,10 +15,10 @@
 use chronik_base::ids::{NodeId, TopicPartition};
 
 mod detours;
+mod full_disks;
 mod load;
 mod model;
 mod pairs;
-mod relief;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -140,7 +140,7 @@ impl Plan {
 ///   they have made room on a disk, or were cut short by `max_moves` or by the bound on the work.
 pub fn plan(cluster: &ClusterLoad, goals: &Goals, max_moves: usize) -> Plan {
     let mut model = Model::new(cluster, goals, max_moves);
-    let relieved = relief::relieve(&mut model);
+    let relieved = full_disks::relieve(&mut model);
     if search::is_worthwhile(&model) {
         let unchanged = model.clone();
         search::improve(&mut model);

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::{Model, Step, StepKind};
-use super::search::Demand;
+use super::search::Requirement;
 use super::usage::{DISK, TRAFFIC};
 
 /// How many of the most loaded nodes of each resource are tried as the first source.
@@ -22,7 +22,7 @@ const AMPLE_GAIN: f64 = 0.02;
 pub(super) fn best_pair(
     model: &Model<'_>,
     kinds: &[StepKind],
-    demand: Demand,
+    requirement: Requirement,
 ) -> Option<[Step; 2]> {
     let sources: BTreeSet<usize> = model
         .unsettled_resources()
@@ -39,20 +39,25 @@ pub(super) fn best_pair(
     let mut known = BTreeMap::new();
     let mut best: Option<(f64, [Step; 2])> = None;
     for source in sources {
-        for first in Exits::of(model, kinds, source, &held[source]).steps {
-            let exits = known
+        for first in MoveCandidates::of(model, kinds, source, &held[source]).steps {
+            let candidates = known
                 .entry(first.to)
-                .or_insert_with(|| Exits::of(model, kinds, first.to, &held[first.to]));
+                .or_insert_with(|| MoveCandidates::of(model, kinds, first.to, &held[first.to]));
             // The source is among the most loaded nodes, so it is none of the usual destinations.
-            let swaps = (exits.replicas.iter())
+            let swaps = (candidates.replicas.iter())
                 .filter_map(|(kind, partition)| model.step(*kind, *partition, first.to, source));
-            let seconds = exits.steps.iter().copied().filter(|it| it.to != source);
+            let seconds = candidates
+                .steps
+                .iter()
+                .copied()
+                .filter(|it| it.to != source);
             for second in seconds.chain(swaps) {
                 if second.partition == first.partition {
                     continue;
                 }
                 let effect = model.effect_of_pair(&first, &second);
-                if demand.is_met_by(&effect) && best.is_none_or(|(gain, _)| effect.gain > gain) {
+                if requirement.is_met_by(&effect) && best.is_none_or(|(gain, _)| effect.gain > gain)
+                {
                     best = Some((effect.gain, [first, second]));
                 }
             }
@@ -65,12 +70,12 @@ pub(super) fn best_pair(
 }
 
 /// What may leave a node as part of a pair.
-struct Exits {
+struct MoveCandidates {
     replicas: Vec<(StepKind, usize)>,
     steps: Vec<Step>,
 }
 
-impl Exits {
+impl MoveCandidates {
     fn of(model: &Model<'_>, kinds: &[StepKind], node: usize, held: &[usize]) -> Self {
         let partitions = sample(model, node, held);
         let replicas: Vec<(StepKind, usize)> = (kinds.iter())

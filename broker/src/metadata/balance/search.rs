@@ -16,7 +16,7 @@ const ALL_KINDS: &[StepKind] = &[StepKind::Leadership, StepKind::Replica];
 
 /// What a step must achieve, beyond a gain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Demand {
+pub(super) enum Requirement {
     /// It helps both nodes, and harms neither. Such a step wastes no byte.
     Mutual,
     /// No excess grows.
@@ -26,8 +26,8 @@ pub(super) enum Demand {
     Significant,
 }
 
-impl Demand {
-    /// Whether a step with this effect on its source can meet the demand.
+impl Requirement {
+    /// Whether a step with this effect on its source can meet the requirement.
     fn allows_on_source(self, effect: &Effect) -> bool {
         match self {
             Self::Mutual => self.is_met_by(effect),
@@ -52,32 +52,32 @@ impl Demand {
 pub(super) fn is_worthwhile(model: &Model<'_>) -> bool {
     let has_step = |kind: &StepKind| {
         let mut replicas = model.movable(*kind);
-        replicas.any(|replica| best_step(model, *kind, replica, Demand::Significant).is_some())
+        replicas.any(|replica| best_step(model, *kind, replica, Requirement::Significant).is_some())
     };
     !model.is_within_tolerance()
         && (ALL_KINDS.iter().any(has_step)
-            || best_pair(model, ALL_KINDS, Demand::Significant).is_some())
+            || best_pair(model, ALL_KINDS, Requirement::Significant).is_some())
 }
 
 /// Takes steps until the cluster is settled, or no step has a gain. Whenever replicas have moved,
 /// leadership gets its turn again before more of them do.
 pub(super) fn improve(model: &mut Model<'_>) {
-    let demands = [Demand::Mutual, Demand::Harmless, Demand::Any];
+    let requirements = [Requirement::Mutual, Requirement::Harmless, Requirement::Any];
     while model.may_continue(1) {
-        for demand in demands {
-            take_steps(model, StepKind::Leadership, demand);
+        for requirement in requirements {
+            take_steps(model, StepKind::Leadership, requirement);
         }
-        if take_pairs(model, LEADERSHIP, Demand::Significant) {
+        if take_pairs(model, LEADERSHIP, Requirement::Significant) {
             continue;
         }
         if model.unsettled_resources().next().is_none() {
             return;
         }
-        let mut demands = demands.into_iter();
-        let has_moved = demands.any(|demand| take_steps(model, StepKind::Replica, demand))
-            || take_pairs(model, ALL_KINDS, Demand::Any)
+        let mut requirements = requirements.into_iter();
+        let has_moved = requirements.any(|requirement| take_steps(model, StepKind::Replica, requirement))
+            || take_pairs(model, ALL_KINDS, Requirement::Any)
             // An earlier step of this round may have made another one possible.
-            || take_steps(model, StepKind::Leadership, Demand::Any);
+            || take_steps(model, StepKind::Leadership, Requirement::Any);
         if !has_moved {
             return;
         }
@@ -86,7 +86,7 @@ pub(super) fn improve(model: &mut Model<'_>) {
 
 /// A quick form of [`improve`], without pairs.
 pub(super) fn take_single_steps(model: &mut Model<'_>) {
-    while (ALL_KINDS.iter()).any(|kind| take_steps(model, *kind, Demand::Any)) {}
+    while (ALL_KINDS.iter()).any(|kind| take_steps(model, *kind, Requirement::Any)) {}
 }
 
 /// The step of a replica with the highest gain.
@@ -94,30 +94,31 @@ fn best_step(
     model: &Model<'_>,
     kind: StepKind,
     (partition, node): (usize, usize),
-    demand: Demand,
+    requirement: Requirement,
 ) -> Option<(f64, Step)> {
     let on_source = model.effect_on_source(kind, partition, node);
-    if !demand.allows_on_source(&on_source) {
+    if !requirement.allows_on_source(&on_source) {
         return None;
     }
     let steps = model.steps(kind, partition, node);
     steps
         .iter()
         .map(|step| (on_source.and(model.effect_on_destination(step)), *step))
-        .filter(|(effect, _)| demand.is_met_by(effect))
+        .filter(|(effect, _)| requirement.is_met_by(effect))
         .map(|(effect, step)| (effect.gain, step))
         .max_by(|a, b| a.0.total_cmp(&b.0))
 }
 
-/// Takes the steps of one kind that meet a demand, those with the most gain for each copied byte first.
+/// Takes the steps of one kind that meet a requirement, those with the most gain for each copied
+/// byte first.
 /// Each replica takes at most one. Returns whether there was any.
-fn take_steps(model: &mut Model<'_>, kind: StepKind, demand: Demand) -> bool {
+fn take_steps(model: &mut Model<'_>, kind: StepKind, requirement: Requirement) -> bool {
     // Each move costs something beside its bytes. Otherwise many tiny ones would beat a single one.
     let partitions = &model.cluster.partitions;
     let bytes: u64 = partitions.iter().map(|it| it.bytes).sum();
     let overhead = 1.0 + 0.1 * bytes as f64 / partitions.len().max(1) as f64;
     let scored = |model: &Model<'_>, replica| {
-        let (gain, step) = best_step(model, kind, replica, demand)?;
+        let (gain, step) = best_step(model, kind, replica, requirement)?;
         Some((gain / (overhead + step.amounts[DISK] as f64), step))
     };
     // The bits of positive numbers have the order of the numbers.
@@ -145,10 +146,10 @@ fn take_steps(model: &mut Model<'_>, kind: StepKind, demand: Demand) -> bool {
 }
 
 /// Takes pairs of steps until the cluster is settled. Returns whether there was any.
-fn take_pairs(model: &mut Model<'_>, kinds: &[StepKind], demand: Demand) -> bool {
+fn take_pairs(model: &mut Model<'_>, kinds: &[StepKind], requirement: Requirement) -> bool {
     let mut has_moved = false;
     while model.may_continue(2)
-        && let Some(pair) = best_pair(model, kinds, demand)
+        && let Some(pair) = best_pair(model, kinds, requirement)
     {
         for step in pair {
             model.apply(step);

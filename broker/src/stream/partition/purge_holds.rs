@@ -60,13 +60,13 @@ impl Partition {
     ) {
         let Some(leader) = state.leader() else { return };
         let is_follower = |node| leader.isr_planner.has_follower(node);
-        let patience = Duration::from_millis(self.log.config().delete_retention_ms).max(lag_max);
+        let timeout = Duration::from_millis(self.log.config().delete_retention_ms).max(lag_max);
         self.log.with_purge_state(|purge| {
             for follower in leader.isr.replicas().filter(|node| is_follower(*node)) {
                 advance_purge_hold(purge, leader, follower);
             }
             purge.retain_holds(is_follower);
-            purge.expire_holds(now, patience, state.high_watermark);
+            purge.expire_holds(now, timeout, state.high_watermark);
         });
     }
 

@@ -1,11 +1,11 @@
 //! Verifies a promotion, and completes or refuses it (mirroring rules 20 and 21). A new Raft leader
 //! begins the verification again, with the same deadline.
 
-mod examiner;
+mod check;
 mod obstacle;
 #[cfg(test)]
 mod tests;
-mod verdict;
+mod verifier;
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ use chronik_core::metadata::mirror::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-pub(crate) use self::examiner::Examiner;
+pub(crate) use self::check::PromotionCheck;
 pub(crate) use self::obstacle::{Obstacle, listed};
-use self::verdict::Verifier;
-pub(crate) use self::verdict::known_obstacles;
+use self::verifier::Verifier;
+pub(crate) use self::verifier::known_obstacles;
 use super::acl_fence::{fence_of, leftovers};
-use super::report::Concern;
+use super::report::SyncTask;
 use super::topics::read_only_topics;
 use super::worker::{SyncError, Worker};
 use crate::findings::{error, explained, line, some_of};
@@ -97,10 +97,10 @@ impl Worker {
 
     async fn lift_fences(&self, image: &Image, mirror: &Mirror) {
         match self.remove_fences(image, mirror).await {
-            Ok(()) => self.report_findings(Concern::Fence, Vec::new()),
+            Ok(()) => self.report_findings(SyncTask::Fence, Vec::new()),
             Err(why) => {
                 let finding = error("source", format!("the fence can't be removed: {why}"));
-                self.report_findings(Concern::Fence, vec![finding]);
+                self.report_findings(SyncTask::Fence, vec![finding]);
                 sleep(self.options().topics_interval).await;
             }
         }
@@ -135,7 +135,7 @@ impl Worker {
     async fn verify(&self, promotion: &Promotion) -> bool {
         let mut attempt = Attempt {
             promotion,
-            verifier: Verifier::new(self.options().standstill),
+            verifier: Verifier::new(self.options().stable_end_time),
             needs_fence: promotion.fences_with_acl,
             named_at: None,
         };
@@ -185,11 +185,11 @@ impl Worker {
         if !known.is_empty() {
             return Ok(Round::Blocked(known));
         }
-        let inspector = self.inspector(&mirror).await?;
+        let source_admin = self.source_admin(&mirror).await?;
         if attempt.needs_fence {
             let fences: Vec<_> = topics.iter().map(|(it, _)| fence_of(&it.name)).collect();
-            let creation = Box::pin(create_acls(inspector.client(), &fences));
-            match inspector.in_time("CreateAcls", creation).await {
+            let creation = Box::pin(create_acls(source_admin.client(), &fences));
+            match source_admin.in_time("CreateAcls", creation).await {
                 Ok(()) => attempt.needs_fence = false,
                 Err(why) if why.is_retriable() => return Err(why.into()),
                 Err(why) => {
@@ -199,16 +199,16 @@ impl Worker {
                 }
             }
         }
-        let examiner = Examiner {
+        let check = PromotionCheck {
             nodes: &self.nodes,
-            inspector: &inspector,
+            source_admin: &source_admin,
             image: &image,
             mirror: &mirror,
             topics: &topics,
             ends_mirror: attempt.promotion.ends_mirror,
         };
-        let seen = examiner.observe().await?;
-        let lost = examiner.lost_topics(&seen.source).await;
+        let seen = check.observe().await?;
+        let lost = check.lost_topics(&seen.source).await;
         if !lost.is_empty() {
             return Ok(Round::Blocked(lost));
         }
@@ -219,11 +219,11 @@ impl Worker {
             ) {
                 if attempt
                     .named_at
-                    .is_some_and(|at| at.elapsed() < self.options().standstill / 5)
+                    .is_some_and(|at| at.elapsed() < self.options().stable_end_time / 5)
                 {
                     return Ok(Round::StillBlocked);
                 }
-                examiner.name_producers(&seen.source, &mut obstacles).await;
+                check.name_producers(&seen.source, &mut obstacles).await;
                 attempt.named_at = Some(Instant::now());
             }
             return Ok(Round::Blocked(obstacles));
@@ -231,27 +231,27 @@ impl Worker {
 
         let (copied, left_behind, diverged) = tokio::join!(
             biased;
-            Box::pin(self.copy_once_more(&examiner)),
-            Box::pin(examiner.left_behind(&seen.source)),
-            Box::pin(examiner.divergences(&seen)),
+            Box::pin(self.copy_once_more(&check)),
+            Box::pin(check.left_behind(&seen.source)),
+            Box::pin(check.divergences(&seen)),
         );
         let obstacles = [copied, left_behind?, diverged].concat();
         if !obstacles.is_empty() {
             self.report_obstacles(attempt.promotion, &obstacles);
             // These steps are too much work for the source to repeat them at once.
-            sleep(self.options().standstill / 10).await;
+            sleep(self.options().stable_end_time / 10).await;
             return Ok(Round::StillBlocked);
         }
-        self.complete(attempt, &examiner).await
+        self.complete(attempt, &check).await
     }
 
     /// Copies settings, ACLs, quotas and offsets. Returns what could not be copied.
-    async fn copy_once_more(&self, examiner: &Examiner<'_>) -> Vec<Obstacle> {
+    async fn copy_once_more(&self, check: &PromotionCheck<'_>) -> Vec<Obstacle> {
         let (settings, security, groups) = tokio::join!(
             biased;
-            self.sync_settings(examiner.inspector, examiner.topics),
-            self.sync_security(examiner.mirror),
-            self.nodes.sync_groups(examiner.mirror),
+            self.sync_settings(check.source_admin, check.topics),
+            self.sync_security(check.mirror),
+            self.nodes.sync_groups(check.mirror),
         );
         let mut obstacles = Vec::new();
         match settings {
@@ -280,22 +280,21 @@ impl Worker {
     async fn complete(
         &self,
         attempt: &mut Attempt<'_>,
-        examiner: &Examiner<'_>,
+        check: &PromotionCheck<'_>,
     ) -> Result<Round, SyncError> {
-        let seen = examiner.observe().await?;
-        let topics = match attempt.verifier.judge(examiner.topics, &seen) {
+        let seen = check.observe().await?;
+        let topics = match attempt.verifier.judge(check.topics, &seen) {
             Ok(topics) => topics,
             Err(obstacles) => return Ok(Round::Blocked(obstacles)),
         };
         let options = self.options();
-        if seen.asked_at.elapsed() > options.standstill.max(options.peer_timeout) {
+        if seen.asked_at.elapsed() > options.stable_end_time.max(options.peer_timeout) {
             let why = "the source answers too slowly to show that its log ends stand still";
             return Ok(Round::Blocked(vec![Obstacle::Other(why.to_owned())]));
         }
-        let mut notes =
-            Vec::from_iter(producer_note(examiner.image).filter(|_| !topics.is_empty()));
+        let mut notes = Vec::from_iter(producer_note(check.image).filter(|_| !topics.is_empty()));
         if attempt.promotion.fences_with_acl {
-            let names = some_of(examiner.topics.iter().map(|(it, _)| &it.name));
+            let names = some_of(check.topics.iter().map(|(it, _)| &it.name));
             notes.push(line(format!(
                 "the source keeps the ACLs that deny everyone Write on {names}"
             )));

@@ -5,7 +5,7 @@ use std::fmt;
 use chronik_base::ids::{Offset, ProducerId};
 
 use crate::findings::line;
-use crate::inspector::PartitionKey;
+use crate::source_admin::PartitionKey;
 
 /// How many are listed. Those of a refusal are stored in the metadata.
 pub(super) const MAX_LISTED: usize = 20;

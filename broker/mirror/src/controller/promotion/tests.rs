@@ -1,4 +1,4 @@
-//! Tests of the verdict on a promotion.
+//! Tests of the verification of a promotion.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use chronik_core::metadata::testing::Cluster;
 use tokio::time::Instant;
 
 use super::obstacle::{Obstacle, Producer, listed};
-use super::verdict::{Observation, Verifier, epoch_mismatch};
+use super::verifier::{Observation, Verifier, epoch_mismatch};
 use crate::controller::tests::{change, mirrored, source};
 use crate::controller::topics::topics_of;
 use crate::proto::LeaderReport;

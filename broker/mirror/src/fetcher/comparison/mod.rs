@@ -10,8 +10,8 @@ use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::record::batch::BatchHeader;
 use chronik_core::log::LeaderEpochCache;
 
-use super::Setback;
-use super::batches::{Likeness, compare};
+use super::RetryReason;
+use super::batches::{BatchMatch, compare};
 
 /// How many empty batches are skipped in search of one with records.
 const MAX_EMPTY_BATCHES: usize = 64;
@@ -31,20 +31,20 @@ pub(super) enum SourceRead {
 /// The two logs of a partition. The source answers only in one leader epoch.
 pub(super) trait Logs {
     /// `None` if the batch is no longer on this disk.
-    async fn local_batch(&self, offset: Offset) -> Result<Option<BatchHeader>, Setback>;
-    async fn source_batch(&self, offset: Offset) -> Result<SourceRead, Setback>;
+    async fn local_batch(&self, offset: Offset) -> Result<Option<BatchHeader>, RetryReason>;
+    async fn source_batch(&self, offset: Offset) -> Result<SourceRead, RetryReason>;
     /// The source's largest epoch up to this one, and its end (KIP-279).
     async fn source_epoch_end(
         &self,
         epoch: LeaderEpoch,
-    ) -> Result<Option<(LeaderEpoch, Offset)>, Setback>;
-    async fn source_start(&self) -> Result<Offset, Setback>;
+    ) -> Result<Option<(LeaderEpoch, Offset)>, RetryReason>;
+    async fn source_start(&self) -> Result<Offset, RetryReason>;
     /// The first offset that the source reads from its own disk.
-    async fn source_local_start(&self) -> Result<Offset, Setback>;
+    async fn source_local_start(&self) -> Result<Offset, RetryReason>;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ComparisonResult {
     /// The source continues the log. If it has the last batch with records, this is that batch.
     Continues(Option<BatchHeader>),
     /// It continues the log at this offset, and compaction has removed all batches before.
@@ -76,22 +76,22 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    pub(super) async fn run(&self, logs: &impl Logs) -> Result<Verdict, Setback> {
+    pub(super) async fn run(&self, logs: &impl Logs) -> Result<ComparisonResult, RetryReason> {
         let last_epoch = self.epoch_before(self.end);
         if self.source_epoch.is_some() && self.source_epoch < last_epoch && self.is_copy() {
-            return Ok(Verdict::StaleLeader);
+            return Ok(ComparisonResult::StaleLeader);
         }
         let (last, records_end) = self.last_with_records(logs, self.end).await?;
-        let likeness = self.likeness(logs, last.as_ref()).await?;
-        let anchor = last.filter(|_| likeness == Some(Likeness::Same));
+        let matched = self.match_batch(logs, last.as_ref()).await?;
+        let anchor = last.filter(|_| matched == Some(BatchMatch::Same));
         if anchor.is_none() {
             let mut shared = self.shared_by_epochs(logs, records_end).await?;
-            let (mut last, mut likeness) = (last, likeness);
+            let (mut last, mut matched) = (last, matched);
             if shared < records_end {
                 last = self.last_with_records(logs, shared).await?.0;
-                likeness = self.likeness(logs, last.as_ref()).await?;
+                matched = self.match_batch(logs, last.as_ref()).await?;
             }
-            if let (Some(last), Likeness::Different) = (last, committed(likeness)?) {
+            if let (Some(last), BatchMatch::Different) = (last, committed(matched)?) {
                 shared = self.first_different(logs, last.base()).await?;
             }
             if shared < records_end {
@@ -99,16 +99,16 @@ impl Comparison {
             }
         }
         if (anchor.is_none() || records_end < self.end)
-            && let Some(verdict) = self.compare_ranges(logs, records_end).await?
+            && let Some(result) = self.compare_ranges(logs, records_end).await?
         {
-            return Ok(verdict);
+            return Ok(result);
         }
         if self.is_starved
             && let Some(next) = self.end_of_gap(logs).await?
         {
-            return Ok(Verdict::ContinuesAt(next));
+            return Ok(ComparisonResult::ContinuesAt(next));
         }
-        Ok(Verdict::Continues(anchor))
+        Ok(ComparisonResult::Continues(anchor))
     }
 
     /// False if this cluster has written to the log after a takeover that the source knows nothing of.
@@ -123,11 +123,11 @@ impl Comparison {
         self.epochs.epoch_at(last)
     }
 
-    fn diverged(&self, at: Offset) -> Verdict {
+    fn diverged(&self, at: Offset) -> ComparisonResult {
         if at <= self.start && !self.has_source_id {
-            return Verdict::Recreated;
+            return ComparisonResult::Recreated;
         }
-        Verdict::Diverged(at.max(self.start))
+        ComparisonResult::Diverged(at.max(self.start))
     }
 
     /// The last batch with records below `end`, and where the empty batches after it begin. Those
@@ -136,7 +136,7 @@ impl Comparison {
         &self,
         logs: &impl Logs,
         mut end: Offset,
-    ) -> Result<(Option<BatchHeader>, Offset), Setback> {
+    ) -> Result<(Option<BatchHeader>, Offset), RetryReason> {
         for _ in 0..MAX_EMPTY_BATCHES {
             if end <= self.start {
                 break;
@@ -152,13 +152,13 @@ impl Comparison {
     }
 
     /// `None` if the batch is above the source's high watermark, as after an election there.
-    async fn likeness(
+    async fn match_batch(
         &self,
         logs: &impl Logs,
         ours: Option<&BatchHeader>,
-    ) -> Result<Option<Likeness>, Setback> {
+    ) -> Result<Option<BatchMatch>, RetryReason> {
         let Some(ours) = ours.filter(|it| it.count > 0) else {
-            return Ok(Some(Likeness::Unknown));
+            return Ok(Some(BatchMatch::Unknown));
         };
         let offset = before(ours.end());
         Ok(Some(match logs.source_batch(offset).await? {
@@ -168,16 +168,16 @@ impl Comparison {
                 compare(ours, &theirs, self.is_copy() && !is_foreign)
             }
             SourceRead::Nothing { high_watermark } if high_watermark <= offset => return Ok(None),
-            SourceRead::Nothing { .. } | SourceRead::Unreadable => Likeness::Unknown,
-            SourceRead::OutOfRange if logs.source_start().await? > offset => Likeness::Unknown,
-            SourceRead::OutOfRange => Likeness::Different,
+            SourceRead::Nothing { .. } | SourceRead::Unreadable => BatchMatch::Unknown,
+            SourceRead::OutOfRange if logs.source_start().await? > offset => BatchMatch::Unknown,
+            SourceRead::OutOfRange => BatchMatch::Different,
         }))
     }
 
     /// Whether the source has another batch where a local epoch begins. The append has not raised that
     /// one. So a lower epoch further on is not one that fell: the same batch was sent to two leaders,
     /// and an unclean election has kept the earlier one's log.
-    async fn lacks_epoch(&self, logs: &impl Logs, epoch: LeaderEpoch) -> Result<bool, Setback> {
+    async fn lacks_epoch(&self, logs: &impl Logs, epoch: LeaderEpoch) -> Result<bool, RetryReason> {
         let begin = self.start_of_epochs(|it| it >= epoch);
         // It may have begun below the log start.
         if begin <= self.start && self.start > Offset::FIRST {
@@ -189,11 +189,15 @@ impl Comparison {
         let SourceRead::Batch(theirs) = logs.source_batch(before(first.end())).await? else {
             return Ok(false);
         };
-        Ok(compare(&first, &theirs, false) == Likeness::Different)
+        Ok(compare(&first, &theirs, false) == BatchMatch::Different)
     }
 
     /// The offset up to which both logs have the same epochs, at most `end`.
-    async fn shared_by_epochs(&self, logs: &impl Logs, mut end: Offset) -> Result<Offset, Setback> {
+    async fn shared_by_epochs(
+        &self,
+        logs: &impl Logs,
+        mut end: Offset,
+    ) -> Result<Offset, RetryReason> {
         // Each round but the last leaves an epoch behind.
         while let Some(epoch) = self.epoch_before(end) {
             end = match logs.source_epoch_end(epoch).await? {
@@ -226,13 +230,20 @@ impl Comparison {
     }
 
     /// Where the batches that differ begin, given that the one at `high` does.
-    async fn first_different(&self, logs: &impl Logs, mut high: Offset) -> Result<Offset, Setback> {
+    async fn first_different(
+        &self,
+        logs: &impl Logs,
+        mut high: Offset,
+    ) -> Result<Offset, RetryReason> {
         let mut low = self.start;
         while low < high {
             let middle = low.plus(high.since(low) / 2);
             let ours = logs.local_batch(middle).await?;
-            match (ours, committed(self.likeness(logs, ours.as_ref()).await?)?) {
-                (Some(ours), Likeness::Different) => high = ours.base().min(middle),
+            match (
+                ours,
+                committed(self.match_batch(logs, ours.as_ref()).await?)?,
+            ) {
+                (Some(ours), BatchMatch::Different) => high = ours.base().min(middle),
                 _ => {
                     low = ours
                         .map_or(middle, |it| before(it.end()).max(middle))
@@ -248,12 +259,12 @@ impl Comparison {
         &self,
         logs: &impl Logs,
         records_end: Offset,
-    ) -> Result<Option<Verdict>, Setback> {
+    ) -> Result<Option<ComparisonResult>, RetryReason> {
         let (start, is_empty) = (logs.source_start().await?, self.start == self.end);
         if start > self.end {
             // Without ids this may as well be a new topic, so the user decides about the records.
             if !is_empty && !self.has_source_id {
-                return Ok(Some(Verdict::Diverged(self.start)));
+                return Ok(Some(ComparisonResult::Diverged(self.start)));
             }
             // The log takes only whole batches.
             let base = match logs.source_batch(start).await? {
@@ -261,11 +272,11 @@ impl Comparison {
                 _ => start,
             };
             if base <= self.end {
-                return Ok(Some(Verdict::ContinuesWithin(start)));
+                return Ok(Some(ComparisonResult::ContinuesWithin(start)));
             }
             let is_new = self.end == Offset::FIRST;
             let missed = if is_new { 0 } else { base.since(self.end) };
-            return Ok(Some(Verdict::StartsAt {
+            return Ok(Some(ComparisonResult::StartsAt {
                 start: base,
                 missed,
             }));
@@ -276,7 +287,7 @@ impl Comparison {
         let end = logs.source_epoch_end(epoch).await?.map(|(_, end)| end);
         Ok(end.filter(|end| *end < self.end).map(|end| {
             if is_empty {
-                Verdict::StartsAt { start, missed: 0 }
+                ComparisonResult::StartsAt { start, missed: 0 }
             } else {
                 self.diverged(end.min(records_end))
             }
@@ -285,7 +296,7 @@ impl Comparison {
 
     /// The source's high watermark, if it has no batch from the log's end up to there. A broker also
     /// returns nothing when its object store is slow, which must not be taken for a gap.
-    async fn end_of_gap(&self, logs: &impl Logs) -> Result<Option<Offset>, Setback> {
+    async fn end_of_gap(&self, logs: &impl Logs) -> Result<Option<Offset>, RetryReason> {
         let SourceRead::Nothing { high_watermark } = logs.source_batch(self.end).await? else {
             return Ok(None);
         };
@@ -300,16 +311,20 @@ impl Comparison {
 }
 
 /// Whether the source has no record in a range.
-async fn is_compacted_away(logs: &impl Logs, from: Offset, to: Offset) -> Result<bool, Setback> {
+async fn is_compacted_away(
+    logs: &impl Logs,
+    from: Offset,
+    to: Offset,
+) -> Result<bool, RetryReason> {
     let SourceRead::Batch(next) = logs.source_batch(from).await? else {
         return Ok(false);
     };
     Ok(next.base_offset >= to.get() || next.count == 0 && next.last_offset() >= before(to).get())
 }
 
-fn committed(likeness: Option<Likeness>) -> Result<Likeness, Setback> {
-    likeness.ok_or_else(|| {
-        Setback::new(
+fn committed(matched: Option<BatchMatch>) -> Result<BatchMatch, RetryReason> {
+    matched.ok_or_else(|| {
+        RetryReason::new(
             "the source's leader has not committed all records yet that were copied before",
         )
     })

@@ -54,7 +54,7 @@ fn history<'a>(batches: impl IntoIterator<Item = &'a BatchHeader>) -> LeaderEpoc
 }
 
 impl Model {
-    fn verdict(&self) -> Result<Verdict, Setback> {
+    fn result(&self) -> Result<ComparisonResult, RetryReason> {
         let comparison = Comparison {
             start: Offset::FIRST,
             end: end_of(&self.ours),
@@ -64,11 +64,11 @@ impl Model {
             has_source_id: !self.lacks_ids,
             is_starved: self.is_starved,
         };
-        let verdict = comparison.run(self).now_or_never();
-        verdict.expect("the model answers at once")
+        let result = comparison.run(self).now_or_never();
+        result.expect("the model answers at once")
     }
 
-    fn answer<T>(&self, answer: T) -> impl Future<Output = Result<T, Setback>> {
+    fn answer<T>(&self, answer: T) -> impl Future<Output = Result<T, RetryReason>> {
         self.requests.set(self.requests.get() + 1);
         ready(Ok(answer))
     }
@@ -81,11 +81,11 @@ impl Model {
 }
 
 impl Logs for Model {
-    async fn local_batch(&self, offset: Offset) -> Result<Option<BatchHeader>, Setback> {
+    async fn local_batch(&self, offset: Offset) -> Result<Option<BatchHeader>, RetryReason> {
         ready(Ok(self.ours.iter().copied().find(|it| it.end() > offset))).await
     }
 
-    async fn source_batch(&self, offset: Offset) -> Result<SourceRead, Setback> {
+    async fn source_batch(&self, offset: Offset) -> Result<SourceRead, RetryReason> {
         let end = end_of(&self.theirs);
         let high_watermark = self.high_watermark.map_or(end, Offset::new);
         let is_next = |it: &&BatchHeader| it.count >= 0 && it.end() > offset;
@@ -101,7 +101,7 @@ impl Logs for Model {
     async fn source_epoch_end(
         &self,
         epoch: LeaderEpoch,
-    ) -> Result<Option<(LeaderEpoch, Offset)>, Setback> {
+    ) -> Result<Option<(LeaderEpoch, Offset)>, RetryReason> {
         let end = end_of(&self.theirs);
         let is_known = |it: &&BatchHeader| it.count >= 0 || !self.is_rebuilt;
         let mut epochs = history(self.theirs.iter().filter(is_known));
@@ -110,23 +110,26 @@ impl Logs for Model {
         self.answer(epochs.end_offset_for(epoch, end)).await
     }
 
-    async fn source_start(&self) -> Result<Offset, Setback> {
+    async fn source_start(&self) -> Result<Offset, RetryReason> {
         self.answer(Offset::new(self.source_start)).await
     }
 
-    async fn source_local_start(&self) -> Result<Offset, Setback> {
+    async fn source_local_start(&self) -> Result<Offset, RetryReason> {
         self.answer(Offset::new(self.source_local_start)).await
     }
 }
 
-fn diverged(offset: i64) -> Verdict {
-    Verdict::Diverged(Offset::new(offset))
+fn diverged(offset: i64) -> ComparisonResult {
+    ComparisonResult::Diverged(Offset::new(offset))
 }
 
 #[test]
 fn mirror_rule_7_one_request_shows_that_the_source_continues_the_log() {
     let model = model(&[(3, 1, 0)], &[(3, 1, 0), (2, 4, 0)], 5);
-    assert_eq!(model.verdict(), Ok(Verdict::Continues(Some(model.ours[2]))));
+    assert_eq!(
+        model.result(),
+        Ok(ComparisonResult::Continues(Some(model.ours[2])))
+    );
     assert_eq!(model.requests.get(), 1);
 }
 
@@ -134,24 +137,24 @@ fn mirror_rule_7_one_request_shows_that_the_source_continues_the_log() {
 fn mirror_rule_7_the_point_of_divergence_may_take_several_epochs_to_find() {
     let ours = [(2, 1, 0), (2, 3, 0), (2, 5, 0)];
     let theirs = [(1, 1, 0), (2, 2, 0), (2, 4, 0), (3, 6, 0)];
-    assert_eq!(model(&ours, &theirs, 6).verdict(), Ok(diverged(10)));
+    assert_eq!(model(&ours, &theirs, 6).result(), Ok(diverged(10)));
 }
 
 #[test]
 fn mirror_rule_7_the_same_batch_from_an_earlier_leader_does_not_hide_a_divergence() {
     let ours = [(1, 1, 0), (1, 5, 1), (1, 5, 0)];
     let theirs = [(1, 1, 0), (1, 4, 2), (1, 4, 0)];
-    assert_eq!(model(&ours, &theirs, 7).verdict(), Ok(diverged(10)));
+    assert_eq!(model(&ours, &theirs, 7).result(), Ok(diverged(10)));
     // Here the source's epoch has fallen, and the append has raised it.
     let fallen = model(&ours, &[(1, 1, 0), (1, 5, 1), (1, 4, 0)], 7);
-    let continues = Verdict::Continues(Some(fallen.ours[2]));
-    assert_eq!(fallen.verdict(), Ok(continues));
+    let continues = ComparisonResult::Continues(Some(fallen.ours[2]));
+    assert_eq!(fallen.result(), Ok(continues));
 }
 
 #[test]
 fn mirror_rule_7_logs_that_part_within_an_epoch_are_searched() {
     let model = model(&[(1_000, 1, 0)], &[(377, 1, 0), (900, 1, 1)], 1);
-    assert_eq!(model.verdict(), Ok(diverged(3_770)));
+    assert_eq!(model.result(), Ok(diverged(3_770)));
     assert!(model.requests.get() < 20);
 }
 
@@ -159,9 +162,9 @@ fn mirror_rule_7_logs_that_part_within_an_epoch_are_searched() {
 fn mirror_rule_7_a_new_leader_with_a_low_high_watermark_is_waited_for() {
     let mut model = model(&[(3, 1, 0)], &[(3, 1, 0)], 2);
     model.high_watermark = Some(10);
-    assert!(model.verdict().is_err());
+    assert!(model.result().is_err());
     model.theirs.truncate(1);
-    assert_eq!(model.verdict(), Ok(diverged(10)));
+    assert_eq!(model.result(), Ok(diverged(10)));
 }
 
 #[test]
@@ -170,7 +173,7 @@ fn mirror_rule_7_logs_may_part_in_a_gap_of_the_local_compaction() {
     model.ours.remove(1);
     // The source ends at the last local offset, as if it had yet to commit that batch.
     model.theirs.push(header(20, 29, 2, 0));
-    assert_eq!(model.verdict(), Ok(diverged(20)));
+    assert_eq!(model.result(), Ok(diverged(20)));
 }
 
 #[test]
@@ -178,7 +181,7 @@ fn mirror_rule_7_a_stale_leader_causes_no_divergence() {
     let mut model = model(&[(2, 1, 0), (1, 30, 0)], &[(2, 1, 0)], 20);
     for takeover in [None, Some(20), Some(40)] {
         model.takeover = takeover;
-        assert_eq!(model.verdict(), Ok(Verdict::StaleLeader));
+        assert_eq!(model.result(), Ok(ComparisonResult::StaleLeader));
     }
     assert_eq!(model.requests.get(), 0);
 }
@@ -188,7 +191,7 @@ fn mirror_rule_24_what_was_written_here_after_a_failover_has_diverged() {
     let ours = [(2, 1, 0), (1, 10_011, 0), (1, 10_012, 0)];
     let mut model = model(&ours, &[(5, 1, 0)], 2);
     model.takeover = Some(10_011);
-    assert_eq!(model.verdict(), Ok(diverged(20)));
+    assert_eq!(model.result(), Ok(diverged(20)));
 }
 
 #[test]
@@ -198,7 +201,7 @@ fn mirror_rule_6_compaction_on_either_side_is_no_divergence() {
         let mut model = model(&theirs[..2], &theirs, 3);
         model.compact(1..4);
         model.is_rebuilt = is_rebuilt;
-        assert_eq!(model.verdict(), Ok(Verdict::Continues(None)));
+        assert_eq!(model.result(), Ok(ComparisonResult::Continues(None)));
     }
     // The empty batches of a gap have an epoch that ends earlier at the source.
     for (records, anchor) in [(0, None), (1, Some(log(&theirs)[0]))] {
@@ -207,20 +210,23 @@ fn mirror_rule_6_compaction_on_either_side_is_no_divergence() {
         for batch in &mut model.ours[records..] {
             batch.count = 0;
         }
-        assert_eq!(model.verdict(), Ok(Verdict::Continues(anchor)));
+        assert_eq!(model.result(), Ok(ComparisonResult::Continues(anchor)));
     }
 }
 
 #[test]
 fn mirror_rule_6_a_gap_at_the_end_is_filled_unless_the_records_may_be_in_a_store() {
     let mut model = model(&[(1, 1, 0)], &[(3, 1, 0)], 1);
-    let continues = Ok(Verdict::Continues(Some(model.ours[0])));
+    let continues = Ok(ComparisonResult::Continues(Some(model.ours[0])));
     model.is_starved = true;
-    assert_eq!(model.verdict(), continues);
+    assert_eq!(model.result(), continues);
     model.compact(1..3);
-    assert_eq!(model.verdict(), Ok(Verdict::ContinuesAt(Offset::new(30))));
+    assert_eq!(
+        model.result(),
+        Ok(ComparisonResult::ContinuesAt(Offset::new(30)))
+    );
     model.source_local_start = 30;
-    assert_eq!(model.verdict(), continues);
+    assert_eq!(model.result(), continues);
 }
 
 #[test]
@@ -230,11 +236,17 @@ fn mirror_rule_9_a_log_restarts_where_the_source_starts_and_a_new_one_misses_not
         let start = Offset::new(50);
         for source_start in [50, 55] {
             model.source_start = source_start;
-            assert_eq!(model.verdict(), Ok(Verdict::StartsAt { start, missed }));
+            assert_eq!(
+                model.result(),
+                Ok(ComparisonResult::StartsAt { start, missed })
+            );
         }
         let within = end_of(&model.ours).plus(5);
         model.source_start = within.get();
-        assert_eq!(model.verdict(), Ok(Verdict::ContinuesWithin(within)));
+        assert_eq!(
+            model.result(),
+            Ok(ComparisonResult::ContinuesWithin(within))
+        );
     }
 }
 
@@ -242,9 +254,9 @@ fn mirror_rule_9_a_log_restarts_where_the_source_starts_and_a_new_one_misses_not
 fn mirror_rule_12_without_ids_a_new_topic_is_not_continued_and_drops_no_records() {
     let mut model = model(&[(2, 0, 0)], &[(9, 0, 1)], 0);
     model.lacks_ids = true;
-    assert_eq!(model.verdict(), Ok(Verdict::Recreated));
+    assert_eq!(model.result(), Ok(ComparisonResult::Recreated));
     model.source_start = 50;
-    assert_eq!(model.verdict(), Ok(diverged(0)));
+    assert_eq!(model.result(), Ok(diverged(0)));
 }
 
 /// Runs of batches, each with the step from the epoch before.
@@ -254,7 +266,7 @@ fn runs() -> impl Strategy<Value = Vec<(usize, i32)>> {
 
 proptest! {
     #[test]
-    fn mirror_rule_7_the_verdict_is_the_end_of_the_common_prefix(
+    fn mirror_rule_7_the_result_is_the_end_of_the_common_prefix(
         shared in runs(),
         ours in runs(),
         theirs in runs(),
@@ -270,10 +282,10 @@ proptest! {
         };
         let model = model(&build(&ours, 1), &build(&theirs, 2), 99);
         let expected = if ours.is_empty() {
-            Verdict::Continues(model.ours.last().copied())
+            ComparisonResult::Continues(model.ours.last().copied())
         } else {
             diverged(10 * shared.iter().map(|run| run.0 as i64).sum::<i64>())
         };
-        prop_assert_eq!(model.verdict(), Ok(expected));
+        prop_assert_eq!(model.result(), Ok(expected));
     }
 }

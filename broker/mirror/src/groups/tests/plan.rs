@@ -8,10 +8,10 @@ use chronik_core::metadata::mirror::{
 };
 
 use super::*;
-use crate::groups::plan::{Obstacle, Position, SourceGroup, SourceIds, Topics, plan_group};
+use crate::groups::plan::{OffsetMismatch, Position, SourceGroup, SourceIds, Topics, plan_group};
 
-/// The stored offset with its epoch, and the obstacle.
-type Planned = (Option<(i64, i32)>, Option<Obstacle>);
+/// The stored offset with its epoch, and the mismatch.
+type Planned = (Option<(i64, i32)>, Option<OffsetMismatch>);
 
 /// Partition `t-0` has the leader epoch 10 and the high watermark 100.
 struct Case {
@@ -65,7 +65,7 @@ impl Case {
         let id = self.cluster.first_partition_of("t");
         let ends = self.high_watermark.map(|it| (id, it)).into_iter().collect();
         let plan = plan_group(&group, true, topics, &ends, 0);
-        assert_eq!(plan.promotes, plan.obstacles.is_empty());
+        assert_eq!(plan.promotes, plan.mismatches.is_empty());
         assert!(!plan_group(&group, false, topics, &ends, 0).promotes);
         group.is_active = true;
         assert!(!plan_group(&group, true, topics, &ends, 0).promotes);
@@ -73,7 +73,7 @@ impl Case {
             .offsets
             .first()
             .map(|(_, it)| (it.offset, it.leader_epoch));
-        (stored, plan.obstacles.first().map(|it| it.1))
+        (stored, plan.mismatches.first().map(|it| it.1))
     }
 }
 
@@ -85,13 +85,13 @@ fn mirror_rule_14_an_offset_beyond_the_high_watermark_is_clamped_and_loses_its_e
     for offset in [101, i64::MAX] {
         assert_eq!(
             case.plan("t", 0, offset, 3),
-            (Some((100, -1)), Some(Obstacle::Clamped))
+            (Some((100, -1)), Some(OffsetMismatch::Clamped))
         );
     }
     case.high_watermark = None;
     assert_eq!(
         case.plan("t", 0, 5, 3),
-        (None, Some(Obstacle::NoHighWatermark))
+        (None, Some(OffsetMismatch::NoHighWatermark))
     );
 }
 
@@ -115,7 +115,7 @@ fn mirror_rule_15_a_group_waits_only_for_the_topics_of_the_mirror() {
     for (topic, partition) in [("t", 1), ("t-new", 0), ("t-returning", 0)] {
         assert_eq!(
             case.plan(topic, partition, 5, 3),
-            (None, Some(Obstacle::NotMirrored))
+            (None, Some(OffsetMismatch::NotMirrored))
         );
     }
     for (topic, partition) in [
@@ -134,12 +134,18 @@ fn mirror_rule_14_offsets_that_may_name_other_records_are_not_copied() {
     let mut case = Case::new();
     case.source_ids
         .insert("t".into(), Some(Cluster::topic_id(9)));
-    assert_eq!(case.plan("t", 0, 5, 3), (None, Some(Obstacle::Recreated)));
+    assert_eq!(
+        case.plan("t", 0, 5, 3),
+        (None, Some(OffsetMismatch::Recreated))
+    );
 
     case.source_ids.insert("t".into(), None);
     let failure = (Cluster::topic_id(1), TopicFailure::Recreated);
     case.change(MirrorChange::FailTopics(vec![failure]));
-    assert_eq!(case.plan("t", 0, 5, 3), (None, Some(Obstacle::Recreated)));
+    assert_eq!(
+        case.plan("t", 0, 5, 3),
+        (None, Some(OffsetMismatch::Recreated))
+    );
 
     let mut case = Case::new();
     let change = PartitionChange {
@@ -151,7 +157,10 @@ fn mirror_rule_14_offsets_that_may_name_other_records_are_not_copied() {
         .apply(Command::Mirror(MirrorCommand::ChangePartitions(vec![
             change,
         ])));
-    assert_eq!(case.plan("t", 0, 60, 3), (None, Some(Obstacle::Diverged)));
+    assert_eq!(
+        case.plan("t", 0, 60, 3),
+        (None, Some(OffsetMismatch::Diverged))
+    );
 
     let (topics, at_ms) = (Some(vec![Cluster::topic_id(1)]), 0);
     case.change(MirrorChange::FailOver { topics, at_ms });

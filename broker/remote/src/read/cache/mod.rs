@@ -18,7 +18,7 @@ use tokio::time::Instant;
 pub(super) use self::schedule::Job;
 pub(super) use self::slot::{Location, Priority};
 use self::slot::{ReadAhead, Slot, SlotState};
-use super::chunk::{CacheHit, Chunk, Loan, NotifyOnDrop};
+use super::chunk::{CacheHit, Chunk, ChunkPin, NotifyOnDrop};
 use super::memory::MemoryPool;
 use super::quota::FetchQuota;
 use super::read_ahead::SequentialReaders;
@@ -30,13 +30,13 @@ const MAX_CHUNKS: usize = 2048;
 const MAX_SLOTS: usize = MAX_CHUNKS + 4096;
 /// Responses may refer to one of so many bytes, and get copies beyond that. Clients that don't read
 /// their responses can therefore not keep others from downloading.
-const LOAN_DIVISOR: usize = 4;
+const PINNED_DIVISOR: usize = 4;
 /// Read-ahead may hold one of so many bytes.
 const READ_AHEAD_DIVISOR: usize = 2;
 
 /// The offset that a reader needs next.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Demand {
+pub(super) struct ReadCursor {
     pub(super) partition: TopicPartition,
     pub(super) offset: Offset,
     /// Nothing is cached from here on.
@@ -53,7 +53,7 @@ pub(super) struct BlockCache {
     next_id: u64,
     memory: Arc<MemoryPool>,
     /// The part of `memory` that responses refer to.
-    lent: Arc<MemoryPool>,
+    pinned: Arc<MemoryPool>,
     readers: SequentialReaders,
     quota: FetchQuota,
     /// The running jobs of each kind.
@@ -75,7 +75,7 @@ impl BlockCache {
             ids: BTreeMap::new(),
             next_id: 0,
             memory: MemoryPool::new(options.memory_bytes),
-            lent: MemoryPool::new(options.memory_bytes / LOAN_DIVISOR),
+            pinned: MemoryPool::new(options.memory_bytes / PINNED_DIVISOR),
             readers: SequentialReaders::default(),
             quota: FetchQuota::default(),
             locating: 0,
@@ -99,42 +99,42 @@ impl BlockCache {
     /// Returns the chunk with an offset, or asks for it.
     pub(super) fn get(
         &mut self,
-        demand: &Demand,
+        cursor: &ReadCursor,
         now: Instant,
     ) -> Result<Option<CacheHit>, RemoteReadError> {
-        let mut found = self.find(demand.partition, demand.offset);
+        let mut found = self.find(cursor.partition, cursor.offset);
         if let Some(id) = found.filter(|id| self.slots[id].needs_retry(now)) {
             self.remove(id);
             found = None;
         }
         let Some(id) = found else {
-            if demand.priority == Priority::Lookup || !self.is_full() {
+            if cursor.priority == Priority::Lookup || !self.is_full() {
                 self.stats.cache_misses += 1;
-                self.insert(Slot::new(demand, None, now));
+                self.insert(Slot::new(cursor, None, now));
             }
             return Ok(None);
         };
         let slot = self.slots.get_mut(&id).expect("it was just found");
         let was_read_ahead = slot.priority == Priority::ReadAhead;
-        slot.touch(demand.priority, now);
+        slot.touch(cursor.priority, now);
         match &mut slot.state {
             SlotState::Ready(ready) => {
                 self.stats.cache_hits += 1;
-                let mut loan = ready.loan.upgrade();
-                if loan.is_none() && self.lent.has_room(slot.bytes) {
-                    let new = Arc::new(Loan {
+                let mut pin = ready.pin.upgrade();
+                if pin.is_none() && self.pinned.has_room(slot.bytes) {
+                    let new = Arc::new(ChunkPin {
                         chunk: Arc::clone(&ready.chunk),
-                        _lent: self.lent.lease(slot.bytes),
+                        _pinned: self.pinned.lease(slot.bytes),
                         _on_return: NotifyOnDrop(Arc::clone(&self.has_work)),
                     });
-                    ready.loan = Arc::downgrade(&new);
-                    loan = Some(new);
+                    ready.pin = Arc::downgrade(&new);
+                    pin = Some(new);
                 }
                 Ok(Some(CacheHit {
                     slot: id,
                     chunk: Arc::clone(&ready.chunk),
-                    end: slot.offsets.end.min(demand.local_start),
-                    loan,
+                    end: slot.offsets.end.min(cursor.local_start),
+                    pin,
                 }))
             }
             SlotState::Failed { error, reported } => {
@@ -182,14 +182,20 @@ impl BlockCache {
         }
     }
 
-    /// Notes a read of `bytes` from the offset of `demand` up to `end`. If it is sequential, asks for
+    /// Notes a read of `bytes` from the offset of `cursor` up to `end`. If it is sequential, asks for
     /// what follows.
-    pub(super) fn read_ahead(&mut self, demand: &Demand, end: Offset, bytes: usize, now: Instant) {
+    pub(super) fn read_ahead(
+        &mut self,
+        cursor: &ReadCursor,
+        end: Offset,
+        bytes: usize,
+        now: Instant,
+    ) {
         self.stats.read_bytes += bytes as u64;
-        let (partition, total_bytes) = (demand.partition, self.max_read_ahead_bytes());
+        let (partition, total_bytes) = (cursor.partition, self.max_read_ahead_bytes());
         let window = self
             .readers
-            .window_after(partition, demand.offset..end, bytes, total_bytes, now)
+            .window_after(partition, cursor.offset..end, bytes, total_bytes, now)
             .min(self.options.read_ahead_bytes);
         // A quarter of a download is about one block.
         if window < self.options.download_bytes.div_ceil(4) || self.starved_since.is_some() {
@@ -210,24 +216,24 @@ impl BlockCache {
             }
             next = slot.offsets.end;
         }
-        let demand = Demand {
+        let cursor = ReadCursor {
             offset: next,
-            ..*demand
+            ..*cursor
         };
-        self.insert_read_ahead(&demand, ahead, now);
+        self.insert_read_ahead(&cursor, ahead, now);
     }
 
-    fn insert_read_ahead(&mut self, demand: &Demand, ahead: ReadAhead, now: Instant) {
+    fn insert_read_ahead(&mut self, cursor: &ReadCursor, ahead: ReadAhead, now: Instant) {
         if ahead.bytes >= ahead.download_bytes.max(1)
-            && demand.offset < demand.local_start
+            && cursor.offset < cursor.local_start
             && !self.is_full()
-            && self.find(demand.partition, demand.offset).is_none()
+            && self.find(cursor.partition, cursor.offset).is_none()
         {
-            let demand = Demand {
+            let cursor = ReadCursor {
                 priority: Priority::ReadAhead,
-                ..*demand
+                ..*cursor
             };
-            self.insert(Slot::new(&demand, Some(ahead), now));
+            self.insert(Slot::new(&cursor, Some(ahead), now));
         }
     }
 

@@ -3,7 +3,7 @@
 //! With more readers than fit, a plain LRU cache would evict blocks before their readers have got
 //! them. Here a chunk is *held* until a reader has reached its end, and downloads queue for the memory
 //! of chunks that are not held. So each block is downloaded once. Only if the queue gets no memory at
-//! all for [`PATIENCE`] do requests that wait take it from readers that are slow or gone.
+//! all for [`MIN_HOLD_TIME`] do requests that wait take it from readers that are slow or gone.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use chronik_base::ids::{Offset, TopicPartition};
 use tokio::time::Instant;
 
 use super::slot::{Location, Priority, ReadAhead, Slot, SlotState};
-use super::{BlockCache, Demand};
+use super::{BlockCache, ReadCursor};
 use crate::read::memory::Lease;
 
 /// How long the queue waits before held chunks are evicted, and how long each is held at least.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MIN_HOLD_TIME: Duration = Duration::from_secs(1);
 /// How often a queue is checked again. Time ends holds, and refills the quota.
 const QUEUE_INTERVAL: Duration = Duration::from_millis(50);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -75,7 +75,9 @@ impl BlockCache {
 
     /// Starts the downloads that readers have asked for. Returns whether some must still wait.
     fn start_demanded(&mut self, jobs: &mut Vec<Job>, now: Instant) -> bool {
-        let is_starved = self.starved_since.is_some_and(|it| now >= it + PATIENCE);
+        let is_starved = self
+            .starved_since
+            .is_some_and(|it| now >= it + MIN_HOLD_TIME);
         while let Some(id) = self.next_in_queue(is_starved) {
             let slot = &self.slots[&id];
             if !self.may_download(slot.priority) {
@@ -144,13 +146,13 @@ impl BlockCache {
             let candidates = self.slots.iter().filter_map(|(id, slot)| {
                 let ready = slot.unused_chunk()?;
                 let is_held = slot.is_held(now);
-                let may_go = !is_held || (evicts_held && now >= ready.since + PATIENCE);
+                let may_go = !is_held || (evicts_held && now >= ready.since + MIN_HOLD_TIME);
                 may_go.then_some((is_held, slot.last_use, *id))
             });
             let Some((_, _, id)) = candidates.min() else {
                 // A batch can be larger than the cache. It must be readable all the same.
-                let is_oversize = bytes > self.memory.capacity() - self.lent.capacity();
-                return is_oversize && self.memory.used() <= self.lent.used();
+                let is_oversize = bytes > self.memory.capacity() - self.pinned.capacity();
+                return is_oversize && self.memory.used() <= self.pinned.used();
             };
             self.remove(id);
         }
@@ -173,7 +175,7 @@ impl BlockCache {
             memory: self.memory.lease(slot.bytes),
         };
         if let Some(ahead) = slot.read_ahead {
-            let next = Demand {
+            let next = ReadCursor {
                 partition: slot.partition,
                 offset: slot.offsets.end,
                 local_start: slot.local_start,

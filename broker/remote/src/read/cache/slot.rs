@@ -1,4 +1,4 @@
-//! An entry of the cache, from the first demand for it until its eviction.
+//! An entry of the cache, from the first request for it until its eviction.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -8,11 +8,11 @@ use chronik_base::ids::{Offset, TopicPartition};
 use chronik_core::stream::DataWaiter;
 use tokio::time::Instant;
 
-use super::Demand;
+use super::ReadCursor;
 use crate::format::{AbortedTransaction, Block};
 use crate::manifest::ObjectEntry;
 use crate::read::RemoteReadError;
-use crate::read::chunk::{Chunk, Loan};
+use crate::read::chunk::{Chunk, ChunkPin};
 
 /// How long a chunk is held for a reader that has not consumed it. A consumer comes back only when
 /// it has processed its last records.
@@ -85,7 +85,7 @@ pub(super) enum SlotState {
 
 pub(super) struct ReadyChunk {
     pub(super) chunk: Arc<Chunk>,
-    pub(super) loan: Weak<Loan>,
+    pub(super) pin: Weak<ChunkPin>,
     /// When it arrived; after read-ahead, when its reader did.
     pub(super) since: Instant,
     /// Whether a reader has reached its end.
@@ -106,12 +106,12 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    pub(super) fn new(demand: &Demand, read_ahead: Option<ReadAhead>, now: Instant) -> Self {
+    pub(super) fn new(cursor: &ReadCursor, read_ahead: Option<ReadAhead>, now: Instant) -> Self {
         Self {
-            partition: demand.partition,
-            offsets: demand.offset..demand.offset.next(),
-            local_start: demand.local_start,
-            priority: demand.priority,
+            partition: cursor.partition,
+            offsets: cursor.offset..cursor.offset.next(),
+            local_start: cursor.local_start,
+            priority: cursor.priority,
             read_ahead,
             state: SlotState::New,
             bytes: 0,
@@ -138,7 +138,7 @@ impl Slot {
     pub(super) fn complete(&mut self, chunk: Chunk, now: Instant) {
         self.state = SlotState::Ready(ReadyChunk {
             chunk: Arc::new(chunk),
-            loan: Weak::new(),
+            pin: Weak::new(),
             since: now,
             is_consumed: false,
         });

@@ -110,9 +110,9 @@ async fn responses_that_are_never_sent_count_but_stop_nobody() {
     assert_stayed_within(&fixture, &reader, &options);
 
     sleep(Duration::from_mins(2)).await;
-    let lent = fixture.meter.bytes.load(Ordering::Relaxed);
-    assert_eq!(lent, 2 * BLOCK_BYTES, "the other responses have copies");
-    assert!(reader.stats().memory_bytes >= lent as u64);
+    let pinned = fixture.meter.bytes.load(Ordering::Relaxed);
+    assert_eq!(pinned, 2 * BLOCK_BYTES, "the other responses have copies");
+    assert!(reader.stats().memory_bytes >= pinned as u64);
     drop(unsent);
     assert_eq!(reader.cache.lock().memory().used(), 0);
 }

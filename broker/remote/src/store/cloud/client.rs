@@ -58,10 +58,10 @@ impl Environment {
 pub(super) struct ClientCache {
     config: CloudConfig,
     environment: Environment,
-    current: Mutex<Current>,
+    current: Mutex<CachedClient>,
 }
 
-struct Current {
+struct CachedClient {
     client: Arc<dyn Client>,
     /// What the last look at the files has found, valid or not.
     files: Result<Files, String>,
@@ -72,7 +72,7 @@ impl ClientCache {
     /// Blocks.
     pub(super) fn new(config: CloudConfig, environment: Environment) -> Result<Self, String> {
         let files = Files::read(&config)?;
-        let current = Mutex::new(Current {
+        let current = Mutex::new(CachedClient {
             client: build(&config, &environment, &files)?,
             files: Ok(files),
             read_at: Instant::now(),

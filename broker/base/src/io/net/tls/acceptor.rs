@@ -109,7 +109,7 @@ fn explain(error: &io::Error) -> String {
     }
 }
 
-struct Loaded {
+struct LoadedConfig {
     certificate: Arc<OwnCertificate>,
     /// Empty if clients are not asked for certificates.
     trust: Arc<TrustStore>,
@@ -119,7 +119,7 @@ struct Loaded {
 /// Accepts TLS connections with certificates that can be replaced while it runs.
 pub struct ReloadingAcceptor {
     config: AcceptorConfig,
-    loaded: ArcSwap<Loaded>,
+    loaded: ArcSwap<LoadedConfig>,
 }
 
 impl ReloadingAcceptor {
@@ -127,7 +127,7 @@ impl ReloadingAcceptor {
     /// certificate can be replaced while it runs.
     pub async fn open(config: AcceptorConfig) -> Result<Self, AcceptorError> {
         let read = config.clone();
-        let loaded = blocking(move || Loaded::read(&read)).await?;
+        let loaded = blocking(move || LoadedConfig::read(&read)).await?;
         Ok(Self {
             config,
             loaded: ArcSwap::from_pointee(loaded),
@@ -161,7 +161,7 @@ impl ReloadingAcceptor {
         }
         if has_changed {
             let certificate = certificate.map_or_else(|| Arc::clone(&old.certificate), Arc::new);
-            let loaded = Loaded::new(&self.config, certificate, trust);
+            let loaded = LoadedConfig::new(&self.config, certificate, trust);
             let loaded = loaded.expect("the same protocols and cipher suites worked at the start");
             self.loaded.store(Arc::new(loaded));
         }
@@ -250,7 +250,7 @@ fn check_protocols(
 }
 
 /// The methods that read files block.
-impl Loaded {
+impl LoadedConfig {
     fn read(config: &AcceptorConfig) -> Result<Self, AcceptorError> {
         let certificate = config.certificate.load()?;
         check_protocols(&certificate, config)?;

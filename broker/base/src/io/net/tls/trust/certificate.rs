@@ -8,7 +8,7 @@ use webpki::{
 use x509_parser::certificate::X509Certificate;
 use x509_parser::x509::X509Version;
 
-use super::normalized::Normalized;
+use super::normalized::NormalizedCertificate;
 use super::refusal::because;
 use crate::io::net::tls::algorithms::{KeyKind, SUPPORTED_KEYS};
 
@@ -74,7 +74,7 @@ fn is_self_signed(certificate: &X509Certificate<'_>) -> bool {
     }
     let key = &certificate.public_key().subject_public_key.data;
     let signature = &certificate.signature_value.data;
-    Normalized::new(certificate.as_raw())
+    NormalizedCertificate::new(certificate.as_raw())
         .is_some_and(|it| it.is_signed_by(key, signature).unwrap_or(true))
 }
 

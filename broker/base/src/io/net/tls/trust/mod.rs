@@ -24,7 +24,7 @@ use self::certificate::{
     Purpose, Role, check_client_usage, check_dates, check_key, has_only_common_name,
     may_be_intermediate, parse,
 };
-use self::normalized::{ForOriginals, Normalized};
+use self::normalized::{NormalizedCertificate, OriginalBytesAlgorithm};
 pub use self::refusal::describe_refusal;
 use self::refusal::from_webpki;
 pub use self::verifiers::{ClientVerifier, ServerVerifier};
@@ -225,14 +225,14 @@ impl TrustStore {
             !self.contains(der) && parse(der).is_ok_and(|it| may_be_intermediate(&it))
         };
         let intermediates = intermediates.iter().filter(is_intermediate);
-        chain.extend(intermediates.filter_map(|it| Normalized::new(it)));
+        chain.extend(intermediates.filter_map(|it| NormalizedCertificate::new(it)));
         self.verify_chain(&chain, now, purpose)
     }
 
     /// Succeeds if some CAs vouch for the first certificate, through no more of the others than they allow.
     fn verify_chain(
         &self,
-        chain: &[Normalized],
+        chain: &[NormalizedCertificate],
         now: UnixTime,
         purpose: Purpose,
     ) -> Result<(), CertificateError> {
@@ -240,7 +240,7 @@ impl TrustStore {
         let intermediates: Vec<_> = chain[1..].iter().map(|it| it.der.clone()).collect();
         let authorities: usize = self.authorities.values().map(RootCertStore::len).sum();
         let failures_left = AtomicUsize::new(authorities + MAX_WRONG_SIGNATURES);
-        let for_originals = |&algorithm| ForOriginals {
+        let for_originals = |&algorithm| OriginalBytesAlgorithm {
             algorithm,
             certificates: chain,
             failures_left: &failures_left,
@@ -297,8 +297,8 @@ fn digest(content: &[u8]) -> Vec<u8> {
     digest.as_ref().to_vec()
 }
 
-fn normalize(certificate: &[u8]) -> Result<Normalized, CertificateError> {
-    Normalized::new(certificate).ok_or(CertificateError::BadEncoding)
+fn normalize(certificate: &[u8]) -> Result<NormalizedCertificate, CertificateError> {
+    NormalizedCertificate::new(certificate).ok_or(CertificateError::BadEncoding)
 }
 
 fn is_readable(certificate: &CertificateDer<'_>) -> bool {

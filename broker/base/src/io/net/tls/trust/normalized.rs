@@ -30,7 +30,7 @@ const CRITICAL_POLICIES: [&[u8]; 2] = [&[6, 3, 0x55, 0x1d, 0x20], &[1, 1, 0xff]]
 const MGF1: &str = "1.2.840.113549.1.1.8";
 
 /// A certificate in the form for webpki.
-pub(super) struct Normalized {
+pub(super) struct NormalizedCertificate {
     pub(super) der: CertificateDer<'static>,
     /// The part of `der` that webpki takes for the signed one.
     signed: Vec<u8>,
@@ -40,7 +40,7 @@ pub(super) struct Normalized {
     pss: Option<PssParameters>,
 }
 
-impl Normalized {
+impl NormalizedCertificate {
     /// `None` if `der` does not have the structure of a certificate.
     pub(super) fn new(der: &[u8]) -> Option<Self> {
         let [original_signed, mut algorithm, signature] = items(der)?.try_into().ok()?;
@@ -92,20 +92,20 @@ impl Normalized {
 }
 
 /// An algorithm that verifies the signatures of a peer's certificates for their original bytes.
-pub(super) struct ForOriginals<'a> {
+pub(super) struct OriginalBytesAlgorithm<'a> {
     pub(super) algorithm: Algorithm,
-    pub(super) certificates: &'a [Normalized],
+    pub(super) certificates: &'a [NormalizedCertificate],
     /// Counts down with each wrong signature. At zero, all are refused without being verified.
     pub(super) failures_left: &'a AtomicUsize,
 }
 
-impl std::fmt::Debug for ForOriginals<'_> {
+impl std::fmt::Debug for OriginalBytesAlgorithm<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.algorithm.fmt(f)
     }
 }
 
-impl SignatureVerificationAlgorithm for ForOriginals<'_> {
+impl SignatureVerificationAlgorithm for OriginalBytesAlgorithm<'_> {
     fn verify_signature(
         &self,
         public_key: &[u8],

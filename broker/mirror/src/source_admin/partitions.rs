@@ -1,4 +1,4 @@
-//! Questions to the leaders of a source's partitions. All leaders are asked at the same time.
+//! Requests to the leaders of a source's partitions. All leaders are asked at the same time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use kafka_wire::offset_for_leader_epoch_request::{OffsetForLeaderPartition, Offs
 use kafka_wire::{FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use kafka_wire_core::StrBytes;
 
-use super::{Inspector, SourceCluster};
+use super::{SourceAdmin, SourceCluster};
 
 const CONSUMER: i32 = -1;
 /// Gets the log end instead of the high watermark (mirroring rule 21).
@@ -32,7 +32,7 @@ const FIRST_PARTITION_BYTES: i32 = 16 << 10;
 pub(crate) type PartitionKey = (String, i32);
 
 /// Has an entry for each partition that was asked for.
-pub(crate) type Answers<T> = BTreeMap<PartitionKey, Result<T, ClientError>>;
+pub(crate) type PartitionResults<T> = BTreeMap<PartitionKey, Result<T, ClientError>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bound {
@@ -50,30 +50,32 @@ pub(crate) struct BatchSummary {
 }
 
 #[derive(Clone, Copy)]
-struct Question<Q> {
+struct PartitionRequest<Q> {
     index: i32,
     /// Without it, a deposed leader would answer a debugging consumer.
     leader_epoch: i32,
     detail: Q,
 }
 
-/// The questions to one leader, by topic.
-type Questions<Q> = BTreeMap<String, Vec<Question<Q>>>;
+/// The requests to one leader, by topic.
+type PartitionRequests<Q> = BTreeMap<String, Vec<PartitionRequest<Q>>>;
 /// A leader's answers, or their error codes.
 type Reply<T> = BTreeMap<PartitionKey, Result<T, i16>>;
-type Ask<Q, T> =
-    fn(Arc<BrokerConnection>, Questions<Q>) -> BoxFuture<'static, Result<Reply<T>, ClientError>>;
+type SendRequests<Q, T> = fn(
+    Arc<BrokerConnection>,
+    PartitionRequests<Q>,
+) -> BoxFuture<'static, Result<Reply<T>, ClientError>>;
 
-impl Inspector {
+impl SourceAdmin {
     pub(crate) async fn offsets(
         &self,
         cluster: &SourceCluster,
         partitions: &[PartitionKey],
         bound: Bound,
-    ) -> Answers<Offset> {
-        let questions = partitions.iter().map(|key| (key.clone(), bound)).collect();
-        let ask: Ask<_, _> = |leader, questions| Box::pin(list_offsets(leader, questions));
-        self.ask_leaders("ListOffsets", cluster, questions, ask)
+    ) -> PartitionResults<Offset> {
+        let requests = partitions.iter().map(|key| (key.clone(), bound)).collect();
+        let ask: SendRequests<_, _> = |leader, requests| Box::pin(list_offsets(leader, requests));
+        self.ask_leaders("ListOffsets", cluster, requests, ask)
             .await
     }
 
@@ -82,8 +84,8 @@ impl Inspector {
         &self,
         cluster: &SourceCluster,
         epochs: Vec<(PartitionKey, LeaderEpoch)>,
-    ) -> Answers<Option<(LeaderEpoch, Offset)>> {
-        let ask: Ask<_, _> = |leader, questions| Box::pin(epoch_ends(leader, questions));
+    ) -> PartitionResults<Option<(LeaderEpoch, Offset)>> {
+        let ask: SendRequests<_, _> = |leader, requests| Box::pin(epoch_ends(leader, requests));
         self.ask_leaders("OffsetForLeaderEpoch", cluster, epochs, ask)
             .await
     }
@@ -93,8 +95,8 @@ impl Inspector {
         &self,
         cluster: &SourceCluster,
         offsets: Vec<(PartitionKey, Offset)>,
-    ) -> Answers<Option<BatchSummary>> {
-        let ask: Ask<_, _> = |leader, questions| Box::pin(read_batches(leader, questions));
+    ) -> PartitionResults<Option<BatchSummary>> {
+        let ask: SendRequests<_, _> = |leader, requests| Box::pin(read_batches(leader, requests));
         self.ask_leaders("Fetch", cluster, offsets, ask).await
     }
 
@@ -102,12 +104,13 @@ impl Inspector {
         &self,
         request: &'static str,
         cluster: &SourceCluster,
-        questions: Vec<(PartitionKey, Q)>,
-        ask: Ask<Q, T>,
-    ) -> Answers<T> {
-        let mut answers = Answers::new();
-        let mut by_leader: BTreeMap<i32, (Vec<PartitionKey>, Questions<Q>)> = BTreeMap::new();
-        for ((topic, index), detail) in questions {
+        requests: Vec<(PartitionKey, Q)>,
+        ask: SendRequests<Q, T>,
+    ) -> PartitionResults<T> {
+        let mut answers = PartitionResults::new();
+        let mut by_leader: BTreeMap<i32, (Vec<PartitionKey>, PartitionRequests<Q>)> =
+            BTreeMap::new();
+        for ((topic, index), detail) in requests {
             let known = cluster.topics.get(&topic);
             let known = known.and_then(|it| it.partitions.get(index as usize));
             let Some((leader, epoch)) = known.and_then(|it| Some((it.leader?, it.leader_epoch)))
@@ -119,18 +122,18 @@ impl Inspector {
                 answers.insert((topic, index), Err(error));
                 continue;
             };
-            let (keys, questions) = by_leader.entry(leader).or_default();
+            let (keys, requests) = by_leader.entry(leader).or_default();
             keys.push((topic.clone(), index));
-            questions.entry(topic).or_default().push(Question {
+            requests.entry(topic).or_default().push(PartitionRequest {
                 index,
                 leader_epoch: epoch.map_or(-1, LeaderEpoch::get),
                 detail,
             });
         }
         let mut exchanges = Vec::new();
-        for (leader, (keys, questions)) in by_leader {
+        for (leader, (keys, requests)) in by_leader {
             exchanges.push(async move {
-                let exchange = async { ask(self.client().broker(leader).await?, questions).await };
+                let exchange = async { ask(self.client().broker(leader).await?, requests).await };
                 (keys, self.in_time(request, exchange).await)
             });
         }
@@ -168,20 +171,20 @@ fn unless_error<T>(code: i16, answer: T) -> Result<T, i16> {
     if code == 0 { Ok(answer) } else { Err(code) }
 }
 
-/// All questions have the same bound.
+/// All requests have the same bound.
 async fn list_offsets(
     leader: Arc<BrokerConnection>,
-    questions: Questions<Bound>,
+    requests: PartitionRequests<Bound>,
 ) -> Result<Reply<Offset>, ClientError> {
-    let bound = questions.values().flatten().next().map(|it| it.detail);
-    let partition = |it: &Question<Bound>| {
+    let bound = requests.values().flatten().next().map(|it| it.detail);
+    let partition = |it: &PartitionRequest<Bound>| {
         message!(ListOffsetsPartition {
             partition_index: it.index,
             current_leader_epoch: it.leader_epoch,
             timestamp: if it.detail == Bound::LogStart { -2 } else { -1 },
         })
     };
-    let topics = questions.iter().map(|(name, partitions)| {
+    let topics = requests.iter().map(|(name, partitions)| {
         message!(ListOffsetsTopic {
             name: StrBytes::from(name.as_str()),
             partitions: partitions.iter().map(partition).collect(),
@@ -214,16 +217,16 @@ async fn list_offsets(
 
 async fn epoch_ends(
     leader: Arc<BrokerConnection>,
-    questions: Questions<LeaderEpoch>,
+    requests: PartitionRequests<LeaderEpoch>,
 ) -> Result<Reply<Option<(LeaderEpoch, Offset)>>, ClientError> {
-    let partition = |it: &Question<LeaderEpoch>| {
+    let partition = |it: &PartitionRequest<LeaderEpoch>| {
         message!(OffsetForLeaderPartition {
             partition: it.index,
             current_leader_epoch: it.leader_epoch,
             leader_epoch: it.detail.get(),
         })
     };
-    let topics = questions.iter().map(|(name, partitions)| {
+    let topics = requests.iter().map(|(name, partitions)| {
         message!(OffsetForLeaderTopic {
             topic: StrBytes::from(name.as_str()),
             partitions: partitions.iter().map(partition).collect(),
@@ -254,12 +257,12 @@ async fn epoch_ends(
 /// for what is missing, as long as that helps.
 async fn read_batches(
     leader: Arc<BrokerConnection>,
-    mut questions: Questions<Offset>,
+    mut requests: PartitionRequests<Offset>,
 ) -> Result<Reply<Option<BatchSummary>>, ClientError> {
     let mut reply = Reply::new();
     let mut partition_max_bytes = FIRST_PARTITION_BYTES;
     loop {
-        let request = fetch_request(&questions, partition_max_bytes);
+        let request = fetch_request(&requests, partition_max_bytes);
         let response = leader.send_up_to(FETCH_VERSION, &request).await?;
         if response.error_code != 0 {
             return Err(ClientError::refused("Fetch", response.error_code, None));
@@ -273,7 +276,7 @@ async fn read_batches(
             }
         }
         let mut has_progress = false;
-        questions.retain(|topic, partitions| {
+        requests.retain(|topic, partitions| {
             partitions.retain(|it| {
                 let key = (topic.clone(), it.index);
                 let answer = received.remove(&key).unwrap_or(Ok(None));
@@ -284,22 +287,22 @@ async fn read_batches(
             });
             !partitions.is_empty()
         });
-        if questions.is_empty() || !has_progress {
+        if requests.is_empty() || !has_progress {
             return Ok(reply);
         }
         partition_max_bytes = (2 * partition_max_bytes).min(MAX_FETCH_BYTES);
     }
 }
 
-fn fetch_request(questions: &Questions<Offset>, partition_max_bytes: i32) -> FetchRequest {
-    let partition = |it: &Question<Offset>| {
+fn fetch_request(requests: &PartitionRequests<Offset>, partition_max_bytes: i32) -> FetchRequest {
+    let partition = |it: &PartitionRequest<Offset>| {
         message!(FetchPartition {
             partition: it.index,
             fetch_offset: it.detail.get(),
             partition_max_bytes,
         })
     };
-    let topics = questions.iter().map(|(name, partitions)| {
+    let topics = requests.iter().map(|(name, partitions)| {
         message!(FetchTopic {
             topic: StrBytes::from(name.as_str()),
             partitions: partitions.iter().map(partition).collect(),

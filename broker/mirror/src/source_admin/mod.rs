@@ -19,7 +19,7 @@ use kafka_wire_core::StrBytes;
 use tokio::time::timeout;
 
 pub(crate) use self::cluster::{SourceCluster, SourcePartition, SourceTopic};
-pub(crate) use self::partitions::{Answers, Bound, PartitionKey};
+pub(crate) use self::partitions::{Bound, PartitionKey, PartitionResults};
 use crate::source::Source;
 
 /// The read-only setting by which a Chronik source shows that a topic is a mirror topic.
@@ -47,12 +47,12 @@ pub(crate) type SourceSettings = BTreeMap<String, (String, Origin)>;
 pub(crate) type DescribedTopics = BTreeMap<String, Result<SourceSettings, ClientError>>;
 
 #[derive(Clone)]
-pub(crate) struct Inspector {
+pub(crate) struct SourceAdmin {
     source: Arc<Source>,
     timeout: Duration,
 }
 
-impl Inspector {
+impl SourceAdmin {
     pub(crate) fn new(source: Arc<Source>, timeout: Duration) -> Self {
         Self { source, timeout }
     }

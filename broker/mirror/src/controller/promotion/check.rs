@@ -1,4 +1,4 @@
-//! Gathers from both clusters what the verdict on a promotion needs. Changes nothing.
+//! Gathers from both clusters what the verifier of a promotion needs. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,25 +11,25 @@ use chronik_core::metadata::{Image, Topic};
 use tokio::time::Instant;
 
 use super::obstacle::{MAX_LISTED, Obstacle, Producer};
-use super::verdict::{Observation, Verifier, difference, epoch_mismatch};
+use super::verifier::{Observation, Verifier, difference, epoch_mismatch};
 use crate::controller::deletions::fate;
 use crate::controller::topic_sync::plan_new_topics;
 use crate::controller::topics::{missing_topics, original};
 use crate::controller::worker::SyncError;
 use crate::findings::explained;
-use crate::inspector::{Bound, Inspector, PartitionKey, SourceCluster};
 use crate::nodes::Nodes;
+use crate::source_admin::{Bound, PartitionKey, SourceAdmin, SourceCluster};
 
-pub(crate) struct Examiner<'a> {
+pub(crate) struct PromotionCheck<'a> {
     pub(crate) nodes: &'a Nodes,
-    pub(crate) inspector: &'a Inspector,
+    pub(crate) source_admin: &'a SourceAdmin,
     pub(crate) image: &'a Image,
     pub(crate) mirror: &'a Mirror,
     pub(crate) topics: &'a [(&'a Topic, &'a MirrorTopic)],
     pub(crate) ends_mirror: bool,
 }
 
-impl Examiner<'_> {
+impl PromotionCheck<'_> {
     fn names(&self) -> BTreeSet<String> {
         self.topics
             .iter()
@@ -38,8 +38,9 @@ impl Examiner<'_> {
     }
 
     /// For what is worth asking, but not worth waiting for a dead broker.
-    fn hurried(&self) -> Inspector {
-        self.inspector.with_timeout(self.nodes.options.peer_timeout)
+    fn with_short_timeout(&self) -> SourceAdmin {
+        self.source_admin
+            .with_timeout(self.nodes.options.peer_timeout)
     }
 
     /// The source's ends are read last, so that they are the freshest part.
@@ -49,7 +50,7 @@ impl Examiner<'_> {
         let (leaders, source) = tokio::join!(
             biased;
             self.nodes.leader_reports(self.image, &ids),
-            self.inspector.cluster(Some(&names)),
+            self.source_admin.cluster(Some(&names)),
         );
         let source = source?;
         let mut keys = Vec::new();
@@ -59,7 +60,10 @@ impl Examiner<'_> {
             );
         }
         let asked_at = Instant::now();
-        let ends = self.inspector.offsets(&source, &keys, Bound::LogEnd).await;
+        let ends = self
+            .source_admin
+            .offsets(&source, &keys, Bound::LogEnd)
+            .await;
         Ok(Observation {
             leaders,
             source,
@@ -79,7 +83,7 @@ impl Examiner<'_> {
             return Vec::new();
         }
         let views = self
-            .hurried()
+            .with_short_timeout()
             .views_of(&source.brokers, Some(&self.names()))
             .await;
         let lost = self.topics.iter().filter_map(|(topic, state)| {
@@ -97,11 +101,11 @@ impl Examiner<'_> {
     ) -> Result<Vec<Obstacle>, SyncError> {
         let names = (!self.ends_mirror).then(|| self.names());
         let mut views = self
-            .hurried()
+            .with_short_timeout()
             .views_of(&source.brokers, names.as_ref())
             .await;
         if views.is_empty() {
-            views.push(self.inspector.cluster(names.as_ref()).await?);
+            views.push(self.source_admin.cluster(names.as_ref()).await?);
         }
         let mut obstacles = BTreeSet::new();
         let mut all = SourceCluster::default();
@@ -117,8 +121,14 @@ impl Examiner<'_> {
         if self.ends_mirror {
             let (name, spec) = (&*self.mirror.name, &self.mirror.spec);
             let matcher = NameMatcher::new(&spec.topics)?;
-            let plan = plan_new_topics(&self.nodes.local.context, self.inspector, name, spec, &all)
-                .await?;
+            let plan = plan_new_topics(
+                &self.nodes.local.context,
+                self.source_admin,
+                name,
+                spec,
+                &all,
+            )
+            .await?;
             let mut missing = missing_topics(self.image, name, &matcher, &all);
             missing.retain(|it| !plan.copies_of_ours.contains(it));
             let unreadable = all.errors.into_keys();
@@ -160,7 +170,7 @@ impl Examiner<'_> {
             .iter()
             .map(|(key, (epoch, _))| (key.clone(), *epoch))
             .collect();
-        let answers = self.inspector.epoch_ends(&seen.source, epochs).await;
+        let answers = self.source_admin.epoch_ends(&seen.source, epochs).await;
         let unknown = |key: &PartitionKey, why: &ClientError| {
             Obstacle::of_partition(
                 key,
@@ -178,7 +188,7 @@ impl Examiner<'_> {
             }
         }
         // In a gap from compaction the epochs may differ (rule 6).
-        for (key, batch) in self.inspector.batches_at(&seen.source, mismatches).await {
+        for (key, batch) in self.source_admin.batches_at(&seen.source, mismatches).await {
             match batch {
                 Ok(None) => {}
                 Ok(Some(_)) => obstacles.push(Obstacle::of_partition(
@@ -214,16 +224,16 @@ impl Examiner<'_> {
         if unnamed.is_empty() {
             return;
         }
-        let inspector = self.hurried();
+        let source_admin = self.with_short_timeout();
         let offsets = unnamed
             .iter()
             .map(|(key, offset, _)| (key.clone(), *offset))
             .collect();
-        let listing = Box::pin(list_transactions(inspector.client(), false));
+        let listing = Box::pin(list_transactions(source_admin.client(), false));
         let (batches, transactions) = tokio::join!(
             biased;
-            inspector.batches_at(source, offsets),
-            inspector.in_time("ListTransactions", listing),
+            source_admin.batches_at(source, offsets),
+            source_admin.in_time("ListTransactions", listing),
         );
         let transactions = transactions.unwrap_or_default();
         for (key, _, producer) in unnamed {
@@ -244,11 +254,11 @@ impl Examiner<'_> {
 
     /// The obstacles that there are now. It looks twice, to notice writers.
     pub(crate) async fn dry_run(&self) -> Result<Vec<Obstacle>, SyncError> {
-        let standstill = self.nodes.options.standstill;
-        let mut verifier = Verifier::new(standstill);
+        let stable_end_time = self.nodes.options.stable_end_time;
+        let mut verifier = Verifier::new(stable_end_time);
         // Only the ends matter, which the verifier keeps.
         drop(verifier.judge(self.topics, &self.observe().await?));
-        tokio::time::sleep(standstill / 5).await;
+        tokio::time::sleep(stable_end_time / 5).await;
         let seen = self.observe().await?;
         let mut obstacles = verifier.judge(self.topics, &seen).err().unwrap_or_default();
         obstacles.retain(|it| !matches!(it, Obstacle::Settling(_)));

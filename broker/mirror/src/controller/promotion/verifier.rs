@@ -11,20 +11,20 @@ use tokio::time::Instant;
 use super::obstacle::Obstacle;
 use crate::controller::topics::original;
 use crate::findings::explained;
-use crate::inspector::{Answers, PartitionKey, SourceCluster};
 use crate::proto::LeaderReport;
+use crate::source_admin::{PartitionKey, PartitionResults, SourceCluster};
 
 /// Both clusters at one time.
 pub(crate) struct Observation {
     pub(crate) leaders: BTreeMap<TopicPartition, LeaderReport>,
     pub(crate) source: SourceCluster,
     /// The source's log ends, which were read between the two instants.
-    pub(crate) ends: Answers<Offset>,
+    pub(crate) ends: PartitionResults<Offset>,
     pub(crate) asked_at: Instant,
     pub(crate) answered_at: Instant,
 }
 
-struct Standstill {
+struct StableEnd {
     end: Offset,
     since: Instant,
     /// The end before this one.
@@ -33,8 +33,8 @@ struct Standstill {
 
 /// Remembers since when the source's log ends have stood still.
 pub(crate) struct Verifier {
-    standstill: Duration,
-    partitions: BTreeMap<TopicPartition, Standstill>,
+    stable_end_time: Duration,
+    partitions: BTreeMap<TopicPartition, StableEnd>,
 }
 
 /// What the metadata alone has against promoting a topic.
@@ -92,9 +92,9 @@ pub(crate) fn epoch_mismatch(
 }
 
 impl Verifier {
-    pub(crate) fn new(standstill: Duration) -> Self {
+    pub(crate) fn new(stable_end_time: Duration) -> Self {
         Self {
-            standstill,
+            stable_end_time,
             partitions: BTreeMap::new(),
         }
     }
@@ -152,24 +152,22 @@ impl Verifier {
             }
             None => return Err(other("its end at the source is unknown")),
         };
-        let first = Standstill {
+        let first = StableEnd {
             end,
             since: seen.answered_at,
             moved_from: None,
         };
-        let standstill = self.partitions.entry(id).or_insert(first);
-        if standstill.end != end {
-            *standstill = Standstill {
+        let stable = self.partitions.entry(id).or_insert(first);
+        if stable.end != end {
+            *stable = StableEnd {
                 end,
                 since: seen.answered_at,
-                moved_from: Some(standstill.end),
+                moved_from: Some(stable.end),
             };
         }
-        let is_still = seen.asked_at.saturating_duration_since(standstill.since) >= self.standstill;
-        if let Some(offset) = standstill
-            .moved_from
-            .filter(|from| !is_still && *from < end)
-        {
+        let is_still =
+            seen.asked_at.saturating_duration_since(stable.since) >= self.stable_end_time;
+        if let Some(offset) = stable.moved_from.filter(|from| !is_still && *from < end) {
             return Err(Obstacle::Writer {
                 partition,
                 offset,
