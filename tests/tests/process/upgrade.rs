@@ -1,4 +1,5 @@
-//! Upgrades from release 0.1, which only knows cluster version 1, and from 0.2, which knows up to 3.
+//! Upgrades from release 0.1, which only knows cluster version 1, from 0.2, which knows up to 3, and
+//! from the previous release, which knows 4.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -61,6 +62,18 @@ fn replace(cluster: &mut Cluster, id: usize, binary: Option<PathBuf>) {
             .status_from(id)
             .is_some_and(|status| status["unhealthy_total"] == 0)
     });
+}
+
+/// The nodes of a rolling upgrade with their next binaries. Node 1 rolls back once, after all nodes
+/// have run the new release.
+fn restarts_with_a_rollback(release: PathBuf) -> [(usize, Option<PathBuf>); 5] {
+    [
+        (0, None),
+        (1, None),
+        (2, None),
+        (1, Some(release)),
+        (1, None),
+    ]
 }
 
 fn assert_upgrade_is_refused_for(cluster: &Cluster, old_node: usize) {
@@ -134,15 +147,7 @@ async fn a_rolling_upgrade_from_an_earlier_build_loses_no_record() {
     let load = WriteLoad::start(&cluster).await;
     create_topic(&cluster, ORDERS, 1, 3, &[]).await;
     let producer = create_producer(&cluster, &[]);
-    // Node 1 returns to the earlier release once, after all nodes have run the new one.
-    let steps = [
-        (0, None),
-        (1, None),
-        (2, None),
-        (1, Some(earlier)),
-        (1, None),
-    ];
-    for (step, (id, binary)) in steps.into_iter().enumerate() {
+    for (step, (id, binary)) in restarts_with_a_rollback(earlier).into_iter().enumerate() {
         load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
         send_order(&producer, &step.to_string()).await;
         assert_next_order(create_consumer(&cluster, GROUP), &step.to_string()).await;
@@ -179,14 +184,7 @@ async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
     };
     let mut cluster = start_cluster(&released, &[0, 1, 2]);
     let load = WriteLoad::start(&cluster).await;
-    // Node 1 rolls back once, after all nodes have run the new release.
-    for (id, binary) in [
-        (0, None),
-        (1, None),
-        (2, None),
-        (1, Some(released)),
-        (1, None),
-    ] {
+    for (id, binary) in restarts_with_a_rollback(released) {
         load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
         block_in_place(|| {
             // Before the first step no node knows a newer version.
@@ -205,6 +203,36 @@ async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
         load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
         block_in_place(|| replace(&mut cluster, id, None));
     }
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_upgrade_from_the_previous_release_loses_no_record_and_no_offset() {
+    let Some(previous) = released_binary("CHRONIK_PREVIOUS_BIN") else {
+        return;
+    };
+    let mut cluster = start_cluster(&previous, &[0, 1, 2]);
+    let old_apis = api_keys(&mut RawConnection::open(&cluster[0]));
+    let load = WriteLoad::start(&cluster).await;
+    create_topic(&cluster, ORDERS, 1, 3, &[]).await;
+    let producer = create_producer(&cluster, &[]);
+    for (step, (id, binary)) in restarts_with_a_rollback(previous).into_iter().enumerate() {
+        load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+        send_order(&producer, &step.to_string()).await;
+        assert_next_order(create_consumer(&cluster, GROUP), &step.to_string()).await;
+        block_in_place(|| replace(&mut cluster, id, binary));
+        let apis = api_keys(&mut RawConnection::open(&cluster[id]));
+        assert!(apis.is_superset(&old_apis), "{apis:?}");
+        let damage = cluster[id].log_lines_containing("damaged");
+        assert!(damage.is_empty(), "{damage:?}");
+    }
+    assert_eq!(
+        block_in_place(|| cluster.administer(&["upgrade"]).expect_success()),
+        "the cluster has version 4, the newest that its nodes support\n"
+    );
+    assert_new_apis_work(&cluster).await;
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     load.stop_and_verify(&cluster).await;
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }
