@@ -11,7 +11,7 @@ def matrix(name: str, setup: str) -> Callable[[str, str], Series]:
     measurement = Measurement(
         name,
         "tests/bench/run",
-        size="-rounds 3 -warmup 1 -seconds 3",
+        size="-rounds 3 -warmup 2 -seconds 3",
         trial_size="-rounds 1 -warmup 1 -seconds 1",
         sources=("tests/disk/volume*",),
         is_matrix=True,
