@@ -8,7 +8,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::status::READY;
+use super::status::pending_status;
 use super::user::UserTemplate;
 
 /// Which user the application connects as, and to which listener.
@@ -78,19 +78,12 @@ pub struct UserRef {
     pub namespace: Option<String>,
 }
 
+const NOT_SEEN: &str = "The operator has not seen the resource yet. It must watch this namespace.";
+
 /// Observed state of the Secret.
-// The API server adds the default to a new resource. Without it, kstatus takes the resource for
-// complete until the operator has seen it.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[schemars(extend("default" = {
-    "observedGeneration": -1,
-    "conditions": [{
-        "type": READY, "status": "Unknown", "reason": "Pending",
-        "message": "The operator has not seen the resource yet. It must watch this namespace.",
-        "lastTransitionTime": "1970-01-01T00:00:00Z",
-    }],
-}))]
+#[schemars(extend("default" = pending_status(NOT_SEEN)))]
 pub struct ChronikAccessStatus {
     /// Generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -6,22 +6,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::status::READY;
+use super::status::{NOT_SEEN, pending_status};
 
 /// Observed state of the mirror. It is updated every 30 seconds, and numbers of lag are rounded up to two
 /// digits.
-// The API server adds the default to a new resource. Without it, kstatus takes the resource for
-// complete until the operator has seen it.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[schemars(extend("default" = {
-    "observedGeneration": -1,
-    "conditions": [{
-        "type": READY, "status": "Unknown", "reason": "Pending",
-        "message": "The operator has not seen the resource yet.",
-        "lastTransitionTime": "1970-01-01T00:00:00Z",
-    }],
-}))]
+#[schemars(extend("default" = pending_status(NOT_SEEN)))]
 pub struct ChronikMirrorStatus {
     /// Generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -4,6 +4,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::balancing::RebalanceStatus;
 
@@ -22,19 +23,25 @@ pub const BALANCED: &str = "Balanced";
 /// Condition type: the last backup is recent and complete. It has no effect on [`READY`].
 pub const BACKUP_HEALTHY: &str = "BackupHealthy";
 
+pub(super) const NOT_SEEN: &str = "The operator has not seen the resource yet.";
+
+/// The default of a status, which the API server adds to a new resource. Without it, kstatus takes the
+/// resource for complete until the operator has seen it.
+pub(super) fn pending_status(message: &str) -> Value {
+    json!({
+        "observedGeneration": -1,
+        "conditions": [{
+            "type": READY, "status": "Unknown", "reason": "Pending",
+            "message": message,
+            "lastTransitionTime": "1970-01-01T00:00:00Z",
+        }],
+    })
+}
+
 /// Observed state of the cluster.
-// The API server adds the default to a new resource. Without it, kstatus takes the resource for
-// complete until the operator has seen it.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[schemars(extend("default" = {
-    "observedGeneration": -1,
-    "conditions": [{
-        "type": READY, "status": "Unknown", "reason": "Pending",
-        "message": "The operator has not seen the resource yet.",
-        "lastTransitionTime": "1970-01-01T00:00:00Z",
-    }],
-}))]
+#[schemars(extend("default" = pending_status(NOT_SEEN)))]
 pub struct ChronikClusterStatus {
     /// Generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]

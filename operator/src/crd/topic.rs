@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::status::READY;
+use super::status::{NOT_SEEN, pending_status};
 
 /// Desired state of the topic.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,18 +101,9 @@ pub enum TopicDeletionPolicy {
 }
 
 /// Observed state of the topic.
-// The API server adds the default to a new resource. Without it, kstatus takes the resource for
-// complete until the operator has seen it.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[schemars(extend("default" = {
-    "observedGeneration": -1,
-    "conditions": [{
-        "type": READY, "status": "Unknown", "reason": "Pending",
-        "message": "The operator has not seen the resource yet.",
-        "lastTransitionTime": "1970-01-01T00:00:00Z",
-    }],
-}))]
+#[schemars(extend("default" = pending_status(NOT_SEEN)))]
 pub struct ChronikTopicStatus {
     /// Generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]

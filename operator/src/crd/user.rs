@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::acl::UserAuthorization;
 use super::metadata::InheritedMetadata;
-use super::status::READY;
+use super::status::{NOT_SEEN, pending_status};
 
 /// Desired state of the user.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -214,18 +214,9 @@ pub struct SecretTemplate {
 }
 
 /// Observed state of the user.
-// The API server adds the default to a new resource. Without it, kstatus takes the resource for
-// complete until the operator has seen it.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[schemars(extend("default" = {
-    "observedGeneration": -1,
-    "conditions": [{
-        "type": READY, "status": "Unknown", "reason": "Pending",
-        "message": "The operator has not seen the resource yet.",
-        "lastTransitionTime": "1970-01-01T00:00:00Z",
-    }],
-}))]
+#[schemars(extend("default" = pending_status(NOT_SEEN)))]
 pub struct ChronikUserStatus {
     /// Generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
