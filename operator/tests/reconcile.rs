@@ -226,11 +226,7 @@ async fn a_cluster_is_made_kept_and_then_left_alone() {
         return;
     };
     let operator = namespace.start_operator();
-    namespace
-        .api::<ChronikCluster>()
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     let set = namespace
         .wait::<StatefulSet>("events-main", "created", |it| it.is_some())
         .await
@@ -345,10 +341,7 @@ async fn what_belongs_to_somebody_else_is_never_touched() {
         .await
         .expect("created");
     let clusters = namespace.api::<ChronikCluster>();
-    clusters
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     namespace.await_stalled("events", "ForeignObject").await;
     assert_eq!(
         namespace
@@ -375,10 +368,7 @@ async fn what_belongs_to_somebody_else_is_never_touched() {
         .create(&PostParams::default(), &claim)
         .await
         .expect("created");
-    clusters
-        .create(&PostParams::default(), &cluster("other", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("other", json!({})).await;
     namespace.await_stalled("other", "ForeignVolume").await;
     assert!(
         namespace
@@ -398,23 +388,15 @@ async fn what_belongs_to_somebody_else_is_never_touched() {
         .await;
 
     // Two clusters would have a StatefulSet with the same name.
-    clusters
-        .create(
-            &PostParams::default(),
-            &cluster("events-main", json!({ "pools": [fixture::pool("x", 0)] })),
-        )
-        .await
-        .expect("created");
+    namespace
+        .create_cluster("events-main", json!({ "pools": [fixture::pool("x", 0)] }))
+        .await;
     namespace
         .wait::<StatefulSet>("events-main-x", "created", |it| it.is_some())
         .await;
-    clusters
-        .create(
-            &PostParams::default(),
-            &cluster("third", json!({ "pools": [fixture::pool("main-x", 0)] })),
-        )
-        .await
-        .expect("created");
+    namespace
+        .create_cluster("third", json!({ "pools": [fixture::pool("main-x", 0)] }))
+        .await;
     namespace
         .wait::<StatefulSet>("third-main-x", "created", |it| it.is_some())
         .await;
@@ -472,11 +454,7 @@ async fn a_resource_that_is_made_again_finds_the_id_of_its_volumes() {
         )
         .await
         .expect("created");
-    let clusters = namespace.api::<ChronikCluster>();
-    clusters
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     namespace
         .await_stalled("events", "VolumesOfSeveralClusters")
         .await;
@@ -527,11 +505,7 @@ async fn the_disruption_budget_of_an_earlier_operator_is_changed() {
         .patch("events-nodes", &params, &Patch::Apply(&earlier))
         .await
         .expect("applied");
-    namespace
-        .api::<ChronikCluster>()
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     let operator = namespace.start_operator();
     namespace
         .wait::<PodDisruptionBudget>("events-nodes", "changed", |it| {
@@ -549,11 +523,7 @@ async fn two_operators_take_turns() {
         return;
     };
     let (first, second) = (namespace.start_operator(), namespace.start_operator());
-    namespace
-        .api::<ChronikCluster>()
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     namespace
         .wait::<StatefulSet>("events-main", "created", |it| it.is_some())
         .await;

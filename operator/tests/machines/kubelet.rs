@@ -1,49 +1,27 @@
 //! Stands in for the kubelets of all machines. It runs the pods that Kubernetes has scheduled to them as
 //! local processes.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
-
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use kube::api::{Api, DeleteParams, ListParams, Preconditions};
-use parking_lot::Mutex;
+use kube::api::{DeleteParams, Preconditions};
 use tokio::task::JoinHandle;
 
 use super::machine::RunningMachines;
-use crate::fixture::broker_process::{BrokerProcess, PodFolders, is_ready};
 use crate::fixture::environment::TestEnvironment;
-use crate::fixture::pods::{has_written, ordinal, write_status};
+use crate::fixture::pod_processes::{POLL_INTERVAL, PodProcesses};
+use crate::fixture::pods::has_written;
 use crate::fixture::volumes::{VolumeAccess, Volumes};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Kills its processes when it is dropped.
 pub(super) struct Kubelets {
     task: JoinHandle<()>,
-    running: RunningPods,
-}
-
-/// By pod name.
-type RunningPods = Arc<Mutex<BTreeMap<String, RunningPod>>>;
-
-/// A pod whose process was started.
-struct RunningPod {
-    uid: String,
-    machine: String,
-    folders: PodFolders,
-    process: BrokerProcess,
-    ready: bool,
-    /// Whether SIGTERM was sent to the process.
-    stopping: bool,
+    processes: PodProcesses,
 }
 
 impl Drop for Kubelets {
     fn drop(&mut self) {
         self.task.abort();
-        self.running.lock().clear();
+        self.processes.running().clear();
     }
 }
 
@@ -53,119 +31,79 @@ impl Kubelets {
         access: VolumeAccess,
         machines: RunningMachines,
     ) -> Self {
-        let running = RunningPods::default();
+        let volumes = Volumes::new(&environment, access);
+        let processes = PodProcesses::new(environment);
         let worker = PodWorker {
-            pods: Api::namespaced(environment.client.clone(), &environment.namespace),
-            claims: Api::namespaced(environment.client.clone(), &environment.namespace),
-            volumes: Volumes::new(&environment, access),
-            environment,
+            processes: processes.clone(),
+            volumes,
             machines,
-            running: Arc::clone(&running),
         };
         Self {
             task: tokio::spawn(worker.run()),
-            running,
+            processes,
         }
     }
 }
 
 struct PodWorker {
-    environment: TestEnvironment,
-    pods: Api<Pod>,
-    claims: Api<PersistentVolumeClaim>,
+    processes: PodProcesses,
     volumes: Volumes,
     machines: RunningMachines,
-    running: RunningPods,
 }
 
 impl PodWorker {
     async fn run(self) {
-        let selector = ListParams::default().labels("app.kubernetes.io/name=chronik");
         loop {
-            let claims = self.claims.list(&selector).await;
-            for claim in claims.expect("claims can be listed") {
-                self.volumes.provision(&claim).await;
-            }
-            let pods = self.pods.list(&selector).await;
-            let pods = pods.expect("pods can be listed").items;
+            let pods = self.processes.provision_and_list(&self.volumes).await;
             self.kill_lost_pods(&pods);
             for pod in &pods {
-                let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
-                let machine = machine.filter(|it| self.machines.lock().contains(it));
-                if let Some(machine) = machine {
-                    self.sync_pod(pod, machine).await;
+                if self.has_running_machine(pod) {
+                    self.sync_pod(pod).await;
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
+    fn has_running_machine(&self, pod: &Pod) -> bool {
+        let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
+        machine.is_some_and(|it| self.machines.lock().contains(it))
+    }
+
     /// Kills the processes of lost machines, and of pods that no longer exist.
     fn kill_lost_pods(&self, pods: &[Pod]) {
-        let machines = self.machines.lock();
-        self.running.lock().retain(|name, it| {
-            let mut pods = pods.iter();
-            machines.contains(&it.machine)
-                && pods.any(|pod| pod.name_any() == *name && pod.uid().as_ref() == Some(&it.uid))
+        self.processes.running().retain(|_, it| {
+            it.find_in(pods)
+                .is_some_and(|pod| self.has_running_machine(pod))
         });
     }
 
-    async fn sync_pod(&self, pod: &Pod, machine: String) {
+    async fn sync_pod(&self, pod: &Pod) {
+        let processes = &self.processes;
         let (name, is_deleted) = (pod.name_any(), pod.metadata.deletion_timestamp.is_some());
-        if !self.running.lock().contains_key(&name) {
+        if !processes.running().contains_key(&name) {
             if is_deleted {
                 self.confirm_deletion(pod).await;
-            } else {
-                self.start_pod(pod, machine).await;
+            } else if let Some(files) = processes.environment.write_files(pod).await {
+                processes.start(pod, files.folders).await;
             }
             return;
         }
-        let has_ended = self.with(&name, |it| {
+        let exit_status = processes.with(&name, |it| {
             it.folders.write_rack(pod);
-            if is_deleted && !it.stopping {
-                it.stopping = true;
-                it.process.terminate();
+            if is_deleted {
+                it.terminate();
             }
-            it.process.exit_status().is_some()
+            it.process.exit_status()
         });
-        if has_ended && is_deleted {
-            self.running.lock().remove(&name);
+        if exit_status.is_some() && is_deleted {
+            processes.running().remove(&name);
             self.confirm_deletion(pod).await;
-        } else if has_ended {
-            println!("  restarting the process of {name}");
-            self.with(&name, |it| {
-                it.process.restart();
-                it.ready = false;
-            });
-            self.write_status(pod, false).await;
-        } else if !is_deleted && !self.with(&name, |it| it.ready) {
-            let address = SocketAddr::new(self.environment.ip(ordinal(pod)), 9491);
-            if is_ready(address).await {
-                self.with(&name, |it| it.ready = true);
-                self.write_status(pod, true).await;
-            }
+        } else if let Some(status) = exit_status {
+            processes.restart(pod, status).await;
+        } else if !is_deleted {
+            processes.probe(pod).await;
         }
-    }
-
-    /// Accesses a running pod.
-    fn with<T>(&self, name: &str, change: impl FnOnce(&mut RunningPod) -> T) -> T {
-        change(self.running.lock().get_mut(name).expect("the pod runs"))
-    }
-
-    async fn start_pod(&self, pod: &Pod, machine: String) {
-        let Some(files) = self.environment.write_files(pod).await else {
-            return;
-        };
-        let running = RunningPod {
-            uid: pod.uid().expect("a pod has a UID"),
-            machine,
-            process: self.environment.start_broker(pod, &files.folders),
-            folders: files.folders,
-            ready: false,
-            stopping: false,
-        };
-        self.running.lock().insert(pod.name_any(), running);
-        self.write_status(pod, false).await;
     }
 
     /// Tells Kubernetes that nothing of a deleted pod runs any more.
@@ -177,11 +115,6 @@ impl PodWorker {
         let params = DeleteParams::default()
             .grace_period(0)
             .preconditions(preconditions);
-        has_written(self.pods.delete(&pod.name_any(), &params).await);
-    }
-
-    async fn write_status(&self, pod: &Pod, ready: bool) {
-        let ip = self.environment.ip(ordinal(pod));
-        write_status(&self.pods, pod, ip, ready, 0).await;
+        has_written(self.processes.pods.delete(&pod.name_any(), &params).await);
     }
 }

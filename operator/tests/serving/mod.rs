@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use chronik_operator::crd::{ChronikCluster, STALLED};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::json;
 
 use super::fixture::skip::skip;
-use super::fixture::{TestNamespace, cluster, test_namespace};
+use super::fixture::{TestNamespace, test_namespace};
 
 const CLUSTERS: usize = 20;
 const MEASUREMENT: Duration = Duration::from_mins(1);
@@ -35,11 +35,7 @@ async fn an_operator_with_twenty_settled_clusters_idles() {
         .map(|number| format!("events-{number}"))
         .collect();
     for name in &names {
-        namespace
-            .api()
-            .create(&PostParams::default(), &cluster(name, json!({})))
-            .await
-            .expect("created");
+        namespace.create_cluster(name, json!({})).await;
     }
     for name in &names {
         let status = namespace.await_ready(name).await.status.expect("a status");
@@ -88,10 +84,7 @@ async fn a_node_that_says_it_is_another_stops_disruption_and_is_shown() {
     let (kubelet, admin_port) = namespace.start_kubelet();
     let operator = namespace.start_operator_with_port(admin_port);
     let clusters = namespace.api::<ChronikCluster>();
-    clusters
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     namespace.await_ready("events").await;
     let (brokers, before) = (kubelet.brokers("events"), pods(&namespace).await);
 

@@ -1,11 +1,11 @@
 //! Rolls of clusters with single-replica partitions, and changes of the spec during a roll.
 
 use chronik_operator::crd::ChronikCluster;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use super::pods;
-use crate::fixture::{TestNamespace, cluster, test_namespace};
+use crate::fixture::{TestNamespace, test_namespace};
 
 /// Changes the image, and waits until every pod is replaced.
 async fn roll(namespace: &TestNamespace, image: &str) {
@@ -31,11 +31,7 @@ async fn leaders_without_another_replica_hold_no_roll_up() {
     };
     let (kubelet, admin_port) = namespace.start_kubelet();
     let operator = namespace.start_operator_with_port(admin_port);
-    namespace
-        .api::<ChronikCluster>()
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     namespace.await_ready("events").await;
     let brokers = kubelet.brokers("events");
     roll(&namespace, "chronik.invalid/next:0").await;
@@ -54,11 +50,7 @@ async fn a_stop_that_no_spec_asks_for_any_more_is_cancelled() {
     };
     let (kubelet, admin_port) = namespace.start_kubelet();
     let operator = namespace.start_operator_with_port(admin_port);
-    namespace
-        .api::<ChronikCluster>()
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     namespace.await_ready("events").await;
     let (brokers, before) = (kubelet.brokers("events"), pods(&namespace).await);
     operator.crash().await;

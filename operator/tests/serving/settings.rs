@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use chronik_operator::crd::ChronikCluster;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, PostParams};
+use kube::api::DeleteParams;
 use serde_json::json;
 
-use crate::fixture::{cluster, test_namespace};
+use crate::fixture::test_namespace;
 
 #[tokio::test]
 async fn settings_of_a_deleted_resource_are_reset_by_the_next_one() {
@@ -18,10 +18,7 @@ async fn settings_of_a_deleted_resource_are_reset_by_the_next_one() {
     let operator = namespace.start_operator_with_port(admin_port);
     let clusters = namespace.api::<ChronikCluster>();
     let config = json!({ "config": { "log.retention.ms": "3600000" } });
-    clusters
-        .create(&PostParams::default(), &cluster("events", config))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", config).await;
     namespace.await_ready("events").await;
     let brokers = kubelet.brokers("events");
     let retention = ("log.retention.ms".to_owned(), "3600000".to_owned());
@@ -37,10 +34,7 @@ async fn settings_of_a_deleted_resource_are_reset_by_the_next_one() {
             .await;
     }
     brokers.stop().await;
-    clusters
-        .create(&PostParams::default(), &cluster("events", json!({})))
-        .await
-        .expect("created");
+    namespace.create_cluster("events", json!({})).await;
     namespace.await_ready("events").await;
     assert_eq!(brokers.settings(), BTreeMap::new());
     operator.crash().await;

@@ -7,11 +7,11 @@ use futures::StreamExt;
 use futures::stream::select_all;
 use kube::ResourceExt;
 use kube::runtime::events::{Recorder, Reporter};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use super::ApiServer;
+use super::{ApiServer, cluster, create_pods};
 use crate::build::Kind;
 use crate::crd::ClusterObject;
 use crate::metrics::Metrics;
@@ -20,6 +20,17 @@ use crate::reconcile::{Context, Scope, Settings, Stores, error_policy, reconcile
 
 /// No test needs more.
 const MAX_RECONCILIATIONS: usize = 200;
+
+/// The cluster `events` with its pods, after the operator has done all that it can without brokers.
+pub(super) async fn settled_cluster() -> (ApiServer, Reconciler) {
+    let server = ApiServer::new();
+    server.put("chronikclusters", cluster("events", &json!({})));
+    let operator = Reconciler::new(&server);
+    operator.settle().await;
+    create_pods(&server, "events-main");
+    operator.settle().await;
+    (server, operator)
+}
 
 pub(super) struct Reconciler {
     server: ApiServer,

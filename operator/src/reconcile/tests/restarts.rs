@@ -3,20 +3,10 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::reconciler::Reconciler;
+use super::reconciler::settled_cluster;
 use super::{ApiServer, cluster, create_pods};
 use crate::names;
 use crate::reconcile::apply::restart::{RESTART, RESTARTED_AT};
-
-async fn start() -> (ApiServer, Reconciler) {
-    let server = ApiServer::new();
-    server.put("chronikclusters", cluster("events", &json!({})));
-    let operator = Reconciler::new(&server);
-    operator.settle().await;
-    create_pods(&server, "events-main");
-    operator.settle().await;
-    (server, operator)
-}
 
 fn pod_uids(server: &ApiServer) -> Vec<Value> {
     let pods = server.list("pods").into_iter();
@@ -32,7 +22,7 @@ fn restart_rollout(server: &ApiServer, at: Timestamp) {
 
 #[tokio::test]
 async fn an_annotated_pod_is_replaced_once_whatever_is_applied_to_the_cluster() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     let before = pod_uids(&server);
     let mut pod = server.get("pods", "events-main-1").expect("the pod");
     pod["metadata"]["annotations"][RESTART] = json!("true");
@@ -50,7 +40,7 @@ async fn an_annotated_pod_is_replaced_once_whatever_is_applied_to_the_cluster() 
 
 #[tokio::test]
 async fn kubectl_rollout_restart_replaces_all_pods_once() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     restart_rollout(&server, Timestamp::now());
     operator.settle().await;
     assert_eq!(pod_uids(&server), [Value::Null; 0]);
@@ -63,7 +53,7 @@ async fn kubectl_rollout_restart_replaces_all_pods_once() {
 /// Earlier versions of the operator ignored these requests.
 #[tokio::test]
 async fn an_upgrade_of_the_operator_follows_no_old_request() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     let before = pod_uids(&server);
     restart_rollout(&server, Timestamp::now() - SignedDuration::from_hours(2));
     operator.settle().await;
@@ -72,7 +62,7 @@ async fn an_upgrade_of_the_operator_follows_no_old_request() {
 
 #[tokio::test]
 async fn a_changed_source_of_a_mirror_touches_the_pods_and_restarts_none() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     let before = pod_uids(&server);
     for content in ["YQ==", "Yg=="] {
         let labels = names::entity_labels("events");

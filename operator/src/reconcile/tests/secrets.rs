@@ -2,19 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::reconciler::{Reconciler, condition};
-use super::{ApiServer, change_spec, cluster, create_pods};
+use super::reconciler::{condition, settled_cluster};
+use super::{ApiServer, change_spec, cluster};
 use crate::certificates::ROTATE_ANNOTATION;
-
-async fn start() -> (ApiServer, Reconciler) {
-    let server = ApiServer::new();
-    server.put("chronikclusters", cluster("events", &json!({})));
-    let operator = Reconciler::new(&server);
-    operator.settle().await;
-    create_pods(&server, "events-main");
-    operator.settle().await;
-    (server, operator)
-}
 
 /// Asks for a new CA, as a person does.
 fn rotate_authority(server: &ApiServer) {
@@ -37,7 +27,7 @@ fn trusts_next_authority(server: &ApiServer) -> bool {
 
 #[tokio::test]
 async fn a_copy_of_a_secret_is_neither_a_problem_nor_deleted() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     let mut copy = server
         .get("secrets", "events-authority")
         .expect("it exists");
@@ -55,7 +45,7 @@ async fn a_copy_of_a_secret_is_neither_a_problem_nor_deleted() {
 
 #[tokio::test]
 async fn certificates_are_renewed_whatever_is_wrong_with_the_spec() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     let mut pool = cluster("events", &json!({}))["spec"]["pools"][0].clone();
     pool["name"] = json!("renamed");
     change_spec(&server, &json!({ "pools": [pool] }));
@@ -67,7 +57,7 @@ async fn certificates_are_renewed_whatever_is_wrong_with_the_spec() {
 
 #[tokio::test]
 async fn certificates_are_renewed_although_the_resource_cannot_be_read() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     change_spec(&server, &json!({ "future": true }));
     rotate_authority(&server);
     operator.settle().await;

@@ -2,25 +2,15 @@
 
 use serde_json::json;
 
-use super::reconciler::Reconciler;
-use super::{ApiServer, change_spec, cluster, create_pods};
+use super::change_spec;
+use super::reconciler::settled_cluster;
 
 /// The operator reconciles a cluster at most once a second, unless something changes.
 const RECONCILIATIONS_PER_MINUTE: usize = 60;
 
-async fn start() -> (ApiServer, Reconciler) {
-    let server = ApiServer::new();
-    server.put("chronikclusters", cluster("events", &json!({})));
-    let operator = Reconciler::new(&server);
-    operator.settle().await;
-    create_pods(&server, "events-main");
-    operator.settle().await;
-    (server, operator)
-}
-
 #[tokio::test]
 async fn a_settled_cluster_causes_no_writes() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     let before = server.writes();
     for _ in 0..RECONCILIATIONS_PER_MINUTE {
         operator.reconcile().await;
@@ -30,7 +20,7 @@ async fn a_settled_cluster_causes_no_writes() {
 
 #[tokio::test]
 async fn a_refused_step_is_not_repeated_each_second() {
-    let (server, operator) = start().await;
+    let (server, operator) = settled_cluster().await;
     server.protect("pods", "events-main-0");
     change_spec(&server, &json!({ "image": "chronik:2" }));
     operator.settle().await;

@@ -7,25 +7,25 @@ use axum::Router;
 use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tonic::Status;
-use tonic::service::Routes;
-use tonic::transport::server::{ServerTlsConfig, TcpIncoming};
-use tonic::transport::{Identity, Server};
+use tonic::metadata::MetadataValue;
+use tonic::transport::{Identity, ServerTlsConfig};
 
-use super::mirror_service::{self, Mirroring};
+use super::mirror_service::{self, MirrorState};
 use crate::admin::proto::{
     Acl, AcquireOperatorLeaseRequest, AcquireOperatorLeaseResponse, AlterAclsRequest,
     AlterAclsResponse, ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest,
-    DeleteTopicResponse, DescribeAclsRequest, DescribeAclsResponse, ListUsersRequest,
+    DeleteTopicResponse, DescribeAclsRequest, DescribeAclsResponse, ErrorReason, ListUsersRequest,
     ListUsersResponse, SetUserPasswordRequest, SetUserPasswordResponse, SetUserQuotasRequest,
     SetUserQuotasResponse, User,
 };
+use crate::admin::reason::REASON_KEY;
 use crate::admin::{BrokerConnections, Credentials, NodeAddress};
 use crate::certificates::{
     CA, CERTIFICATE, CaPurpose, ClusterCa, KEY, node_certificates, operator_certificate,
 };
-use crate::reconcile::tests::grpc::admin_route;
+use crate::reconcile::tests::grpc::{admin_route, serve};
 
 pub(super) const CLUSTER_ID: &str = "c1";
 
@@ -38,7 +38,7 @@ pub(super) struct Metadata {
     pub(super) acls: Vec<Acl>,
     pub(super) quotas: BTreeMap<String, BTreeMap<String, f64>>,
     pub(super) topics: BTreeMap<String, Topic>,
-    pub(super) mirroring: Mirroring,
+    pub(super) mirroring: MirrorState,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -52,13 +52,7 @@ pub(super) struct FakeBrokers {
     metadata: Arc<Mutex<Metadata>>,
     credentials: Credentials,
     port: u16,
-    server: JoinHandle<Result<(), tonic::transport::Error>>,
-}
-
-impl Drop for FakeBrokers {
-    fn drop(&mut self) {
-        self.server.abort();
-    }
+    _server: JoinSet<()>,
 }
 
 impl FakeBrokers {
@@ -69,8 +63,6 @@ impl FakeBrokers {
         let node = node_certificates(&ca, CLUSTER_ID, &[("a".to_owned(), 0)], None, now);
         let node = node.expect("a certificate");
         let own = operator_certificate(&ca, CLUSTER_ID, None, now).expect("a certificate");
-        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-        let port = incoming.local_addr().expect("bound").port();
         let tls =
             ServerTlsConfig::new().identity(Identity::from_pem(&node["a.crt"], &node["a.key"]));
         let metadata = Arc::default();
@@ -84,8 +76,7 @@ impl FakeBrokers {
             .merge(route("ApplyTopic", &metadata, Metadata::apply_topic))
             .merge(route("DeleteTopic", &metadata, Metadata::delete_topic))
             .merge(mirror_service::routes(&metadata));
-        let mut server = Server::builder().tls_config(tls).expect("a certificate");
-        let server = server.add_routes(Routes::from(routes));
+        let (port, server) = serve(([127, 0, 0, 1], 0).into(), tls, routes);
         Self {
             metadata,
             credentials: Credentials {
@@ -95,7 +86,7 @@ impl FakeBrokers {
                 key: own[KEY].clone(),
             },
             port,
-            server: tokio::spawn(server.serve_with_incoming(incoming.with_nodelay(Some(true)))),
+            _server: server,
         }
     }
 
@@ -215,9 +206,11 @@ impl Metadata {
     fn apply_topic(&mut self, request: ApplyTopicRequest) -> Result<ApplyTopicResponse, Status> {
         self.check(request.operator_epoch)?;
         if self.mirroring.is_mirror_topic(&request.topic) {
-            return Err(Status::failed_precondition(
-                "a mirror includes this topic, so the request waits for promotion",
-            ));
+            // Real brokers use other words. Only the reason counts.
+            let mut status = Status::failed_precondition("a mirror includes this topic");
+            let reason = MetadataValue::from_static(ErrorReason::MirrorTopic.as_str_name());
+            status.metadata_mut().insert(REASON_KEY, reason);
+            return Err(status);
         }
         let before = self.topics.get(&request.topic).cloned();
         let topic = self.topics.entry(request.topic).or_insert_with(|| Topic {

@@ -15,13 +15,13 @@ use crate::admin::mirror_proto::{
     Mirror, MirrorPhase, MirrorTopic, PauseMirrorRequest, PromoteTopicsRequest,
     PromoteTopicsResponse, Promotion, PromotionState, ResumeMirrorRequest, TopicState,
 };
-use crate::reconcile::tests::grpc::service_route;
+use crate::reconcile::tests::grpc::unary;
 
 /// The only topic of the source.
 pub(super) const TOPIC: &str = "orders";
 
 #[derive(Default)]
-pub(super) struct Mirroring {
+pub(super) struct MirrorState {
     pub(super) mirror: Option<Mirror>,
     /// Whether the nodes lack the file for the source.
     pub(super) lacks_file: bool,
@@ -31,7 +31,7 @@ pub(super) struct Mirroring {
     pub(super) calls: Vec<&'static str>,
 }
 
-impl Mirroring {
+impl MirrorState {
     pub(super) fn is_mirror_topic(&self, name: &str) -> bool {
         let mut topics = self.mirror.iter().flat_map(|it| &it.topics);
         topics.any(|it| it.name == name && it.state() != TopicState::Stopped)
@@ -61,9 +61,8 @@ where
     O: Message + 'static,
 {
     let metadata = Arc::clone(metadata);
-    service_route("chronik.mirror.v1.Mirrors", name, move |request| {
-        handler(&mut metadata.lock(), request)
-    })
+    let call = unary(move |request| handler(&mut metadata.lock(), request));
+    Router::new().route(&format!("/chronik.mirror.v1.Mirrors/{name}"), call)
 }
 
 pub(super) fn routes(all: &Arc<Mutex<Metadata>>) -> Router {

@@ -7,14 +7,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::task::JoinHandle;
-use tonic::service::Routes;
-use tonic::transport::server::{ServerTlsConfig, TcpIncoming};
-use tonic::transport::{Identity, Server};
+use tokio::task::JoinSet;
+use tonic::transport::{Identity, ServerTlsConfig};
 
 use crate::admin::proto::{self, RaftRole, RebalanceState};
 use crate::reconcile::tests::ApiServer;
-use crate::reconcile::tests::grpc::admin_route;
+use crate::reconcile::tests::grpc::{admin_route, serve};
 
 /// How many partitions prefer each node as their leader.
 pub(super) const LEADERS: u32 = 4;
@@ -43,13 +41,7 @@ pub(super) struct FakeCluster {
 pub(super) struct FakeLeader {
     pub(super) cluster: Arc<Mutex<FakeCluster>>,
     pub(super) port: u16,
-    server: JoinHandle<Result<(), tonic::transport::Error>>,
-}
-
-impl Drop for FakeLeader {
-    fn drop(&mut self) {
-        self.server.abort();
-    }
+    _server: JoinSet<()>,
 }
 
 impl FakeLeader {
@@ -82,15 +74,12 @@ impl FakeLeader {
             cluster_version: 4,
             ..FakeCluster::default()
         }));
-        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-        let port = incoming.local_addr().expect("bound").port();
         let tls = ServerTlsConfig::new().identity(identity);
-        let mut server = Server::builder().tls_config(tls).expect("a certificate");
-        let server = server.add_routes(Routes::from(routes(&cluster)));
+        let (port, server) = serve(([127, 0, 0, 1], 0).into(), tls, routes(&cluster));
         Self {
             cluster,
             port,
-            server: tokio::spawn(server.serve_with_incoming(incoming.with_nodelay(Some(true)))),
+            _server: server,
         }
     }
 }
@@ -106,7 +95,6 @@ fn route<I: Message + Default + 'static, O: Message + 'static>(
     })
 }
 
-/// Requests without fields of interest are read as empty messages, and such responses are sent as those.
 fn routes(it: &Arc<Mutex<FakeCluster>>) -> Router {
     let safe = |_: &mut FakeCluster, ()| proto::IsSafeToStopResponse {
         safe: true,
