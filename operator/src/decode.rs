@@ -20,16 +20,16 @@ pub(crate) fn decode<K: DeserializeOwned>(object: &impl Serialize) -> serde_json
 
 /// A resource that a watch decodes with [`decode`].
 #[derive(Debug, Clone)]
-pub(crate) struct ViaText<K>(pub(crate) K);
+pub(crate) struct DecodedResource<K>(pub(crate) K);
 
-impl<'de, K: DeserializeOwned> Deserialize<'de> for ViaText<K> {
+impl<'de, K: DeserializeOwned> Deserialize<'de> for DecodedResource<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let object = Value::deserialize(deserializer)?;
         decode(&object).map(Self).map_err(D::Error::custom)
     }
 }
 
-impl<K: Resource> Resource for ViaText<K> {
+impl<K: Resource> Resource for DecodedResource<K> {
     type DynamicType = K::DynamicType;
     type Scope = K::Scope;
 
@@ -69,14 +69,14 @@ mod tests {
     #[test]
     fn a_watch_has_the_same_path_and_the_same_objects() {
         assert_eq!(
-            ViaText::<Pod>::url_path(&(), Some("default")),
+            DecodedResource::<Pod>::url_path(&(), Some("default")),
             "/api/v1/namespaces/default/pods"
         );
         let event = |spec: Value| {
             let metadata = json!({ "name": "events-main-0" });
             let pod =
                 json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec });
-            decode::<WatchEvent<ViaText<Pod>>>(&json!({ "type": "ADDED", "object": pod }))
+            decode::<WatchEvent<DecodedResource<Pod>>>(&json!({ "type": "ADDED", "object": pod }))
         };
         let Ok(WatchEvent::Added(pod)) = event(json!({ "containers": [], "nodeName": "a" })) else {
             panic!("the pod is valid");

@@ -21,7 +21,7 @@ pub struct Network {
 
 /// One end of a connection.
 #[derive(Debug, Clone, Copy)]
-enum End {
+enum Endpoint {
     Host(usize),
     TestMachine,
 }
@@ -43,7 +43,7 @@ impl Network {
             number,
             host_count: 0,
         };
-        let address = format!("{}/24", network.address_of(End::TestMachine));
+        let address = format!("{}/24", network.address_of(Endpoint::TestMachine));
         ip(&["address", "add", &address, "dev", &bridge(number)]);
         ip(&["link", "set", &bridge(number), "up"]);
         for host in 0..host_count {
@@ -80,23 +80,23 @@ impl Network {
 
     /// The IP address of a host.
     pub fn address(&self, host: usize) -> String {
-        self.address_of(End::Host(host))
+        self.address_of(Endpoint::Host(host))
     }
 
-    fn address_of(&self, end: End) -> String {
+    fn address_of(&self, end: Endpoint) -> String {
         match end {
-            End::Host(host) => format!("198.19.{}.{}", self.number, host + 1),
-            End::TestMachine => format!("198.19.{}.254", self.number),
+            Endpoint::Host(host) => format!("198.19.{}.{}", self.number, host + 1),
+            Endpoint::TestMachine => format!("198.19.{}.254", self.number),
         }
     }
 
     /// Disconnects two hosts from each other.
     pub fn disconnect(&self, one: usize, other: usize) {
-        self.set_connected(End::Host(one), End::Host(other), false);
+        self.set_connected(Endpoint::Host(one), Endpoint::Host(other), false);
     }
 
     pub fn reconnect(&self, one: usize, other: usize) {
-        self.set_connected(End::Host(one), End::Host(other), true);
+        self.set_connected(Endpoint::Host(one), Endpoint::Host(other), true);
     }
 
     /// Disconnects a host from all other hosts, but not from clients.
@@ -109,7 +109,7 @@ impl Network {
     /// Disconnects a host from all other hosts and from clients.
     pub fn isolate(&self, host: usize) {
         self.disconnect_from_hosts(host);
-        self.set_connected(End::Host(host), End::TestMachine, false);
+        self.set_connected(Endpoint::Host(host), Endpoint::TestMachine, false);
     }
 
     /// Connects a host with all other hosts and with clients again.
@@ -117,14 +117,14 @@ impl Network {
         for other in self.other_hosts(host) {
             self.reconnect(host, other);
         }
-        self.set_connected(End::Host(host), End::TestMachine, true);
+        self.set_connected(Endpoint::Host(host), Endpoint::TestMachine, true);
     }
 
     fn other_hosts(&self, host: usize) -> impl Iterator<Item = usize> + use<> {
         (0..self.host_count).filter(move |other| *other != host)
     }
 
-    fn set_connected(&self, one: End, other: End, connected: bool) {
+    fn set_connected(&self, one: Endpoint, other: Endpoint, connected: bool) {
         for (from, to) in [(one, other), (other, one)] {
             let address = self.address_of(to);
             // Also to reconnect: the entry must exist before it can be deleted.
@@ -146,14 +146,14 @@ impl Network {
     }
 
     /// Runs `ip neighbour` in a host or on the test machine.
-    fn change_neighbour(&self, end: End, arguments: &[&str]) {
+    fn change_neighbour(&self, end: Endpoint, arguments: &[&str]) {
         match end {
-            End::Host(host) => {
+            Endpoint::Host(host) => {
                 let namespace = self.namespace(host);
                 let neighbour = ["-n", &namespace, "neighbour"];
                 ip(&[&neighbour[..], arguments, &["dev", "eth0"]].concat());
             }
-            End::TestMachine => {
+            Endpoint::TestMachine => {
                 ip(&[&["neighbour"], arguments, &["dev", &bridge(self.number)]].concat());
             }
         }

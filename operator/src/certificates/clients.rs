@@ -57,7 +57,7 @@ pub fn secret_name(cluster: &str, spec: &ChronikClusterSpec) -> String {
 }
 
 /// The CAs that listeners trust.
-pub struct Trust {
+pub struct TrustBundle {
     /// Their certificates, as PEM.
     pub(super) bundle: Vec<u8>,
     /// The subjects of those that stay only because they are trusted now, and applications may depend on
@@ -69,7 +69,10 @@ pub struct Trust {
 ///
 /// If `tls.crt` is a CA, only that one is trusted. cert-manager writes the CAs above it
 /// after it and into `ca.crt`, and these issue certificates for any name to others, too.
-pub(super) fn trust(secret: &ProvidedSecret, current: &[u8]) -> Result<Trust, ClientsCaError> {
+pub(super) fn trust(
+    secret: &ProvidedSecret,
+    current: &[u8],
+) -> Result<TrustBundle, ClientsCaError> {
     let everything = ClientsCa::read(&secret.data)?.certificates;
     let all = certificate::parse_all(&everything).ok_or(ClientsCaError::Damaged)?;
     let chain = secret.data.get(CERTIFICATE);
@@ -82,7 +85,7 @@ pub(super) fn trust(secret: &ProvidedSecret, current: &[u8]) -> Result<Trust, Cl
         Some(_) => return Err(ClientsCaError::UnknownTrust),
     };
     let Some(issuer) = issuer else {
-        return Ok(Trust {
+        return Ok(TrustBundle {
             bundle: everything,
             undecided: Vec::new(),
         });
@@ -99,7 +102,7 @@ pub(super) fn trust(secret: &ProvidedSecret, current: &[u8]) -> Result<Trust, Cl
     } else {
         [pem(&issuer), kept.concat()].concat()
     };
-    Ok(Trust { bundle, undecided })
+    Ok(TrustBundle { bundle, undecided })
 }
 
 /// The CA of client certificates.

@@ -32,7 +32,7 @@ pub enum Source {
 }
 
 /// What a listener's certificate is needed for.
-pub struct Usage {
+pub struct CertificateUsage {
     /// The names that clients connect to. `None` if the spec does not say: then those of the current
     /// certificate count.
     pub hosts: Option<BTreeSet<String>>,
@@ -159,7 +159,7 @@ impl ListenerFiles {
         listener: &str,
         name: &str,
         secret: &ProvidedSecret,
-        usage: &Usage,
+        usage: &CertificateUsage,
         now: Timestamp,
     ) -> Result<(), CopyError> {
         let provided = CertifiedKey::provided(secret)?;
@@ -183,7 +183,7 @@ impl ListenerFiles {
     }
 
     /// Copies the CAs that listeners trust from the Secret `name`. After an error the current ones
-    /// stay. Returns the subjects of [those that a person must decide about](clients::Trust::undecided).
+    /// stay. Returns the subjects of [those that a person must decide about](clients::TrustBundle::undecided).
     pub fn copy_clients_ca(
         &mut self,
         name: &str,

@@ -27,7 +27,7 @@ const DEFAULT_TIMEOUT_SECONDS: i32 = 60;
 pub struct MirrorRecord {
     /// The resource that the other fields are about.
     uid: Option<String>,
-    stage: Stage,
+    stage: MirrorStage,
     source_written_at: Option<i64>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     adopted: BTreeSet<String>,
@@ -35,11 +35,11 @@ pub struct MirrorRecord {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     taken_over: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    attempts: Option<Attempts>,
+    attempts: Option<PromotionAttempts>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-enum Stage {
+enum MirrorStage {
     #[default]
     New,
     Begun,
@@ -49,7 +49,7 @@ enum Stage {
 
 /// The promotions that were begun for one value of `spec.promote`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Attempts {
+struct PromotionAttempts {
     /// The hash of that value.
     of: String,
     count: u32,
@@ -59,7 +59,7 @@ struct Attempts {
 
 /// Whether to begin a promotion now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PromotionTurn {
+pub enum PromotionTiming {
     Now,
     /// One was refused. Each attempt pauses forwarded producers, so the next needs a dry run without obstacles.
     IfUnobstructed,
@@ -115,9 +115,9 @@ impl MirrorRecord {
     pub fn observe(&mut self, spec: &ChronikMirrorSpec, mirror: &Mirror) -> bool {
         let wanted = &promoted(spec) | &selected(spec.failover.as_ref());
         match mirror.phase() {
-            MirrorPhase::Running | MirrorPhase::Paused => self.stage = Stage::Begun,
-            MirrorPhase::Ended if self.stage != Stage::New || wanted.contains(ALL) => {
-                self.stage = Stage::Ended;
+            MirrorPhase::Running | MirrorPhase::Paused => self.stage = MirrorStage::Begun,
+            MirrorPhase::Ended if self.stage != MirrorStage::New || wanted.contains(ALL) => {
+                self.stage = MirrorStage::Ended;
                 self.taken_over.clone_from(&wanted);
             }
             _ => {}
@@ -134,7 +134,7 @@ impl MirrorRecord {
     }
 
     pub fn has_ended(&self) -> bool {
-        self.stage == Stage::Ended
+        self.stage == MirrorStage::Ended
     }
 
     pub fn wrote_source(&mut self, now: i64) {
@@ -164,7 +164,7 @@ impl MirrorRecord {
     pub fn complete_failover(&mut self, spec: &ChronikMirrorSpec) {
         self.taken_over.extend(selected(spec.failover.as_ref()));
         if self.taken_over.contains(ALL) {
-            self.stage = Stage::Ended;
+            self.stage = MirrorStage::Ended;
         }
     }
 
@@ -174,14 +174,14 @@ impl MirrorRecord {
     }
 
     /// For a mirror without a running promotion. One that a person has cancelled is not repeated.
-    pub fn promotion_turn(
+    pub fn promotion_timing(
         &self,
         promote: &MirrorPromote,
         mirror: &Mirror,
         now: i64,
-    ) -> PromotionTurn {
+    ) -> PromotionTiming {
         let Some(attempts) = &self.attempts else {
-            return PromotionTurn::Now;
+            return PromotionTiming::Now;
         };
         let mut last = mirror.promotion.iter();
         let pause = RETRY_SECONDS << attempts.count.saturating_sub(1).min(MAX_DOUBLINGS);
@@ -189,15 +189,15 @@ impl MirrorRecord {
         if last.any(|it| it.state() == PromotionState::Cancelled)
             || now.saturating_sub(attempts.at) < wait
         {
-            PromotionTurn::Later
+            PromotionTiming::Later
         } else {
-            PromotionTurn::IfUnobstructed
+            PromotionTiming::IfUnobstructed
         }
     }
 
     pub fn began_promotion(&mut self, promote: &MirrorPromote, now: i64) {
         let before = self.attempts.as_ref().map_or(0, |it| it.count);
-        self.attempts = Some(Attempts {
+        self.attempts = Some(PromotionAttempts {
             of: hash(&json!(promote)),
             count: before.saturating_add(1),
             at: now,

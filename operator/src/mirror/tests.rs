@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 
-use super::record::{MirrorRecord, PromotionTurn};
+use super::record::{MirrorRecord, PromotionTiming};
 use super::source::{SourceProblem, SourceSecret, properties, secret_names};
 use super::status::fields;
 use crate::admin::mirror_proto::{
@@ -160,21 +160,21 @@ fn mirror_rule_21_the_pause_after_a_refused_promotion_doubles_until_the_spec_cha
         MirrorRecord::default(),
         with_promotion(PromotionState::Refused),
     );
-    let turn = |record: &MirrorRecord, now| record.promotion_turn(promote, &refused, now);
-    assert_eq!(turn(&record, 0), PromotionTurn::Now);
+    let turn = |record: &MirrorRecord, now| record.promotion_timing(promote, &refused, now);
+    assert_eq!(turn(&record, 0), PromotionTiming::Now);
     for pause in [60, 120, 240, 480, 960, 1920, 3840, 3840] {
         record.began_promotion(promote, 0);
         record.follow(None, &first);
-        assert_eq!(turn(&record, 60 + pause - 1), PromotionTurn::Later);
-        assert_eq!(turn(&record, 60 + pause), PromotionTurn::IfUnobstructed);
+        assert_eq!(turn(&record, 60 + pause - 1), PromotionTiming::Later);
+        assert_eq!(turn(&record, 60 + pause), PromotionTiming::IfUnobstructed);
     }
     let cancelled = with_promotion(PromotionState::Cancelled);
-    let later = record.promotion_turn(promote, &cancelled, i64::MAX);
-    assert_eq!(later, PromotionTurn::Later);
+    let later = record.promotion_timing(promote, &cancelled, i64::MAX);
+    assert_eq!(later, PromotionTiming::Later);
 
     let second = spec(json!({ "promote": { "all": true, "attempt": 2 } }));
     record.follow(None, &second);
-    assert_eq!(turn(&record, 0), PromotionTurn::Now);
+    assert_eq!(turn(&record, 0), PromotionTiming::Now);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use kube::runtime::controller::Action;
 use serde_json::json;
 
 use super::common::context::Context;
-use super::common::error::{Attempt, ReconcileError, is_conflict};
+use super::common::error::{ErrorContext, ReconcileError, is_conflict};
 use super::status::conditions::NewCondition;
 use crate::crd::{ChronikCluster, ClusterObject, RECONCILING};
 use crate::names::{self, PAUSE};

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::apply::renewal;
 use super::common::context::Context;
-use super::common::error::{Attempt, ReconcileError, is_conflict};
+use super::common::error::{ErrorContext, ReconcileError, is_conflict};
 use super::common::events;
 use super::common::memory::ClusterMemory;
 use super::decide::desired::desired_cluster;

@@ -9,7 +9,7 @@ use crate::build::{Kind, Object};
 use crate::lifecycle::Problem;
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError, is_refusal};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError, is_refusal};
 use crate::reconcile::common::reasons::{FOREIGN_OBJECT, OBJECT_REFUSED};
 use crate::reconcile::observe::dereference::{ObservedObjects, belongs_to};
 

@@ -7,7 +7,7 @@ use super::objects::refused_object;
 use crate::build::{Kind, Object};
 use crate::lifecycle::Problem;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError, is_conflict};
 use crate::reconcile::observe::dereference::{ObservedObjects, is_owned};
 
 /// Returns a problem for each object whose deletion the API server refuses.

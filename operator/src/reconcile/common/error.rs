@@ -32,11 +32,11 @@ pub enum ReconcileError {
 }
 
 /// Adds to an error what was attempted.
-pub(crate) trait Attempt<T> {
+pub(crate) trait ErrorContext<T> {
     fn attempt(self, what: impl FnOnce() -> String) -> Result<T, ReconcileError>;
 }
 
-impl<T> Attempt<T> for Result<T, kube::Error> {
+impl<T> ErrorContext<T> for Result<T, kube::Error> {
     fn attempt(self, what: impl FnOnce() -> String) -> Result<T, ReconcileError> {
         self.map_err(|source| ReconcileError::Kubernetes {
             attempt: what(),

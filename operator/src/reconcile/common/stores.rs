@@ -17,7 +17,7 @@ use tokio::sync::{Notify, OnceCell};
 use super::error::ReconcileError;
 use crate::build::Kind;
 use crate::crd::ClusterObject;
-use crate::decode::ViaText;
+use crate::decode::DecodedResource;
 use crate::names;
 
 /// Where one controller manages clusters. The operator runs a controller for each watched namespace,
@@ -192,16 +192,18 @@ where
 }
 
 /// Like [`watch`], for objects of a built-in kind. [`crate::decode`] says why they are wrapped.
-fn watch_typed<K>(api: Api<ViaText<K>>) -> BoxStream<'static, watcher::Result<watcher::Event<K>>>
+fn watch_typed<K>(
+    api: Api<DecodedResource<K>>,
+) -> BoxStream<'static, watcher::Result<watcher::Event<K>>>
 where
     K: Resource + Clone + DeserializeOwned + std::fmt::Debug + Send + 'static,
 {
     use watcher::Event::{Apply, Delete, Init, InitApply, InitDone};
-    let unwrap = |event: watcher::Event<ViaText<K>>| match event {
-        Apply(ViaText(object)) => Apply(object),
-        Delete(ViaText(object)) => Delete(object),
+    let unwrap = |event: watcher::Event<DecodedResource<K>>| match event {
+        Apply(DecodedResource(object)) => Apply(object),
+        Delete(DecodedResource(object)) => Delete(object),
         Init => Init,
-        InitApply(ViaText(object)) => InitApply(object),
+        InitApply(DecodedResource(object)) => InitApply(object),
         InitDone => InitDone,
     };
     watch(api).map_ok(unwrap).boxed()

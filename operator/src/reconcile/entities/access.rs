@@ -19,7 +19,7 @@ use super::outcome::{Outcome, Readiness};
 use super::user_secrets::UserSecrets;
 use crate::crd::{ChronikAccess, ChronikAccessSpec, ChronikUser, UserRef};
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError, is_conflict};
 use crate::reconcile::common::events;
 use crate::reconcile::common::reasons::FOREIGN_OBJECT;
 use crate::reconcile::common::stores::Scope;
@@ -34,7 +34,7 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 const NOT_WATCHED: &str = "NamespaceNotWatched";
 
-pub(in crate::reconcile) struct Deliveries {
+pub(in crate::reconcile) struct AccessReconciler {
     /// Its caches are not used, so it may be that of any scope.
     pub(in crate::reconcile) context: Arc<Context>,
     /// Where this operator manages clusters and users.
@@ -63,7 +63,7 @@ pub(super) fn request(object: &DynamicObject) -> ChronikAccess {
     }
 }
 
-impl Deliveries {
+impl AccessReconciler {
     /// Makes the Secret what it should be, and writes the status. Returns when to do that again.
     pub(in crate::reconcile) async fn reconcile(
         &self,

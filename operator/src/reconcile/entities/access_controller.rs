@@ -19,7 +19,7 @@ use kube::{Client, Resource, ResourceExt};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{self, UnboundedSender};
 
-use super::access::{Deliveries, RETRY_INTERVAL, request};
+use super::access::{AccessReconciler, RETRY_INTERVAL, request};
 use super::controller::skip_failure;
 use crate::crd::{ChronikAccess, ChronikCluster, ChronikUser};
 use crate::names;
@@ -55,7 +55,7 @@ impl Change {
 }
 
 /// The resources of a controller, and the way to make it reconcile one.
-type Inbox = (
+type ControllerHandle = (
     Store<DynamicObject>,
     UnboundedSender<ObjectRef<DynamicObject>>,
 );
@@ -77,15 +77,15 @@ pub async fn access_controllers(
         .iter()
         .flat_map(|it| source_changes(&context.client, it))
         .collect();
-    let deliveries = Arc::new(Deliveries { context, scopes });
-    let (mut inboxes, mut controllers) = (Vec::new(), Vec::new());
+    let reconciler = Arc::new(AccessReconciler { context, scopes });
+    let (mut handles, mut controllers) = (Vec::new(), Vec::new());
     for scope in &targets {
-        let (inbox, controller) = controller(Arc::clone(&deliveries), scope);
-        inboxes.push(inbox);
+        let (handle, controller) = controller(Arc::clone(&reconciler), scope);
+        handles.push(handle);
         controllers.push(controller);
     }
     let forward = select_all(changes).for_each(move |change| {
-        for (store, sender) in &inboxes {
+        for (store, sender) in &handles {
             for object in store.state_filter(|it| change.concerns(it)) {
                 let kind = ApiResource::erase::<ChronikAccess>(&());
                 // The controllers are gone only while the operator shuts down.
@@ -98,14 +98,14 @@ pub async fn access_controllers(
 }
 
 fn controller(
-    deliveries: Arc<Deliveries>,
+    reconciler: Arc<AccessReconciler>,
     scope: &Scope,
-) -> (Inbox, impl Future<Output = ()> + Send + use<>) {
+) -> (ControllerHandle, impl Future<Output = ()> + Send + use<>) {
     let kind = ApiResource::erase::<ChronikAccess>(&());
     let writer = Writer::new(kind.clone());
     let store = writer.as_reader();
     let objects = events::<ChronikAccess>(
-        &deliveries.context.client,
+        &reconciler.context.client,
         scope,
         watcher::Config::default(),
     )
@@ -120,7 +120,7 @@ fn controller(
     let running = Controller::for_stream_with(objects, store.clone(), kind)
         .with_config(config)
         .reconcile_on(stream::poll_fn(move |cx| receiver.poll_recv(cx)))
-        .run(reconcile, error_policy, deliveries)
+        .run(reconcile, error_policy, reconciler)
         // The error policy and the watch have logged the failures. Other errors are about deleted resources.
         .for_each(|_| ready(()));
     ((store, sender), running)
@@ -128,19 +128,19 @@ fn controller(
 
 async fn reconcile(
     object: Arc<DynamicObject>,
-    deliveries: Arc<Deliveries>,
+    reconciler: Arc<AccessReconciler>,
 ) -> Result<Action, ReconcileError> {
-    deliveries.reconcile(&object).await.map(Action::requeue)
+    reconciler.reconcile(&object).await.map(Action::requeue)
 }
 
 fn error_policy(
     object: Arc<DynamicObject>,
     error: &ReconcileError,
-    deliveries: Arc<Deliveries>,
+    reconciler: Arc<AccessReconciler>,
 ) -> Action {
     let (namespace, access) = (object.namespace(), object.name_any());
     tracing::warn!(access, namespace, why = %error, "reconciliation failed, will retry");
-    deliveries.context.metrics.record_failure();
+    reconciler.context.metrics.record_failure();
     Action::requeue(RETRY_INTERVAL)
 }
 

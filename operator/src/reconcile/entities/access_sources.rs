@@ -12,7 +12,7 @@ use crate::certificates::clients::{USER_CERTIFICATE, USER_KEY};
 use crate::certificates::{CA, only_certificates};
 use crate::crd::{ChronikAccess, ChronikCluster, ChronikUser, Listener, UserAuthenticationType};
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::Attempt;
+use crate::reconcile::common::error::ErrorContext;
 use crate::user::connection::{Connection, Credentials, choose_listener};
 use crate::user::credentials::{PASSWORD, is_private_key, read_password};
 use crate::user::secret::{self, Ownership};

@@ -13,7 +13,7 @@ use super::{ClusterName, Entity};
 /// A resource as the API server stores it. This operator may be unable to read its spec, for example
 /// because of a field of a newer version.
 #[derive(Debug)]
-pub(in crate::reconcile) struct Stored<E> {
+pub(in crate::reconcile) struct StoredResource<E> {
     pub(super) metadata: ObjectMeta,
     pub(super) name: String,
     pub(super) cluster: ClusterName,
@@ -22,7 +22,7 @@ pub(in crate::reconcile) struct Stored<E> {
     pub(super) status: Value,
 }
 
-impl<E: Entity> Stored<E> {
+impl<E: Entity> StoredResource<E> {
     pub(in crate::reconcile) fn new(mut object: DynamicObject) -> Arc<Self> {
         object.metadata.managed_fields = None;
         let spec = &object.data["spec"];
@@ -52,10 +52,13 @@ impl<E: Entity> Stored<E> {
     }
 }
 
-type ByCluster<E> = BTreeMap<ClusterName, BTreeMap<String, Arc<Stored<E>>>>;
+type ResourcesByCluster<E> = BTreeMap<ClusterName, BTreeMap<String, Arc<StoredResource<E>>>>;
 
 /// Removes the former version of a resource, and returns the cluster that it named.
-fn take_out<E>(resources: &mut ByCluster<E>, object: &DynamicObject) -> BTreeSet<ClusterName> {
+fn take_out<E>(
+    resources: &mut ResourcesByCluster<E>,
+    object: &DynamicObject,
+) -> BTreeSet<ClusterName> {
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let mut former = BTreeSet::new();
     resources.retain(|cluster, of_cluster| {
@@ -69,11 +72,11 @@ fn take_out<E>(resources: &mut ByCluster<E>, object: &DynamicObject) -> BTreeSet
 
 pub(super) struct Cache<E> {
     /// `None` until the resources were listed. Until then a missing resource is not a deleted one.
-    resources: Option<ByCluster<E>>,
+    resources: Option<ResourcesByCluster<E>>,
     /// The resources of a list that is not complete yet.
-    listed: ByCluster<E>,
+    listed: ResourcesByCluster<E>,
     /// The last versions of deleted resources, until they are taken.
-    deleted: BTreeMap<ClusterName, Vec<Arc<Stored<E>>>>,
+    deleted: BTreeMap<ClusterName, Vec<Arc<StoredResource<E>>>>,
 }
 
 impl<E: Entity> Cache<E> {
@@ -91,8 +94,8 @@ impl<E: Entity> Cache<E> {
 
     /// Returns the clusters whose resources may have changed.
     pub(super) fn update(&mut self, event: Event<DynamicObject>) -> BTreeSet<ClusterName> {
-        let insert = |into: &mut ByCluster<E>, object| {
-            let stored = Stored::<E>::new(object);
+        let insert = |into: &mut ResourcesByCluster<E>, object| {
+            let stored = StoredResource::<E>::new(object);
             let cluster = stored.cluster.clone();
             let of_cluster = into.entry(cluster.clone()).or_default();
             of_cluster.insert(stored.name.clone(), stored);
@@ -121,11 +124,11 @@ impl<E: Entity> Cache<E> {
                 changed.insert(insert(resources, object));
                 changed
             }
-            Event::Delete(object) => [self.delete(Stored::new(object))].into(),
+            Event::Delete(object) => [self.delete(StoredResource::new(object))].into(),
         }
     }
 
-    fn delete(&mut self, stored: Arc<Stored<E>>) -> ClusterName {
+    fn delete(&mut self, stored: Arc<StoredResource<E>>) -> ClusterName {
         let cluster = stored.cluster.clone();
         if let Some(resources) = &mut self.resources
             && let Some(of_cluster) = resources.get_mut(&cluster)
@@ -142,14 +145,14 @@ impl<E: Entity> Cache<E> {
         cluster
     }
 
-    pub(super) fn resources(&self, cluster: &ClusterName) -> Vec<Arc<Stored<E>>> {
+    pub(super) fn resources(&self, cluster: &ClusterName) -> Vec<Arc<StoredResource<E>>> {
         let of_cluster = self.resources.as_ref().and_then(|all| all.get(cluster));
         let resources = of_cluster.into_iter().flat_map(BTreeMap::values);
         resources.cloned().collect()
     }
 
     /// The resources that were deleted since the last call, in the order of their deletion.
-    pub(super) fn take_deleted(&mut self, cluster: &ClusterName) -> Vec<Arc<Stored<E>>> {
+    pub(super) fn take_deleted(&mut self, cluster: &ClusterName) -> Vec<Arc<StoredResource<E>>> {
         self.deleted.remove(cluster).unwrap_or_default()
     }
 }

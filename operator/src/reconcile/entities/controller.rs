@@ -15,8 +15,8 @@ use kube::runtime::{WatchStreamExt, watcher};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::cache::{Cache, Stored};
-use super::phases::{Memory, Reconciliation};
+use super::cache::{Cache, StoredResource};
+use super::phases::{EntityMemory, Reconciliation};
 use super::{ClusterName, Entity};
 use crate::crd::{ChronikMirror, ChronikTopic, ChronikUser, ClusterObject};
 use crate::reconcile::common::context::Context;
@@ -95,7 +95,7 @@ async fn run<E: Entity>(
     let events = watcher(api, watcher::Config::default()).default_backoff();
     let mut events = events.filter_map(skip_failure::<E>).boxed();
     let (mut cache, mut queue) = (Cache::<E>::new(), Queue::default());
-    let mut memories: BTreeMap<ClusterName, Memory<E>> = BTreeMap::new();
+    let mut memories: BTreeMap<ClusterName, EntityMemory<E>> = BTreeMap::new();
     let mut reconciliations = FuturesUnordered::new();
     loop {
         let next = queue.next().filter(|_| cache.is_filled());
@@ -140,7 +140,11 @@ async fn run<E: Entity>(
 }
 
 /// Updates the metric. Each change of a resource, its status included, causes a reconciliation.
-fn count_not_ready<E: Entity>(context: &Context, cluster: &ClusterName, all: &[Arc<Stored<E>>]) {
+fn count_not_ready<E: Entity>(
+    context: &Context,
+    cluster: &ClusterName,
+    all: &[Arc<StoredResource<E>>],
+) {
     let count = (!all.is_empty()).then(|| all.iter().filter(|it| !it.is_applied()).count());
     let (namespace, kind) = (&cluster.namespace, E::kind(&()));
     context

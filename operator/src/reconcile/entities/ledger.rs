@@ -16,7 +16,7 @@ use super::{ClusterName, Entity};
 use crate::build::Kind;
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::Attempt;
+use crate::reconcile::common::error::ErrorContext;
 use crate::reconcile::common::reasons::FOREIGN_OBJECT;
 use crate::reconcile::common::stores;
 use crate::reconcile::observe::claims;
@@ -46,14 +46,14 @@ pub(super) struct StoredLedger<'a, E: Entity> {
     api: Api<ConfigMap>,
     /// `None` if there is no ConfigMap.
     version: Option<String>,
-    saved: Content<E::Record>,
+    saved: LedgerContent<E::Record>,
     /// The id and the owners that the next write saves.
     cluster_id: String,
     owners: Vec<OwnerReference>,
 }
 
 #[derive(Default, PartialEq)]
-struct Content<R> {
+struct LedgerContent<R> {
     cluster_id: String,
     owners: Vec<OwnerReference>,
     entries: Ledger<R>,
@@ -71,7 +71,7 @@ impl<'a, E: Entity> StoredLedger<'a, E> {
         let found = found.attempt(|| format!("read the ConfigMap {name}"))?;
         let saved = match &found {
             Some(map) => content(map, &cluster.name)?,
-            None => Content::default(),
+            None => LedgerContent::default(),
         };
         Ok(Self {
             context,
@@ -105,7 +105,7 @@ impl<'a, E: Entity> StoredLedger<'a, E> {
 
     /// Writes the ledger if it differs. Fails if the ConfigMap has changed since it was read.
     pub(super) async fn save(&mut self, entries: &Ledger<E::Record>) -> Result<(), Outcome> {
-        let content = Content {
+        let content = LedgerContent {
             cluster_id: self.cluster_id.clone(),
             owners: self.owners.clone(),
             entries: entries.clone(),
@@ -142,7 +142,7 @@ impl<'a, E: Entity> StoredLedger<'a, E> {
 fn content<R: serde::de::DeserializeOwned>(
     map: &ConfigMap,
     cluster: &str,
-) -> Result<Content<R>, Outcome> {
+) -> Result<LedgerContent<R>, Outcome> {
     let name = map.name_any();
     let mut labels = names::entity_labels(cluster).into_iter();
     if !labels.all(|(label, value)| map.labels().get(&label) == Some(&value)) {
@@ -160,7 +160,7 @@ fn content<R: serde::de::DeserializeOwned>(
         Outcome::failed("LedgerUnreadable", message)
     })?;
     let cluster_id = map.annotations().get(names::CLUSTER_ID);
-    Ok(Content {
+    Ok(LedgerContent {
         cluster_id: cluster_id.cloned().unwrap_or_default(),
         owners: map.owner_references().to_vec(),
         entries,

@@ -12,17 +12,17 @@ use super::ledger::{self, StoredLedger};
 use super::mirror_calls::MirrorCalls;
 use super::mirror_health::{clause, ended, health, unusable_source};
 use super::mirror_secret::MirrorSecret;
-use super::outcome::{Findings, Outcome};
+use super::outcome::{Drift, Outcome};
 use super::user_secrets::cached_version;
 use super::{ClusterName, Entity};
 use crate::admin::mirror_proto::{Mirror, MirrorPhase, MirrorSpec, PromotionState};
 use crate::build::{MIRRORS_PATH, MIRRORS_SETTING, takes_mirrors_path};
 use crate::crd::{ChronikMirror, ChronikUser};
-use crate::mirror::record::{MirrorRecord, PromotionTurn};
+use crate::mirror::record::{MirrorRecord, PromotionTiming};
 use crate::mirror::{self, MIRROR_VERSION, source, status};
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::Attempt;
+use crate::reconcile::common::error::ErrorContext;
 use crate::reconcile::common::events;
 use crate::reconcile::common::reasons::VERSION_TOO_LOW;
 use crate::text::{count, first_names};
@@ -51,7 +51,7 @@ impl Entity for ChronikMirror {
     async fn apply(
         &self,
         record: &mut MirrorRecord,
-        findings: &mut Findings,
+        drift: &mut Drift,
         brokers: &Brokers<'_>,
     ) -> Result<Outcome, Outcome> {
         check_cluster(brokers)?;
@@ -59,7 +59,7 @@ impl Entity for ChronikMirror {
         let mut application = Application {
             resource: self,
             record,
-            findings,
+            drift,
             calls: MirrorCalls { brokers, name },
             mirror: None,
             now: Timestamp::now().as_second(),
@@ -195,7 +195,7 @@ fn log(calls: &MirrorCalls<'_>, change: &str) {
 struct Application<'a> {
     resource: &'a ChronikMirror,
     record: &'a mut MirrorRecord,
-    findings: &'a mut Findings,
+    drift: &'a mut Drift,
     calls: MirrorCalls<'a>,
     /// The newest description.
     mirror: Option<Mirror>,
@@ -306,7 +306,7 @@ impl Application<'_> {
     async fn create(&mut self) -> Result<(), Outcome> {
         let created = self.calls.create(self.broker_spec().await?).await?;
         created.map_err(|why| unusable_source(&why, self.record.is_delivering(self.now)))?;
-        self.findings.changed.push("its deletion");
+        self.drift.changed.push("its deletion");
         self.report(EventType::Normal, "Created", "The mirror has begun.")
             .await;
         self.describe().await?;
@@ -334,14 +334,14 @@ impl Application<'_> {
             let principals = &wanted.skipped_principals;
             present.skipped_principals.clone_from(principals);
             if !mirror::is_same_spec(&present, &wanted) {
-                self.findings.changed.push("its settings");
+                self.drift.changed.push("its settings");
             }
         }
         let is_paused = self.resource.spec.paused;
         if is_paused != (self.phase() == MirrorPhase::Paused) {
             self.calls.set_paused(is_paused).await?;
             log(&self.calls, "paused or resumed a mirror");
-            self.findings.changed.push("whether it is paused");
+            self.drift.changed.push("whether it is paused");
             self.describe().await?;
         } else if has_other_topics && !is_paused {
             // The brokers have paused the topics that an earlier spec excluded.
@@ -372,15 +372,15 @@ impl Application<'_> {
         if self.is_promoting() {
             return Ok(());
         }
-        match self.record.promotion_turn(promote, mirror, self.now) {
-            PromotionTurn::Now => {}
-            PromotionTurn::IfUnobstructed => {
+        match self.record.promotion_timing(promote, mirror, self.now) {
+            PromotionTiming::Now => {}
+            PromotionTiming::IfUnobstructed => {
                 let tried = self.calls.promote(promote, topics.clone(), true).await?;
                 if tried.is_some_and(|it| !it.obstacles.is_empty()) {
                     return Ok(());
                 }
             }
-            PromotionTurn::Later => return Ok(()),
+            PromotionTiming::Later => return Ok(()),
         }
         self.calls.promote(promote, topics, false).await?;
         self.record.began_promotion(promote, self.now);

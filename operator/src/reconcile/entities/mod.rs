@@ -48,11 +48,11 @@ use serde::de::DeserializeOwned;
 
 use super::common::context::Context;
 #[cfg(test)]
-pub(super) use access::Deliveries;
+pub(super) use access::AccessReconciler;
 pub use access_controller::access_controllers;
 use brokers::Brokers;
 pub use controller::{EntityTrigger, entity_controllers};
-use outcome::{Findings, Outcome};
+use outcome::{Drift, Outcome};
 
 /// The namespace and the name of a cluster, which need not exist.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,11 +89,11 @@ pub(super) trait Entity:
     fn input_versions(&self, context: &Context, cluster: &ClusterName) -> Vec<Option<String>>;
 
     /// Makes the entity what the resource says, and notes that in the record. It changes nothing if
-    /// the entity already matches. What it finds different is added to `findings`, also after an error.
+    /// the entity already matches. What it finds different is added to `drift`, also after an error.
     fn apply(
         &self,
         record: &mut Self::Record,
-        findings: &mut Findings,
+        drift: &mut Drift,
         brokers: &Brokers<'_>,
     ) -> impl Future<Output = Result<Outcome, Outcome>> + Send;
 

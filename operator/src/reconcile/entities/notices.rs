@@ -8,8 +8,8 @@ use kube::runtime::events::EventType;
 
 use super::Entity;
 use super::brokers::Brokers;
-use super::cache::Stored;
-use super::outcome::{Findings, Outcome};
+use super::cache::StoredResource;
+use super::outcome::{Drift, Outcome};
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::events;
 use crate::text::count;
@@ -17,7 +17,7 @@ use crate::text::count;
 /// Publishes a warning about a resource.
 pub(super) async fn warn<E: Entity>(
     context: &Context,
-    stored: &Stored<E>,
+    stored: &StoredResource<E>,
     reason: &str,
     note: &str,
 ) {
@@ -33,19 +33,19 @@ pub(super) async fn warn<E: Entity>(
 }
 
 /// Reports what other tools had done to an entity.
-pub(super) async fn report_findings<E: Entity>(
+pub(super) async fn report_drift<E: Entity>(
     context: &Context,
-    stored: &Stored<E>,
-    findings: Findings,
+    stored: &StoredResource<E>,
+    drift: Drift,
 ) {
-    let (reason, note) = match findings.loss {
+    let (reason, note) = match drift.loss {
         Some(loss) => loss,
-        None if stored.is_applied() && !findings.changed.is_empty() => {
+        None if stored.is_applied() && !drift.changed.is_empty() => {
             let note = format!(
                 "The {} differed from this resource, and the operator has set back {}. Make changes in the resource, not with \
                  other tools.",
                 E::NOUN,
-                findings.changed.join(" and ")
+                drift.changed.join(" and ")
             );
             ("DriftCorrected", note)
         }
@@ -66,7 +66,7 @@ pub(super) async fn report_findings<E: Entity>(
 /// Reports that a resource manages the entity of the resource `former` from now on.
 pub(super) async fn report_takeover<E: Entity>(
     context: &Context,
-    stored: &Stored<E>,
+    stored: &StoredResource<E>,
     former: &str,
 ) {
     let (kind, noun) = (E::kind(&()), E::NOUN);

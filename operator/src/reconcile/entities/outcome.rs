@@ -27,7 +27,7 @@ pub(in crate::reconcile) enum Readiness {
 
 /// What was different in the brokers when a resource was applied.
 #[derive(Debug, Default)]
-pub(in crate::reconcile) struct Findings {
+pub(in crate::reconcile) struct Drift {
     /// What was changed, such as "the ACLs". Unless the resource is new or has changed, another tool had
     /// changed it before.
     pub(super) changed: Vec<&'static str>,

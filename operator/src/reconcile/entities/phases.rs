@@ -17,15 +17,15 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::brokers::Brokers;
-use super::cache::Stored;
+use super::cache::StoredResource;
 use super::ledger::{self, StoredLedger};
-use super::outcome::{AvailableCluster, Findings, Outcome, Readiness, available};
+use super::outcome::{AvailableCluster, Drift, Outcome, Readiness, available};
 use super::plan::{Ledger, Plan, plan};
 use super::schedule::{CHECK_INTERVAL, RETRY_INTERVAL, Schedule, Versions};
 use super::{ClusterName, Entity, notices};
 use crate::crd::ClusterObject;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError, is_conflict};
 use crate::reconcile::common::events;
 
 /// After this time a reconciliation begins no further request to the brokers, so that a new change
@@ -33,15 +33,15 @@ use crate::reconcile::common::events;
 const MAX_DURATION: Duration = Duration::from_secs(3);
 
 /// What the operator remembers between reconciliations.
-pub(in crate::reconcile) struct Memory<E> {
+pub(in crate::reconcile) struct EntityMemory<E> {
     schedule: Schedule,
     /// Whether the ledger was created, and the entities that it lacks were not reported yet.
     has_new_ledger: bool,
     /// The last versions of deleted resources, until the ledger has their last changes.
-    pub(in crate::reconcile) deleted: Vec<Arc<Stored<E>>>,
+    pub(in crate::reconcile) deleted: Vec<Arc<StoredResource<E>>>,
 }
 
-impl<E> Default for Memory<E> {
+impl<E> Default for EntityMemory<E> {
     fn default() -> Self {
         Self {
             schedule: Schedule::default(),
@@ -55,19 +55,19 @@ pub(in crate::reconcile) struct Reconciliation<'a, E> {
     pub(in crate::reconcile) context: &'a Context,
     pub(in crate::reconcile) clusters: &'a Store<ClusterObject>,
     pub(in crate::reconcile) cluster: &'a ClusterName,
-    pub(in crate::reconcile) resources: Vec<Arc<Stored<E>>>,
-    pub(in crate::reconcile) memory: &'a mut Memory<E>,
+    pub(in crate::reconcile) resources: Vec<Arc<StoredResource<E>>>,
+    pub(in crate::reconcile) memory: &'a mut EntityMemory<E>,
 }
 
 /// An entity to apply or to remove.
 struct Task<E> {
     entity: String,
     /// `None` for a removal.
-    manager: Option<Arc<Stored<E>>>,
+    manager: Option<Arc<StoredResource<E>>>,
     versions: Versions,
 }
 
-type Outcomes<E> = Vec<(Arc<Stored<E>>, Outcome)>;
+type Outcomes<E> = Vec<(Arc<StoredResource<E>>, Outcome)>;
 
 impl<E: Entity> Reconciliation<'_, E> {
     /// Returns the time at which the next reconciliation is due. `None` if only a change needs one.
@@ -249,10 +249,10 @@ impl<E: Entity> Reconciliation<'_, E> {
             let manager = task.manager.as_ref();
             let outcome = match manager.and_then(|it| Some((it, it.resource.as_ref().ok()?))) {
                 Some((stored, resource)) => {
-                    let mut findings = Findings::default();
+                    let mut drift = Drift::default();
                     let (Ok(outcome) | Err(outcome)) =
-                        resource.apply(record, &mut findings, &brokers).await;
-                    notices::report_findings(self.context, stored, findings).await;
+                        resource.apply(record, &mut drift, &brokers).await;
+                    notices::report_drift(self.context, stored, drift).await;
                     Some(outcome)
                 }
                 None => self.remove(&task.entity, record, &brokers).await.err(),
@@ -317,7 +317,7 @@ impl<E: Entity> Reconciliation<'_, E> {
     async fn add_uncached_resources(&mut self) -> Result<(), ReconcileError> {
         let listed = self.api().list(&ListParams::default()).await;
         let listed = listed.attempt(|| format!("list the {}", E::plural(&())))?;
-        let listed = listed.into_iter().map(Stored::new);
+        let listed = listed.into_iter().map(StoredResource::new);
         let listed = listed.filter(|it| it.cluster == *self.cluster);
         let all = self.resources.drain(..).chain(listed);
         let by_name: BTreeMap<_, _> = all.map(|it| (it.name.clone(), it)).collect();
@@ -334,8 +334,12 @@ impl<E: Entity> Reconciliation<'_, E> {
     }
 
     /// Writes the status if it differs, and publishes an event if a person has to act.
-    async fn report(&self, stored: &Stored<E>, outcome: &Outcome) -> Result<(), ReconcileError> {
-        let Stored { name, metadata, .. } = stored;
+    async fn report(
+        &self,
+        stored: &StoredResource<E>,
+        outcome: &Outcome,
+    ) -> Result<(), ReconcileError> {
+        let StoredResource { name, metadata, .. } = stored;
         let status = outcome.status_patch(&stored.status, metadata.generation, Timestamp::now());
         let Some(status) = status.filter(|_| !stored.is_terminating()) else {
             return Ok(());

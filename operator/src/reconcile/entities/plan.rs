@@ -6,13 +6,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Entity;
-use super::cache::Stored;
+use super::cache::StoredResource;
 
 /// The entities that the operator manages in a cluster, by their names.
-pub(super) type Ledger<R> = BTreeMap<String, Entry<R>>;
+pub(super) type Ledger<R> = BTreeMap<String, LedgerEntry<R>>;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Entry<R> {
+pub(super) struct LedgerEntry<R> {
     /// The name of the resource that manages the entity.
     pub(super) resource: String,
     #[serde(flatten)]
@@ -23,9 +23,9 @@ pub(super) struct Plan<E: Entity> {
     /// The ledger to save before the cluster is changed.
     pub(super) ledger: Ledger<E::Record>,
     /// The resources to apply.
-    pub(super) managers: Vec<Arc<Stored<E>>>,
+    pub(super) managers: Vec<Arc<StoredResource<E>>>,
     /// The resources whose entity another resource manages, each with the name of that one.
-    pub(super) conflicts: Vec<(Arc<Stored<E>>, String)>,
+    pub(super) conflicts: Vec<(Arc<StoredResource<E>>, String)>,
     /// The entities without a resource.
     pub(super) removals: Vec<String>,
 }
@@ -34,8 +34,8 @@ pub(super) struct Plan<E: Entity> {
 /// lack their last change, such as that to the policy `Retain`.
 pub(super) fn plan<E: Entity>(
     before: &Ledger<E::Record>,
-    resources: &[Arc<Stored<E>>],
-    deleted: &[Arc<Stored<E>>],
+    resources: &[Arc<StoredResource<E>>],
+    deleted: &[Arc<StoredResource<E>>],
 ) -> Plan<E> {
     let mut ledger = before.clone();
     for stored in deleted {
@@ -97,7 +97,7 @@ mod tests {
     use crate::crd::ChronikTopic;
     use crate::topic::TopicRecord;
 
-    type Topic = Arc<Stored<ChronikTopic>>;
+    type Topic = Arc<StoredResource<ChronikTopic>>;
 
     /// A resource that was created in this second. An unknown policy makes it unreadable.
     fn topic(name: &str, topic: &str, second: u8, policy: &str) -> Topic {
@@ -106,7 +106,7 @@ mod tests {
             "metadata": { "name": name, "creationTimestamp": created },
             "spec": { "cluster": "events", "topicName": topic, "deletionPolicy": policy },
         });
-        Stored::new(serde_json::from_value(object).expect("an object"))
+        StoredResource::new(serde_json::from_value(object).expect("an object"))
     }
 
     fn ledger(entries: Value) -> Ledger<TopicRecord> {

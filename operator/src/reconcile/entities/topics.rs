@@ -5,7 +5,7 @@ use tonic::Status;
 
 use super::brokers::{Brokers, expecting};
 use super::mirrors::await_new_mirrors;
-use super::outcome::{Findings, Outcome};
+use super::outcome::{Drift, Outcome};
 use super::{ClusterName, Entity};
 use crate::admin::proto::ErrorReason;
 use crate::admin::reason::error_reason;
@@ -35,7 +35,7 @@ impl Entity for ChronikTopic {
     async fn apply(
         &self,
         record: &mut TopicRecord,
-        findings: &mut Findings,
+        drift: &mut Drift,
         brokers: &Brokers<'_>,
     ) -> Result<Outcome, Outcome> {
         let request = record.apply_request(self);
@@ -65,12 +65,10 @@ impl Entity for ChronikTopic {
                 "The topic {topic} with the id {former} was deleted with another tool, and its records are lost. {how}, with the id {}.",
                 applied.topic_id
             );
-            findings.loss = Some(("TopicRecreated", note));
+            drift.loss = Some(("TopicRecreated", note));
         }
         if applied.changed && !applied.created {
-            findings
-                .changed
-                .push("its settings, partitions or replicas");
+            drift.changed.push("its settings, partitions or replicas");
         }
         record.complete(&self.spec, &applied.topic_id);
         if applied.created || applied.changed {

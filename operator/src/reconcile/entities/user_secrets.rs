@@ -17,7 +17,7 @@ use crate::crd::{ChronikCluster, ChronikUser, SecretKeyRef};
 use crate::decode::decode;
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError, is_conflict};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError, is_conflict};
 use crate::reconcile::common::reasons::FOREIGN_OBJECT;
 use crate::reconcile::common::stores;
 use crate::user::credentials::{PASSWORD, is_private_key, read_password};

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::brokers::Brokers;
-use super::outcome::{Findings, Outcome};
+use super::outcome::{Drift, Outcome};
 use super::passwords::SavedPasswords;
 use super::user_secrets::{UserSecrets, cached_version};
 use super::{ClusterName, Entity};
@@ -56,7 +56,7 @@ impl Entity for ChronikUser {
     async fn apply(
         &self,
         record: &mut UserRecord,
-        findings: &mut Findings,
+        drift: &mut Drift,
         brokers: &Brokers<'_>,
     ) -> Result<Outcome, Outcome> {
         let name = user::name(self);
@@ -64,8 +64,8 @@ impl Entity for ChronikUser {
         let rules = authorization.map_or(&[][..], |it| &it.acls);
         let quotas = self.spec.quotas.clone().unwrap_or_default();
         // A problem with the credentials must not keep a permission from being revoked, nor the reverse.
-        let is_enforced = set_permissions(&name, rules, &quotas, findings, brokers).await;
-        let warning = apply_credentials(self, record, findings, brokers).await;
+        let is_enforced = set_permissions(&name, rules, &quotas, drift, brokers).await;
+        let warning = apply_credentials(self, record, drift, brokers).await;
         let (is_enforced, warning) = (is_enforced?, warning?);
         let outcome = if let Some(warning) = warning {
             warning
@@ -83,8 +83,8 @@ impl Entity for ChronikUser {
 
     async fn remove(user: &str, record: &UserRecord, brokers: &Brokers<'_>) -> Result<(), Outcome> {
         // The permissions go first, because that stops the user's open connections, too.
-        let (quotas, mut findings) = (UserQuotas::default(), Findings::default());
-        let revoked = set_permissions(user, &[], &quotas, &mut findings, brokers).await;
+        let (quotas, mut drift) = (UserQuotas::default(), Drift::default());
+        let revoked = set_permissions(user, &[], &quotas, &mut drift, brokers).await;
         if record.password {
             set_password(user, None, brokers).await?;
         }
@@ -116,7 +116,7 @@ fn has_password(user: &ChronikUser) -> bool {
 async fn apply_credentials(
     user: &ChronikUser,
     record: &mut UserRecord,
-    findings: &mut Findings,
+    drift: &mut Drift,
     brokers: &Brokers<'_>,
 ) -> Result<Option<Outcome>, Outcome> {
     let name = user::name(user);
@@ -132,7 +132,7 @@ async fn apply_credentials(
             let stored = store_password(user, &secrets, &saved).await?;
             let has_changed = set_password(&name, Some(stored.password.clone()), brokers).await?;
             if has_changed && !stored.may_be_new {
-                findings.changed.push("the password");
+                drift.changed.push("the password");
             }
             let is_generated = password_source(user).is_none();
             let warning = stored.warning.or_else(|| invisible_part(&stored.password));
@@ -263,7 +263,7 @@ async fn set_permissions(
     user: &str,
     rules: &[AclRule],
     quotas: &UserQuotas,
-    findings: &mut Findings,
+    drift: &mut Drift,
     brokers: &Brokers<'_>,
 ) -> Result<bool, Outcome> {
     let mut client = brokers.client();
@@ -273,13 +273,13 @@ async fn set_permissions(
         .await?;
     if !(acls.created.is_empty() && acls.deleted.is_empty()) {
         log(brokers, user, "changed the ACLs of a user");
-        findings.changed.push("the ACLs");
+        drift.changed.push("the ACLs");
     }
     let request = permissions::quotas_request(user, quotas, brokers.epoch());
     let response = brokers.write("the quotas", client.set_user_quotas(request));
     if response.await?.changed {
         log(brokers, user, "changed the quotas of a user");
-        findings.changed.push("the quotas");
+        drift.changed.push("the quotas");
     }
     Ok(acls.authorizer_enabled)
 }

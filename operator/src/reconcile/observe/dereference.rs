@@ -16,7 +16,7 @@ use crate::crd::{ChronikCluster, ClaimTemplate, Pool};
 use crate::decode::decode;
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError};
 use crate::reconcile::common::stores::resource;
 
 /// Objects by kind and name.

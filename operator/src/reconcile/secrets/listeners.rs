@@ -9,7 +9,9 @@ use super::ca::authority;
 use super::stored::{data, read, read_provided, stored_files};
 use super::trust::trust_secret;
 use crate::build::{self, DesiredCluster, Kind, Object};
-use crate::certificates::listeners::{CLIENTS_CA, CopyError, ListenerFiles, Source, Usage};
+use crate::certificates::listeners::{
+    CLIENTS_CA, CertificateUsage, CopyError, ListenerFiles, Source,
+};
 use crate::certificates::{CaPurpose, ListenersCa, ProvidedSecret, SecretData, clients};
 use crate::crd::{AuthenticationType, DeletionPolicy, Listener};
 use crate::lifecycle::Problem;
@@ -229,8 +231,8 @@ fn hosts(
     hosts
 }
 
-fn usage(desired: &DesiredCluster, listener: &str, addresses: &Addresses) -> Usage {
-    Usage {
+fn usage(desired: &DesiredCluster, listener: &str, addresses: &Addresses) -> CertificateUsage {
+    CertificateUsage {
         hosts: required_hosts(desired, listener, addresses),
         is_served: desired.existing.needs_certificate(listener),
     }
@@ -280,7 +282,7 @@ fn copy(
     listener: &str,
     name: &str,
     secret: Option<&ProvidedSecret>,
-    usage: &Usage,
+    usage: &CertificateUsage,
     now: Timestamp,
 ) -> Option<Problem> {
     let secret = secret.ok_or(CopyError::NoSecret);

@@ -10,7 +10,7 @@ use crate::certificates::{self, ProvidedSecret, SecretData};
 use crate::decode::decode;
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError};
 use crate::reconcile::observe::dereference::{ObservedObjects, belongs_to};
 
 /// Reads a Secret from the cache.

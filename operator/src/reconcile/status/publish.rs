@@ -17,7 +17,7 @@ use crate::lifecycle::Step;
 use crate::names;
 use crate::reconcile::apply::claim_metadata;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError};
 use crate::reconcile::common::memory::{ClusterMemory, deadline};
 use crate::reconcile::observe::dereference::ObservedObjects;
 

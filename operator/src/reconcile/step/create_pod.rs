@@ -13,7 +13,7 @@ use crate::lifecycle::Problem;
 use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{
-    Attempt, ReconcileError, explanation, is_conflict, is_refusal,
+    ErrorContext, ReconcileError, explanation, is_conflict, is_refusal,
 };
 use crate::reconcile::common::memory::refused_steps::StepOutcome;
 use crate::reconcile::common::reasons::FAILED_CREATE;

@@ -17,7 +17,7 @@ use crate::lifecycle::{ClaimRef, PodRef, Problem, Step, volumes_cannot_grow};
 use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{
-    Attempt, ReconcileError, explanation, is_conflict, is_refusal,
+    ErrorContext, ReconcileError, explanation, is_conflict, is_refusal,
 };
 use crate::reconcile::common::memory::ClusterMemory;
 use crate::reconcile::common::memory::balance_check::BalanceCheck;

@@ -12,7 +12,7 @@ use crate::crd::Pool;
 use crate::lifecycle::Problem;
 use crate::names;
 use crate::reconcile::common::context::Context;
-use crate::reconcile::common::error::{Attempt, ReconcileError};
+use crate::reconcile::common::error::{ErrorContext, ReconcileError};
 use crate::reconcile::common::reasons::FORMER_OBJECT;
 use crate::reconcile::observe::claims;
 use crate::reconcile::observe::dereference::ObservedObjects;

@@ -51,9 +51,9 @@ impl LocalReplicas for TestReplicas {
 
 /// Calls the services of the other nodes without a network.
 #[derive(Default)]
-struct DirectCalls(OnceLock<Weak<Vec<AdminService>>>);
+struct InProcessNodes(OnceLock<Weak<Vec<AdminService>>>);
 
-impl DirectCalls {
+impl InProcessNodes {
     fn service(&self, address: &str) -> Result<AdminService, Status> {
         let services = self
             .0
@@ -68,7 +68,7 @@ impl DirectCalls {
     }
 }
 
-impl OtherNodes for DirectCalls {
+impl OtherNodes for InProcessNodes {
     fn uploads<'a>(&'a self, _node: NodeId, address: &'a str) -> ResponseFuture<'a, NodeUploads> {
         Box::pin(async move {
             Ok(self
@@ -194,7 +194,7 @@ impl Cluster {
             }
         }
         let replicas: Vec<Arc<TestReplicas>> = (0..count).map(|_| Arc::default()).collect();
-        let nodes = Arc::new(DirectCalls::default());
+        let nodes = Arc::new(InProcessNodes::default());
         let service =
             |(number, (member, replicas)): (i32, (Arc<TestMember>, &Arc<TestReplicas>))| {
                 AdminService::new(AdminOptions {

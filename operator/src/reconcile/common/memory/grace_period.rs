@@ -31,14 +31,14 @@ fn grace_period(reason: &str) -> Option<SignedDuration> {
 
 /// The transient problems of a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct SeenProblems {
+pub(crate) struct TransientProblems {
     /// The generation of the spec. A new spec may solve the problems.
     generation: Option<i64>,
     /// When problems were seen first and last, by reason.
     seen: BTreeMap<&'static str, (Timestamp, Timestamp)>,
 }
 
-impl SeenProblems {
+impl TransientProblems {
     /// Removes from `problems` those that are still in their grace period. Returns the first of them.
     pub(crate) fn take_recent(
         &mut self,
@@ -89,7 +89,7 @@ mod tests {
 
     /// Whether a problem is `Stalled`, for each time in seconds at which it is observed.
     fn stalled(reason: &'static str, times: &[i64], cluster: &ChronikCluster) -> Vec<bool> {
-        let mut seen = SeenProblems::default();
+        let mut seen = TransientProblems::default();
         let mut is_stalled = |seconds: &i64| {
             let message = "failed to pull the image".to_owned();
             let mut problems = vec![Problem { reason, message }];

@@ -19,7 +19,7 @@ use crate::admin::BrokerConnections;
 use crate::build::Kind;
 use balance_check::BalanceCheck;
 use deadline::Progress;
-use grace_period::SeenProblems;
+use grace_period::TransientProblems;
 use refused_steps::RefusedSteps;
 
 /// All of it is dispensable: a restarted operator finds it out again.
@@ -42,7 +42,7 @@ pub(crate) struct ClusterMemory {
     /// The last progress of the operation that is under way.
     pub(crate) progress: Option<Progress>,
     /// Transient problems.
-    pub(crate) seen_problems: SeenProblems,
+    pub(crate) seen_problems: TransientProblems,
     /// Whether the brokers don't know a setting in the spec, so that the configuration file stays.
     pub(crate) keeps_config: bool,
     /// Steps that are not retried for a while.

@@ -19,7 +19,7 @@ use crate::certificates::{CaPurpose, ClusterCa, SecretData};
 use crate::crd::ChronikUser;
 use crate::decode::decode;
 use crate::reconcile::Scope;
-use crate::reconcile::entities::Deliveries;
+use crate::reconcile::entities::AccessReconciler;
 use crate::user::secret;
 
 type Fixture = super::Fixture<ChronikUser>;
@@ -95,7 +95,7 @@ async fn deliver(fixture: &Fixture) {
 /// Reconciles the resource as an operator that manages the users of one namespace. A second time must write
 /// nothing.
 async fn deliver_within(fixture: &Fixture, namespace: &str) {
-    let deliveries = Deliveries {
+    let reconciler = AccessReconciler {
         context: fixture.reconciler.context(),
         scopes: vec![Scope::Namespace(namespace.to_owned())],
     };
@@ -105,7 +105,7 @@ async fn deliver_within(fixture: &Fixture, namespace: &str) {
             return;
         };
         let access = decode(&access).expect("an object");
-        deliveries
+        reconciler
             .reconcile(&access)
             .await
             .expect("the status can be written");

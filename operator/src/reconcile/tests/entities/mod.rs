@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use super::merge::merge;
 use super::reconciler::Reconciler;
 use super::{ApiServer, Operator, await_object, cluster};
-use crate::reconcile::entities::cache::Stored;
-use crate::reconcile::entities::phases::{Memory, Reconciliation};
+use crate::reconcile::entities::cache::StoredResource;
+use crate::reconcile::entities::phases::{EntityMemory, Reconciliation};
 use crate::reconcile::entities::{ClusterName, Entity};
 use brokers::{CLUSTER_ID, FakeBrokers};
 
@@ -27,7 +27,7 @@ struct Fixture<E> {
     server: ApiServer,
     brokers: FakeBrokers,
     reconciler: Reconciler,
-    memory: Memory<E>,
+    memory: EntityMemory<E>,
 }
 
 impl<E: Entity> Fixture<E> {
@@ -40,7 +40,7 @@ impl<E: Entity> Fixture<E> {
         let mut fixture = Self {
             reconciler: Reconciler::new(&server),
             brokers: FakeBrokers::start(),
-            memory: Memory::default(),
+            memory: EntityMemory::default(),
             server,
         };
         fixture.restart().await;
@@ -49,7 +49,7 @@ impl<E: Entity> Fixture<E> {
 
     /// Forgets everything that a restarted operator does not know.
     async fn restart(&mut self) {
-        self.memory = Memory::default();
+        self.memory = EntityMemory::default();
         let cluster = self.server.get("chronikclusters", "events");
         let uid = cluster.expect("the cluster exists")["metadata"]["uid"].take();
         let memory = self.reconciler.context().memory("default", "events");
@@ -58,17 +58,17 @@ impl<E: Entity> Fixture<E> {
         memory.connections = Some(self.brokers.connections());
     }
 
-    fn stored(object: Value) -> Arc<Stored<E>> {
-        Stored::new(serde_json::from_value(object).expect("an object"))
+    fn stored(object: Value) -> Arc<StoredResource<E>> {
+        StoredResource::new(serde_json::from_value(object).expect("an object"))
     }
 
-    fn resources(&self) -> Vec<Arc<Stored<E>>> {
+    fn resources(&self) -> Vec<Arc<StoredResource<E>>> {
         let objects = self.server.list(&E::plural(&()));
         objects.into_iter().map(Self::stored).collect()
     }
 
     /// Reconciles once, with these resources in the cache.
-    async fn reconcile(&mut self, resources: Vec<Arc<Stored<E>>>) {
+    async fn reconcile(&mut self, resources: Vec<Arc<StoredResource<E>>>) {
         self.reconciler.await_caches().await;
         let cluster = ClusterName {
             namespace: "default".to_owned(),
