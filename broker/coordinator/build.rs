@@ -1,12 +1,6 @@
-//! Compiles the protobuf definition of the requests between coordinators without an installed `protoc`.
+//! Generates the services that coordinators offer each other.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let names = ["coordinators.proto"];
-    for name in names {
-        println!("cargo:rerun-if-changed=../proto/{name}");
-    }
-    tonic_prost_build::configure()
-        .bytes(".")
-        .compile_fds(protox::compile(names, ["../proto"])?)?;
-    Ok(())
+    let builder = chronik_protogen::configure().bytes(".");
+    chronik_protogen::compile(builder, "../proto", &["coordinators.proto"])
 }

@@ -1,12 +1,6 @@
-//! Compiles the protobuf definition of the mirrors' services without an installed `protoc`.
+//! Generates the services of mirrors.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let names = ["mirror.proto", "mirror_peers.proto"];
-    for name in names {
-        println!("cargo:rerun-if-changed=../proto/{name}");
-    }
-    tonic_prost_build::configure()
-        .bytes(".")
-        .compile_fds(protox::compile(names, ["../proto"])?)?;
-    Ok(())
+    let builder = chronik_protogen::configure().bytes(".");
+    chronik_protogen::compile(builder, "../proto", &["mirror.proto", "mirror_peers.proto"])
 }

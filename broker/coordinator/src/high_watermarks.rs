@@ -73,7 +73,6 @@ impl HighWatermarks {
     }
 }
 
-#[tonic::async_trait]
 impl PartitionLeaders for HighWatermarks {
     async fn get_high_watermarks(
         &self,

@@ -106,7 +106,6 @@ fn certificate_of<T>(request: &Request<T>) -> Option<PeerIdentity> {
         .and_then(|link| link.identity.clone())
 }
 
-#[tonic::async_trait]
 impl Peers for PeersService {
     async fn probe(
         &self,

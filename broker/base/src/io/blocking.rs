@@ -1,5 +1,6 @@
 //! Runs blocking work on threads that may block.
 
+use std::any::Any;
 use std::cell::RefCell;
 
 use tokio::runtime::Handle;
@@ -19,6 +20,12 @@ pub fn share_blocking_threads(runtime: Handle) {
 /// Runs work that may wait for the disk on a thread that may block. A panic in `work` continues in
 /// the caller.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let result = run(Box::new(move || Box::new(work()))).await;
+    *result.downcast().expect("the work has returned this type")
+}
+
+/// Not generic, because Tokio's machinery for a task would be compiled again for each closure.
+async fn run(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> Box<dyn Any + Send> {
     #[cfg(any(test, feature = "testing"))]
     if let Some(pause) = simulated::pause() {
         return join(tokio::spawn(async move {

@@ -52,7 +52,6 @@ pub(super) async fn high_watermark(
     }
 }
 
-#[tonic::async_trait]
 impl ShareGroups for ShareCoordinator {
     async fn operate(
         &self,

@@ -46,7 +46,6 @@ fn malformed() -> Status {
     Status::invalid_argument("the request has an invalid producer or partition")
 }
 
-#[tonic::async_trait]
 impl Transactions for TransactionService {
     async fn add_partitions(
         &self,

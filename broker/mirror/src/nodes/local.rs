@@ -76,7 +76,6 @@ fn group_error(error: GroupSyncError) -> Status {
     }
 }
 
-#[tonic::async_trait]
 impl MirrorPeers for MirrorPeerService {
     async fn describe_node(
         &self,

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use chronik_base::ids::TopicId;
 use chronik_core::metadata::mirror::{Mirror, MirrorChange, MirrorCommand, MirrorTopic};
 use chronik_core::metadata::{Command, Image, Outcome, Topic};
+use futures::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use crate::controller::topics::{read_only_topics, topics_of};
@@ -26,22 +27,21 @@ use crate::{MirrorContext, Mirroring};
 
 /// The node's way to change the metadata for an administrator, under the operator's lease if the caller
 /// has one. `attempt` says what the request was to do, as in "pause mirror old".
-#[tonic::async_trait]
 pub trait Proposer: Send + Sync {
     /// An image that is as new as the cluster's was at the call. Checks the lease.
-    async fn latest_image(
-        &self,
-        attempt: &str,
+    fn latest_image<'a>(
+        &'a self,
+        attempt: &'a str,
         operator_epoch: Option<u64>,
-    ) -> Result<Arc<Image>, Status>;
+    ) -> BoxFuture<'a, Result<Arc<Image>, Status>>;
 
     /// A refusal is an error too.
-    async fn propose(
-        &self,
-        attempt: &str,
+    fn propose<'a>(
+        &'a self,
+        attempt: &'a str,
         operator_epoch: Option<u64>,
         command: Command,
-    ) -> Result<Outcome, Status>;
+    ) -> BoxFuture<'a, Result<Outcome, Status>>;
 }
 
 #[derive(Clone)]
@@ -173,7 +173,6 @@ fn changed(topics: Vec<String>) -> Response<ChangedTopics> {
     Response::new(ChangedTopics { topics })
 }
 
-#[tonic::async_trait]
 impl Mirrors for MirrorService {
     async fn check_mirror(
         &self,

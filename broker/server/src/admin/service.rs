@@ -65,10 +65,10 @@ pub struct AdminService {
     pub(super) planning: Arc<Mutex<()>>,
 }
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[expect(clippy::unnecessary_wraps, reason = "each call ends in an answer")]
-fn answer<T>(message: T) -> Answer<T> {
+fn answer<T>(message: T) -> RpcResult<T> {
     Ok(Response::new(message))
 }
 
@@ -103,12 +103,11 @@ impl AdminService {
     }
 }
 
-#[tonic::async_trait]
 impl Admin for AdminService {
     async fn describe_cluster(
         &self,
         request: Request<proto::DescribeClusterRequest>,
-    ) -> Answer<proto::DescribeClusterResponse> {
+    ) -> RpcResult<proto::DescribeClusterResponse> {
         if request.into_inner().latest {
             self.catch_up("describe the cluster").await?;
         }
@@ -118,7 +117,7 @@ impl Admin for AdminService {
     async fn describe_raft(
         &self,
         _request: Request<proto::DescribeRaftRequest>,
-    ) -> Answer<proto::RaftGroup> {
+    ) -> RpcResult<proto::RaftGroup> {
         answer(describe::raft_group(
             &self.image(),
             &self.options.metadata.status(),
@@ -128,21 +127,21 @@ impl Admin for AdminService {
     async fn list_unhealthy_partitions(
         &self,
         _request: Request<proto::ListUnhealthyPartitionsRequest>,
-    ) -> Answer<proto::ListUnhealthyPartitionsResponse> {
+    ) -> RpcResult<proto::ListUnhealthyPartitionsResponse> {
         answer(health::unhealthy_partitions(&self.image()))
     }
 
     async fn describe_node(
         &self,
         _request: Request<proto::DescribeNodeRequest>,
-    ) -> Answer<proto::DescribeNodeResponse> {
+    ) -> RpcResult<proto::DescribeNodeResponse> {
         answer(self.node_description())
     }
 
     async fn promote_voter(
         &self,
         request: Request<proto::PromoteVoterRequest>,
-    ) -> Answer<proto::PromoteVoterResponse> {
+    ) -> RpcResult<proto::PromoteVoterResponse> {
         self.promote(request.into_inner()).await?;
         answer(proto::PromoteVoterResponse {})
     }
@@ -150,7 +149,7 @@ impl Admin for AdminService {
     async fn demote_voter(
         &self,
         request: Request<proto::DemoteVoterRequest>,
-    ) -> Answer<proto::DemoteVoterResponse> {
+    ) -> RpcResult<proto::DemoteVoterResponse> {
         self.demote(request.into_inner()).await?;
         answer(proto::DemoteVoterResponse {})
     }
@@ -158,7 +157,7 @@ impl Admin for AdminService {
     async fn remove_node(
         &self,
         request: Request<proto::RemoveNodeRequest>,
-    ) -> Answer<proto::RemoveNodeResponse> {
+    ) -> RpcResult<proto::RemoveNodeResponse> {
         let request = request.into_inner();
         self.remove(node_id(request.node)?, request.operator_epoch)
             .await?;
@@ -168,7 +167,7 @@ impl Admin for AdminService {
     async fn transfer_raft_leadership(
         &self,
         request: Request<proto::TransferRaftLeadershipRequest>,
-    ) -> Answer<proto::TransferRaftLeadershipResponse> {
+    ) -> RpcResult<proto::TransferRaftLeadershipResponse> {
         let request = request.into_inner();
         let attempt = "transfer the Raft leadership";
         self.check_lease(attempt, request.operator_epoch).await?;
@@ -187,7 +186,7 @@ impl Admin for AdminService {
     async fn drain_node(
         &self,
         request: Request<proto::DrainNodeRequest>,
-    ) -> Answer<proto::DrainNodeResponse> {
+    ) -> RpcResult<proto::DrainNodeResponse> {
         let request = request.into_inner();
         let node = node_id(request.node)?;
         let attempt = format!("drain node {node}");
@@ -202,7 +201,7 @@ impl Admin for AdminService {
     async fn cancel_drain(
         &self,
         request: Request<proto::CancelDrainRequest>,
-    ) -> Answer<proto::CancelDrainResponse> {
+    ) -> RpcResult<proto::CancelDrainResponse> {
         let request = request.into_inner();
         let node = node_id(request.node)?;
         let attempt = format!("cancel the drain of node {node}");
@@ -214,7 +213,7 @@ impl Admin for AdminService {
     async fn describe_drain(
         &self,
         request: Request<proto::DescribeDrainRequest>,
-    ) -> Answer<proto::Drain> {
+    ) -> RpcResult<proto::Drain> {
         answer(self.drain(node_id(request.into_inner().node)?).await?)
     }
 
@@ -223,7 +222,7 @@ impl Admin for AdminService {
     async fn watch_drain(
         &self,
         request: Request<proto::WatchDrainRequest>,
-    ) -> Answer<Self::WatchDrainStream> {
+    ) -> RpcResult<Self::WatchDrainStream> {
         let node = node_id(request.into_inner().node)?;
         if self.image().drain(node).is_none() {
             return Err(refusal(
@@ -237,7 +236,7 @@ impl Admin for AdminService {
     async fn fill_nodes(
         &self,
         request: Request<proto::FillNodesRequest>,
-    ) -> Answer<proto::FillNodesResponse> {
+    ) -> RpcResult<proto::FillNodesResponse> {
         let results = self.fill(request.into_inner()).await?;
         answer(proto::FillNodesResponse { results })
     }
@@ -245,7 +244,7 @@ impl Admin for AdminService {
     async fn reassign_partitions(
         &self,
         request: Request<proto::ReassignPartitionsRequest>,
-    ) -> Answer<proto::ReassignPartitionsResponse> {
+    ) -> RpcResult<proto::ReassignPartitionsResponse> {
         let results = self.reassign(request.into_inner()).await?;
         answer(proto::ReassignPartitionsResponse { results })
     }
@@ -253,7 +252,7 @@ impl Admin for AdminService {
     async fn list_reassignments(
         &self,
         request: Request<proto::ListReassignmentsRequest>,
-    ) -> Answer<proto::ListReassignmentsResponse> {
+    ) -> RpcResult<proto::ListReassignmentsResponse> {
         let image = self.image();
         let sizes = self.replica_sizes(&image).await;
         let reassignments = progress::reassignments(&image, &sizes, &request.into_inner().topics);
@@ -263,14 +262,14 @@ impl Admin for AdminService {
     async fn describe_replicas(
         &self,
         _request: Request<proto::DescribeReplicasRequest>,
-    ) -> Answer<proto::DescribeReplicasResponse> {
+    ) -> RpcResult<proto::DescribeReplicasResponse> {
         answer(self.own_replica_sizes(&self.image()))
     }
 
     async fn set_throttle(
         &self,
         request: Request<proto::SetThrottleRequest>,
-    ) -> Answer<proto::SetThrottleResponse> {
+    ) -> RpcResult<proto::SetThrottleResponse> {
         let request = request.into_inner();
         if request.bytes_per_second == Some(0) {
             return Err(Status::invalid_argument(
@@ -286,21 +285,21 @@ impl Admin for AdminService {
     async fn plan_rebalance(
         &self,
         request: Request<proto::PlanRebalanceRequest>,
-    ) -> Answer<proto::RebalancePlan> {
+    ) -> RpcResult<proto::RebalancePlan> {
         answer(self.dry_run(request.into_inner()).await?)
     }
 
     async fn start_rebalance(
         &self,
         request: Request<proto::StartRebalanceRequest>,
-    ) -> Answer<proto::StartRebalanceResponse> {
+    ) -> RpcResult<proto::StartRebalanceResponse> {
         answer(self.begin_rebalance(request.into_inner()).await?)
     }
 
     async fn cancel_rebalance(
         &self,
         request: Request<proto::CancelRebalanceRequest>,
-    ) -> Answer<proto::CancelRebalanceResponse> {
+    ) -> RpcResult<proto::CancelRebalanceResponse> {
         let rebalance = self.end_rebalance(request.into_inner()).await?;
         answer(proto::CancelRebalanceResponse { rebalance })
     }
@@ -308,7 +307,7 @@ impl Admin for AdminService {
     async fn describe_load(
         &self,
         _request: Request<proto::DescribeLoadRequest>,
-    ) -> Answer<proto::DescribeLoadResponse> {
+    ) -> RpcResult<proto::DescribeLoadResponse> {
         let report = self.options.load.report();
         answer(load_reports::report_to(self.options.node, &report))
     }
@@ -316,7 +315,7 @@ impl Admin for AdminService {
     async fn create_backup(
         &self,
         request: Request<proto::CreateBackupRequest>,
-    ) -> Answer<proto::Backup> {
+    ) -> RpcResult<proto::Backup> {
         answer(
             self.take_backup(&requester(&request), request.into_inner())
                 .await?,
@@ -326,28 +325,28 @@ impl Admin for AdminService {
     async fn reset_object_storage(
         &self,
         request: Request<proto::ResetObjectStorageRequest>,
-    ) -> Answer<proto::ResetObjectStorageResponse> {
+    ) -> RpcResult<proto::ResetObjectStorageResponse> {
         answer(self.reset_storage(&requester(&request)).await?)
     }
 
     async fn upload_partitions(
         &self,
         request: Request<proto::UploadPartitionsRequest>,
-    ) -> Answer<proto::UploadPartitionsResponse> {
+    ) -> RpcResult<proto::UploadPartitionsResponse> {
         answer(self.upload(request.get_ref())?)
     }
 
     async fn describe_uploads(
         &self,
         _request: Request<proto::DescribeUploadsRequest>,
-    ) -> Answer<proto::NodeUploads> {
+    ) -> RpcResult<proto::NodeUploads> {
         answer(self.own_uploads())
     }
 
     async fn elect_leaders(
         &self,
         request: Request<proto::ElectLeadersRequest>,
-    ) -> Answer<proto::ElectLeadersResponse> {
+    ) -> RpcResult<proto::ElectLeadersResponse> {
         let results = self.elect(request.into_inner()).await?;
         answer(proto::ElectLeadersResponse { results })
     }
@@ -355,7 +354,7 @@ impl Admin for AdminService {
     async fn is_safe_to_stop(
         &self,
         request: Request<proto::IsSafeToStopRequest>,
-    ) -> Answer<proto::IsSafeToStopResponse> {
+    ) -> RpcResult<proto::IsSafeToStopResponse> {
         let node = node_id(request.into_inner().node)?;
         let attempt = format!("check whether node {node} can stop");
         self.catch_up(&attempt).await?;
@@ -369,7 +368,7 @@ impl Admin for AdminService {
     async fn prepare_stop(
         &self,
         request: Request<proto::PrepareStopRequest>,
-    ) -> Answer<proto::PrepareStopResponse> {
+    ) -> RpcResult<proto::PrepareStopResponse> {
         let grant = self.grant_stop(request.into_inner()).await?;
         answer(proto::PrepareStopResponse { grant })
     }
@@ -377,7 +376,7 @@ impl Admin for AdminService {
     async fn cancel_stop(
         &self,
         request: Request<proto::CancelStopRequest>,
-    ) -> Answer<proto::CancelStopResponse> {
+    ) -> RpcResult<proto::CancelStopResponse> {
         self.revoke_stop(request.into_inner()).await?;
         answer(proto::CancelStopResponse {})
     }
@@ -385,14 +384,14 @@ impl Admin for AdminService {
     async fn describe_configs(
         &self,
         _request: Request<proto::DescribeConfigsRequest>,
-    ) -> Answer<proto::DescribeConfigsResponse> {
+    ) -> RpcResult<proto::DescribeConfigsResponse> {
         answer(configs::describe(&self.image()))
     }
 
     async fn check_config_file(
         &self,
         request: Request<proto::CheckConfigFileRequest>,
-    ) -> Answer<proto::CheckConfigFileResponse> {
+    ) -> RpcResult<proto::CheckConfigFileResponse> {
         let environment = self.options.environment.iter().cloned();
         let checked = check_file(&request.into_inner().content, environment);
         let error = checked.err().map(|error| error.to_string());
@@ -402,7 +401,7 @@ impl Admin for AdminService {
     async fn set_configs(
         &self,
         request: Request<proto::SetConfigsRequest>,
-    ) -> Answer<proto::SetConfigsResponse> {
+    ) -> RpcResult<proto::SetConfigsResponse> {
         let request = request.into_inner();
         let attempt = "change settings";
         // The changes are found by a comparison with the image, which must be as new as the
@@ -424,14 +423,14 @@ impl Admin for AdminService {
     async fn list_users(
         &self,
         _request: Request<proto::ListUsersRequest>,
-    ) -> Answer<proto::ListUsersResponse> {
+    ) -> RpcResult<proto::ListUsersResponse> {
         answer(self.users().await?)
     }
 
     async fn set_user_password(
         &self,
         request: Request<proto::SetUserPasswordRequest>,
-    ) -> Answer<proto::SetUserPasswordResponse> {
+    ) -> RpcResult<proto::SetUserPasswordResponse> {
         answer(
             self.set_password(&requester(&request), request.into_inner())
                 .await?,
@@ -441,14 +440,14 @@ impl Admin for AdminService {
     async fn describe_acls(
         &self,
         request: Request<proto::DescribeAclsRequest>,
-    ) -> Answer<proto::DescribeAclsResponse> {
+    ) -> RpcResult<proto::DescribeAclsResponse> {
         answer(self.matching_acls(request.into_inner()).await?)
     }
 
     async fn alter_acls(
         &self,
         request: Request<proto::AlterAclsRequest>,
-    ) -> Answer<proto::AlterAclsResponse> {
+    ) -> RpcResult<proto::AlterAclsResponse> {
         answer(
             self.change_acls(&requester(&request), request.into_inner())
                 .await?,
@@ -458,7 +457,7 @@ impl Admin for AdminService {
     async fn set_user_quotas(
         &self,
         request: Request<proto::SetUserQuotasRequest>,
-    ) -> Answer<proto::SetUserQuotasResponse> {
+    ) -> RpcResult<proto::SetUserQuotasResponse> {
         answer(
             self.set_quotas(&requester(&request), request.into_inner())
                 .await?,
@@ -468,28 +467,28 @@ impl Admin for AdminService {
     async fn describe_with_kafka(
         &self,
         request: Request<proto::DescribeWithKafkaRequest>,
-    ) -> Answer<proto::DescribeWithKafkaResponse> {
+    ) -> RpcResult<proto::DescribeWithKafkaResponse> {
         answer(self.answer_kafka_request(request).await?)
     }
 
     async fn apply_topic(
         &self,
         request: Request<proto::ApplyTopicRequest>,
-    ) -> Answer<proto::ApplyTopicResponse> {
+    ) -> RpcResult<proto::ApplyTopicResponse> {
         answer(self.create_or_change_topic(request.into_inner()).await?)
     }
 
     async fn delete_topic(
         &self,
         request: Request<proto::DeleteTopicRequest>,
-    ) -> Answer<proto::DeleteTopicResponse> {
+    ) -> RpcResult<proto::DeleteTopicResponse> {
         answer(self.delete_topic_if_present(request.into_inner()).await?)
     }
 
     async fn set_cluster_version(
         &self,
         request: Request<proto::SetClusterVersionRequest>,
-    ) -> Answer<proto::SetClusterVersionResponse> {
+    ) -> RpcResult<proto::SetClusterVersionResponse> {
         let request = request.into_inner();
         let version = ClusterVersion::new(request.version).ok_or_else(|| {
             Status::invalid_argument(
@@ -511,7 +510,7 @@ impl Admin for AdminService {
     async fn acquire_operator_lease(
         &self,
         request: Request<proto::AcquireOperatorLeaseRequest>,
-    ) -> Answer<proto::AcquireOperatorLeaseResponse> {
+    ) -> RpcResult<proto::AcquireOperatorLeaseResponse> {
         let holder = request.into_inner().holder;
         if holder.is_empty() || holder.len() > MAX_HOLDER_BYTES {
             return Err(Status::invalid_argument(format!(

@@ -52,7 +52,6 @@ fn stopping() -> Status {
     Status::unavailable("it is stopping")
 }
 
-#[tonic::async_trait]
 impl Console for ConsoleService {
     type ServeKafkaStream = BoxStream<'static, Result<Chunk, Status>>;
 

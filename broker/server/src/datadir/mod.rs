@@ -40,7 +40,7 @@ const QUORUM_MARK_FILE: &str = "kafka-quorum";
 pub(crate) const KAFKA_IDENTITY_FILE: &str = "meta.properties";
 const WAL_DIR: &str = "wal";
 /// Name of the metadata log's directory, which is among those of the topics.
-pub(crate) const META: &str = "__meta";
+pub const META: &str = "__meta";
 
 /// Why a data directory can't be used. Each message is one line with the path of the directory.
 #[derive(Debug, thiserror::Error)]

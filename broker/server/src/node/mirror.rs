@@ -10,7 +10,7 @@ use chronik_core::metadata::{Command, Image, Membership as _, MetadataPlane as _
 use chronik_core::raft::{RaftNode, RaftRunMode};
 use chronik_core::stream::{Partition, finish_mirror_resets};
 use chronik_core::wal::EventLoops;
-use chronik_kafka::forwarding::{ForwardError, Forwarded, ProduceForwarder};
+use chronik_kafka::forwarding::{ForwardError, ForwardedBatch, ProduceForwarder};
 use chronik_mirror::forwarder::Forwarder;
 use chronik_mirror::source::{PropertiesDirectory, SourceConnector, Sources};
 use chronik_mirror::{MirrorContext, MirrorOptions, Mirroring, Proposer};
@@ -108,14 +108,14 @@ impl ProduceForwarder for MirrorForwarder {
         partition: Arc<Partition>,
         records: Bytes,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
+    ) -> BoxFuture<'static, Result<ForwardedBatch, ForwardError>> {
         let forwarding = self.0.forward(partition, records, timeout);
         Box::pin(async move {
             let forwarded = forwarding.await.map_err(|it| ForwardError {
                 code: it.code,
                 message: it.message,
             })?;
-            Ok(Forwarded {
+            Ok(ForwardedBatch {
                 base_offset: forwarded.base_offset,
                 log_append_time_ms: forwarded.log_append_time_ms,
             })
@@ -123,23 +123,24 @@ impl ProduceForwarder for MirrorForwarder {
     }
 }
 
-#[tonic::async_trait]
 impl Proposer for AdminService {
-    async fn latest_image(
-        &self,
-        attempt: &str,
+    fn latest_image<'a>(
+        &'a self,
+        attempt: &'a str,
         operator_epoch: Option<u64>,
-    ) -> Result<Arc<Image>, Status> {
-        AdminService::latest_image(self, attempt, operator_epoch).await
+    ) -> BoxFuture<'a, Result<Arc<Image>, Status>> {
+        Box::pin(AdminService::latest_image(self, attempt, operator_epoch))
     }
 
-    async fn propose(
-        &self,
-        attempt: &str,
+    fn propose<'a>(
+        &'a self,
+        attempt: &'a str,
         operator_epoch: Option<u64>,
         command: Command,
-    ) -> Result<Outcome, Status> {
-        let result = self.try_propose(attempt, operator_epoch, command).await?;
-        result.map_err(|why| refusal(attempt, why))
+    ) -> BoxFuture<'a, Result<Outcome, Status>> {
+        Box::pin(async move {
+            let result = self.try_propose(attempt, operator_epoch, command).await?;
+            result.map_err(|why| refusal(attempt, why))
+        })
     }
 }

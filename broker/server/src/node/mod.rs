@@ -62,7 +62,7 @@ use chronik_core::raft::{ProbeDialler, RaftLimits, RaftNode, RaftRunMode};
 use chronik_core::stream::links::LinkMetrics;
 use chronik_core::stream::{LoadMeter, ReplicaManager, move_replicas};
 use chronik_core::wal::{self, WalOptions};
-use chronik_kafka::authorization::AuditLog;
+use chronik_kafka::audit_log::AuditLog;
 use chronik_kafka::common::fenced_brokers::FencedBrokers;
 use chronik_kafka::common::fetch_session::FetchSessionCache;
 use chronik_kafka::common::offload::OffloadPools;
@@ -123,7 +123,7 @@ pub(crate) fn refused(reason: impl std::fmt::Display) -> NodeError {
     NodeError::Refused(reason.to_string())
 }
 
-pub(crate) fn failed(reason: impl std::fmt::Display) -> NodeError {
+pub fn failed(reason: impl std::fmt::Display) -> NodeError {
     NodeError::Failed(reason.to_string())
 }
 

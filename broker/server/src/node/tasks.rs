@@ -2,6 +2,7 @@
 //! before that is a failure of the node.
 
 use chronik_base::io::propagate_panic;
+use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +28,11 @@ impl TaskGroup {
     where
         F: Future<Output = TaskResult> + Send + 'static,
     {
-        let task = task(self.stop.clone());
+        self.spawn_boxed(name, Box::pin(task(self.stop.clone())));
+    }
+
+    /// Not generic, so that Tokio's machinery for a task is compiled once.
+    fn spawn_boxed(&mut self, name: &'static str, task: BoxFuture<'static, TaskResult>) {
         self.tasks.spawn(async move { (name, task.await) });
     }
 

@@ -126,8 +126,8 @@ mod tests {
 
     #[test]
     fn docs_reference_metrics_md_lists_each_metric_once() {
-        let page = include_str!("../../../../../docs/reference/metrics.md");
-        let mut names = documented_names(page);
+        let page = chronik_base::testing::manual_page("reference/metrics.md");
+        let mut names = documented_names(&page);
         assert!(names.len() > 30, "{names:?}");
         let count = names.len();
         names.sort_unstable();

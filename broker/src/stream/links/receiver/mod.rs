@@ -15,6 +15,7 @@ use std::time::Duration;
 use chronik_base::ids::NodeId;
 use chronik_base::io::net::{Connection, Listener, PeerIdentity};
 use chronik_base::io::propagate_panic;
+use futures::future::BoxFuture;
 use inbound_link::InboundLink;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -80,7 +81,13 @@ impl WalReceiver {
 
     /// Serves until `stop`, which closes all links. The `runtimes` get the connections in turn. There
     /// must be at least one.
-    pub async fn serve(mut self, runtimes: Vec<Handle>, stop: CancellationToken) {
+    ///
+    /// Boxed, so that the links are compiled and optimised with this crate, and not with the caller's.
+    pub fn serve(self, runtimes: Vec<Handle>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.accept_links(runtimes, stop))
+    }
+
+    async fn accept_links(mut self, runtimes: Vec<Handle>, stop: CancellationToken) {
         let mut connections = JoinSet::new();
         let mut turn = 0;
         loop {

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_base::io::net::Network;
 use chronik_base::io::propagate_panic;
+use futures::future::BoxFuture;
 use lane::{LaneCommand, LaneTask};
 use routes::LaneRoutes;
 use session::SessionNumbers;
@@ -142,7 +143,13 @@ impl WalSenders {
     }
 
     /// Runs until `stop`, which closes all links.
-    pub async fn run(mut self, stop: CancellationToken) {
+    ///
+    /// Boxed, so that the links are compiled and optimised with this crate, and not with the caller's.
+    pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.keep_lanes(stop))
+    }
+
+    async fn keep_lanes(mut self, stop: CancellationToken) {
         let mut images = self.context.images.clone();
         let mut leadership_changes = self.context.leaders.changes();
         let mut plan = LanePlan::new(&images.borrow_and_update(), &self.live_lanes);
