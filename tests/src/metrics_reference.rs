@@ -1,6 +1,11 @@
 //! Compares the metrics of a node with `docs/reference/metrics.md`.
 
-const PAGE: &str = include_str!("../../docs/reference/metrics.md");
+use std::sync::LazyLock;
+
+static PAGE: LazyLock<String> = LazyLock::new(|| {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
+    std::fs::read_to_string(path).expect("the manual is in the repository")
+});
 
 /// A row of the page's tables.
 #[derive(Debug, Clone, Copy)]

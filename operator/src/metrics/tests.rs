@@ -88,7 +88,7 @@ fn the_page_has_the_state_of_clusters_and_the_expiry_of_certificates() {
 
 #[test]
 fn the_manual_lists_each_metric() {
-    let manual = include_str!("../../../docs/kubernetes/monitoring.md");
+    let manual = std::fs::read_to_string("../docs/kubernetes/monitoring.md").unwrap();
     let names = PAGE
         .lines()
         .filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next());

@@ -165,7 +165,7 @@ fn a_change_of_the_log_level_is_audited_and_does_not_turn_the_audit_log_off() {
 
 #[test]
 fn the_manuals_command_locks_a_client_out_and_warns_that_it_closes_open_resources() {
-    let page = include_str!("../../../docs/secure/security.md").replace("\\\n", "");
+    let page = chronik_base::testing::manual_page("secure/security.md").replace("\\\n", "");
     let command = page
         .lines()
         .find(|line| line.starts_with("$ chronik acl add") && line.contains("--deny"));

@@ -18,7 +18,7 @@ fn each_route_is_listed_once_and_each_action_has_a_form() {
 
 #[test]
 fn the_manual_has_each_action() {
-    let manual = include_str!("../../../../docs/operate/console.md");
+    let manual = chronik_base::testing::manual_page("operate/console.md");
     for route in ROUTES.iter().filter(|it| it.method == Method::POST) {
         assert!(
             manual.contains(&format!("`{}`", route.path)),

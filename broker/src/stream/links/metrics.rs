@@ -269,7 +269,7 @@ mod tests {
         ] {
             assert!(text.contains(&line), "{line} in\n{text}");
         }
-        let page = include_str!("../../../../docs/reference/metrics.md");
+        let page = chronik_base::testing::manual_page("reference/metrics.md");
         let names = text
             .lines()
             .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());

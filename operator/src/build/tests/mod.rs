@@ -177,7 +177,7 @@ fn what_brokers_start_with_makes_pods_outdated_and_dynamic_settings_do_not() {
 /// whole cluster.
 #[test]
 fn dynamic_settings_are_those_that_the_broker_says() {
-    let reference = include_str!("../../../../docs/reference/configs.md");
+    let reference = std::fs::read_to_string("../docs/reference/configs.md").unwrap();
     let brokers = reference
         .split("\n## ")
         .find(|section| section.starts_with("Brokers"))

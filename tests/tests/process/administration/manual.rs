@@ -3,6 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 use chronik_tests::command::{chronik_binary, remove_test_variables};
 use chronik_tests::secured::SecuredCluster;
@@ -10,7 +11,8 @@ use tempfile::TempDir;
 
 use super::produce;
 
-const PAGE: &str = include_str!("../../../../docs/use/kafka-tools.md");
+static PAGE: LazyLock<String> =
+    LazyLock::new(|| chronik_base::testing::manual_page("use/kafka-tools.md"));
 /// The second data directory of node 0, in the examples.
 const SECOND_DIR: &str = "/mnt/disk2/chronik";
 

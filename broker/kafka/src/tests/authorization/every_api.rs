@@ -215,7 +215,7 @@ async fn the_operations_in_the_table_suffice() {
 
 #[test]
 fn docs_authorization_md_has_the_operations_of_each_api() {
-    let page = include_str!("../../../../../docs/secure/authorization.md");
+    let page = chronik_base::testing::manual_page("secure/authorization.md");
     let rows = page
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
