@@ -10,18 +10,24 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
+.PHONY: help run build test-binary test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
 
 help: ## this help
-	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
+	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
 
-# With the features of the whole workspace, so that the tests can use the same build of the dependencies.
 run: ## build and start three nodes on localhost:9092 to 9094, data in ./dev-data; Ctrl-C stops them
-	$(CARGO) build -j$(JOBS) --workspace --bin chronik
-	exec "$${CARGO_TARGET_DIR:-target}/debug/chronik" dev --nodes 3
+	$(CARGO) build -j$(JOBS) --profile quick -p chronik-broker
+	exec "$${CARGO_TARGET_DIR:-target}/quick/chronik" dev --nodes 3
 
+# The broker by itself, as `cargo install` builds it. The operator would add features to its dependencies.
 build: ## build the broker, the operator and the kubectl plugin for release
-	$(CARGO) build --release -j$(JOBS) -p chronik-broker -p chronik-operator -p kubectl-chronik
+	$(CARGO) build --release -j$(JOBS) -p chronik-broker
+	$(CARGO) build --release -j$(JOBS) -p chronik-operator -p kubectl-chronik
+
+# There are no examples, but asking for them turns on the features of dev-dependencies. So this binary and the tests
+# share one build of every library.
+test-binary: ## build target/debug/chronik, which the tests start, unless CHRONIK_BIN names another binary
+	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik --examples)
 
 test: ## every test that needs no Kubernetes: unit, property, real processes, real clients
 	JOBS=$(JOBS) tests/run
@@ -29,12 +35,10 @@ test: ## every test that needs no Kubernetes: unit, property, real processes, re
 test-long: ## the same, with more seeds, cases and rounds
 	JOBS=$(JOBS) CHRONIK_LONG=1 tests/run
 
-console-test: ## all tests of the web console in a browser; needs chromium, npm and Python
-	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
+console-test: test-binary ## all tests of the web console in a browser; needs chromium, npm and Python
 	tests/console/run
 
-screenshots: ## pictures of every page of the web console, into target/screenshots; needs chromium and Python
-	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
+screenshots: test-binary ## pictures of every page of the web console, into target/screenshots; needs chromium and Python
 	tests/console/run screenshots target/screenshots
 
 # Its own profile: the runtime's draws can be seeded only by what Tokio calls unstable.
@@ -54,7 +58,7 @@ fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs c
 	broker/fuzz/run $(FUZZ_SECONDS)
 
 bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; GOALS=1: beside both; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
-	$(if $(CHRONIK_BIN),,$(CARGO) build --release -j$(JOBS) -p chronik-broker)
+	$(if $(CHRONIK_BIN),,$(CARGO) build --profile bench -j$(JOBS) -p chronik-broker)
 	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(ONLY),-only '$(ONLY)') \
 		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT)) $(if $(GOALS),-goals) $(if $(KAFKA),-kafka '$(KAFKA)')
 
@@ -64,12 +68,10 @@ figures: ## measure the dist binary, and write the tables of the performance pag
 bench-balance: ## how long the planner of rebalances takes, up to 100 nodes and 100,000 replicas
 	$(CARGO) bench -j$(JOBS) -p chronik-core --bench balance
 
-wire-diff: ## send the same requests to Apache Kafka and Chronik, and compare the responses; needs Go, a JDK and Maven
-	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
+wire-diff: test-binary ## send the same requests to Apache Kafka and Chronik, and compare the responses; needs Go, a JDK and Maven
 	tests/wire-diff/run
 
-mirror-test: ## mirror Apache Kafka 2.1 to 4.4, and move real clients; needs Go, a JDK, Maven and Python
-	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik)
+mirror-test: test-binary ## mirror Apache Kafka 2.1 to 4.4, and move real clients; needs Go, a JDK, Maven and Python
 	tests/mirror/run
 
 docs: ## regenerate the reference pages

@@ -135,7 +135,7 @@ def simulation_steps() -> Iterator[Step]:
 def fuzz_steps(root: Path, cache: Path) -> Iterator[Step]:
     """In a copy, because the fuzzer's script adds its seeds to the corpus."""
     targets = sorted(file.stem for file in root.glob("broker/fuzz/fuzz_targets/*.rs"))
-    run = [f"{HERE}/in-copy", str(cache / "fuzz"), "broker/fuzz/run", str(FUZZ_SECONDS)]
+    run = [".ci/in-copy", str(cache / "fuzz"), "broker/fuzz/run", str(FUZZ_SECONDS)]
     variables = {"CARGO_TARGET_DIR": str(cache / "fuzz/target")}
     for number, start in enumerate(range(0, len(targets), FUZZ_TARGETS_PER_STEP), 1):
         command = join(run + targets[start : start + FUZZ_TARGETS_PER_STEP])
@@ -151,7 +151,7 @@ def kubernetes_steps(lab: str) -> Iterator[Step]:
 
 
 def with_its_scripts(step: Step) -> Step:
-    scripts = tuple(word for word in split(step.command) if word.startswith("tests/"))
+    scripts = tuple(word for word in split(step.command) if word.startswith(("tests/", ".ci/")))
     return replace(step, inputs=replace(step.inputs, kept=step.inputs.kept + scripts))
 
 

@@ -32,7 +32,7 @@ pub fn chronik_binary() -> PathBuf {
     let binary = dir.join("chronik");
     assert!(
         binary.exists(),
-        "{} is not built: cargo build --workspace --bin chronik",
+        "{} is not built: make test-binary",
         binary.display()
     );
     binary

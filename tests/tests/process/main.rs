@@ -1,7 +1,7 @@
 //! The tests with real `chronik` processes and real clients. They are one program, so that the harness
 //! and librdkafka are linked once, and so that a test that waits leaves its core to any other.
 //!
-//! `cargo test --test process NAME` runs some of them, after `cargo build --bin chronik`.
+//! `cargo test --test process NAME` runs some of them, after `make test-binary`.
 
 mod admin_port;
 mod administration;
