@@ -77,9 +77,10 @@ pub(super) fn expand(filter: &str) -> String {
         .join(",")
 }
 
-/// The crates that modules have moved to, some of them repeatedly.
+/// All crates that log, some of them repeatedly.
 fn crates() -> impl Iterator<Item = &'static str> {
-    MOVED.iter().filter_map(|(_, new)| new.split("::").next())
+    let moved_to = MOVED.iter().filter_map(|(_, new)| new.split("::").next());
+    moved_to.chain(["chronik_console", "chronik_mirror", "chronik_remote"])
 }
 
 /// The target of what had this path below [`OLD_CRATE`]. `None` if it has not moved.
@@ -189,6 +190,15 @@ mod tests {
             ("cli", None),
         ] {
             assert_eq!(new_target(old).as_deref(), new, "{old}");
+        }
+    }
+
+    #[test]
+    fn the_whole_broker_includes_the_crates_that_are_newer_than_its_name() {
+        let filter = expand("chronik_broker=debug");
+        for name in ["console", "mirror", "remote", "server"] {
+            let directive = format!("chronik_{name}=debug");
+            assert!(filter.split(',').any(|it| it == directive), "{filter}");
         }
     }
 
