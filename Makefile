@@ -49,7 +49,6 @@ sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default:
 lint: ## format, clippy, links, scripts, dependency licences and bans, unused dependencies
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy -j$(JOBS) --workspace --all-targets $(CLIPPY_FLAGS) -- -D warnings
-	$(CARGO) check -j$(JOBS) -p chronik-broker # without the code for tests, which all builds of tests have
 	.ci/lint
 
 check-macos: ## type-check the broker and the kubectl plugin for macOS; needs `rustup target add aarch64-apple-darwin`

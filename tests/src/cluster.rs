@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::ops::{Index, IndexMut};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::{Value, json};
@@ -209,11 +209,12 @@ impl Cluster {
         }
         for state in partitions {
             let partition_dir = format!("wal/{topic}/{}", state.partition);
-            let logs: Vec<Vec<Value>> = state
-                .replicas
-                .iter()
-                .map(|id| dump_batches(&self[*id].data_dir().join(&partition_dir)))
+            let mut replicas: Vec<Vec<PathBuf>> = (state.replicas.iter())
+                .map(|id| segment_paths(&self[*id].data_dir().join(&partition_dir)))
                 .collect();
+            // A dump takes seconds, and that of the same bytes is the same.
+            replicas.dedup_by(|one, other| read_files(one) == read_files(other));
+            let logs: Vec<_> = replicas.iter().map(|it| dump_batches(it)).collect();
             assert!(!logs[0].is_empty(), "{partition_dir} has no records");
             assert!(
                 logs.iter().all(|log| *log == logs[0]),
@@ -270,9 +271,8 @@ impl PartitionState {
     }
 }
 
-/// The record batches in all segments of a partition. Their positions are removed, because replicas
-/// may roll their segments at different offsets.
-fn dump_batches(partition_dir: &Path) -> Vec<Value> {
+/// The segments of a partition, in the order of their offsets.
+fn segment_paths(partition_dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(partition_dir)
         .unwrap_or_else(|why| panic!("{}: {why}", partition_dir.display()));
     let paths = entries.map(|entry| entry.expect("the directory can be read").path());
@@ -281,8 +281,19 @@ fn dump_batches(partition_dir: &Path) -> Vec<Value> {
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
         .map(|path| (path.file_name().map(ToOwned::to_owned), path))
         .collect();
+    segments.into_values().collect()
+}
+
+fn read_files(paths: &[PathBuf]) -> Vec<Vec<u8>> {
+    let read = |path| std::fs::read(path).expect("the segment can be read");
+    paths.iter().map(read).collect()
+}
+
+/// The record batches in these segments. Their positions are removed, because replicas may roll their
+/// segments at different offsets.
+fn dump_batches(segments: &[PathBuf]) -> Vec<Value> {
     let mut batches = Vec::new();
-    for path in segments.values() {
+    for path in segments {
         let path = path.to_string_lossy();
         let mut segment = run_chronik(&["dump", "--records", "--output", "json", &path]).json();
         for batch in segment["batches"]
