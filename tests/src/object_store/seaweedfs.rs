@@ -1,7 +1,7 @@
 //! A real S3 server, SeaweedFS, on 127.0.0.1. The tests of `chronik-remote` include this file, so it
 //! uses only the standard library and `tempfile`.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -106,18 +106,41 @@ impl SeaweedFs {
         let mut stream = TcpStream::connect(&self.address)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         let (host, length) = (&self.address, body.len());
-        // With HTTP/1.0 the response ends with the connection, and has no chunks.
+        // With HTTP/1.0 the response has no chunks.
         let head = format!(
             "{method} /{path} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n"
         );
         stream.write_all(&[head.as_bytes(), body].concat())?;
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response)?;
-        let is_success = response.get(9) == Some(&b'2');
-        match response.windows(4).position(|it| it == b"\r\n\r\n") {
-            Some(end) if is_success => Ok(response.split_off(end + 4)),
-            _ => Err(io::Error::other(String::from_utf8_lossy(&response))),
+        read_response(stream)
+    }
+}
+
+/// Returns the body of a successful response. It stops at the `Content-Length`, because version 4.18
+/// leaves one of a few thousand connections open after its response.
+fn read_response(stream: impl Read) -> io::Result<Vec<u8>> {
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        if stream.read_line(&mut head)? == 0 {
+            return Err(io::Error::other(format!("the response ends in {head:?}")));
         }
+    }
+    let mut lines = head.lines();
+    let mut body = Vec::new();
+    match lines.find_map(|line| line.strip_prefix("Content-Length: ")) {
+        Some(length) => {
+            body.resize(length.parse().map_err(io::Error::other)?, 0);
+            stream.read_exact(&mut body)?;
+        }
+        None if head.get(9..12) == Some("204") => {}
+        None => {
+            stream.read_to_end(&mut body)?;
+        }
+    }
+    if head.get(9..10) == Some("2") {
+        Ok(body)
+    } else {
+        Err(io::Error::other(head + &String::from_utf8_lossy(&body)))
     }
 }
 
@@ -141,4 +164,28 @@ fn find_program() -> Option<PathBuf> {
         .chain(cache.map(|cache| cache.join("chronik/seaweedfs/bin")))
         .map(|dir| dir.join("weed"))
         .find(|program| program.is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A connection that stays open, until the read times out.
+    struct Silence;
+
+    impl Read for Silence {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            Err(io::ErrorKind::WouldBlock.into())
+        }
+    }
+
+    #[test]
+    fn a_whole_response_needs_no_end_of_its_connection() {
+        let read = |response: &str| read_response(response.as_bytes().chain(Silence));
+        let body = read("HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nab");
+        assert_eq!(body.unwrap(), b"ab");
+        assert_eq!(read("HTTP/1.0 204 No Content\r\n\r\n").unwrap(), b"");
+        let error = read("HTTP/1.0 404 Not Found\r\nContent-Length: 4\r\n\r\ngone").unwrap_err();
+        assert!(error.to_string().ends_with("gone"), "{error}");
+    }
 }
