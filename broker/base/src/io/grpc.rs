@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream as FuturesStream;
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -71,10 +72,31 @@ pub async fn dial(
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
+        .executor(SerialExecutor::default())
         .connect_with_connector(take_stream)
         .await
         .map_err(io::Error::other)?;
     Ok(GrpcConnection { channel, identity })
+}
+
+/// Spawns the tasks of one connection, and polls only one of them at a time.
+///
+/// One task puts requests into hyper's queue, and another empties that queue when the connection
+/// ends. If they run in parallel, a request can get in after that, and never gets a result. The
+/// stream of Raft's messages has no timeout, so it would never be opened again.
+#[derive(Default)]
+struct SerialExecutor {
+    turn: Arc<Mutex<()>>,
+}
+
+impl hyper::rt::Executor<BoxFuture<'static, ()>> for SerialExecutor {
+    fn execute(&self, mut task: BoxFuture<'static, ()>) {
+        let turn = Arc::clone(&self.turn);
+        tokio::spawn(std::future::poll_fn(move |context| {
+            let _turn = turn.lock();
+            task.as_mut().poll(context)
+        }));
+    }
 }
 
 /// The innermost cause of a failed request. `None` if the status has no cause, as when the server
@@ -193,5 +215,49 @@ impl AsyncWrite for AcceptedConnection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+
+    use tower::ServiceExt as _;
+
+    use super::*;
+    use crate::io::net::real::RealNetwork;
+    use crate::testing::short_or_long;
+
+    /// The race needs real threads. Without [`SerialExecutor`], about one request in 10,000 hangs.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_request_fails_if_the_server_closes_the_connection_at_once() {
+        const TLS_ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 50];
+        let connections = short_or_long(2_000, 60_000);
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let server = std::thread::spawn(move || {
+            for _ in 0..connections {
+                let (mut stream, _) = listener.accept().unwrap();
+                // A reset leaves no port in TIME_WAIT.
+                rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO)).unwrap();
+                stream.read_exact(&mut [0; 5]).unwrap();
+                stream.write_all(&TLS_ALERT).unwrap();
+            }
+        });
+        let expected = Expected {
+            cluster: "test".to_owned(),
+            node: None,
+        };
+        for attempt in 0..connections {
+            let Ok(connection) = dial(&RealNetwork, &address, &expected).await else {
+                continue;
+            };
+            // A client keeps its channel while it waits. Dropping that would end the request too.
+            let request = hyper::Request::new(tonic::body::Body::empty());
+            let response = connection.channel.clone().oneshot(request);
+            let result = tokio::time::timeout(Duration::from_secs(30), response).await;
+            assert!(matches!(result, Ok(Err(_))), "{attempt}: {result:?}");
+        }
+        server.join().unwrap();
     }
 }
