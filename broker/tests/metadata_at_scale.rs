@@ -65,6 +65,45 @@ fn resident_bytes() -> Option<u64> {
     Some(pages * 4096)
 }
 
+/// Measures a computation by the CPU time of this thread, which does not grow while the machine
+/// runs something else. Only Linux reports it, in steps of 10 ms; elsewhere the clock has to do.
+struct Stopwatch {
+    clock: Instant,
+    cpu_time: Option<Duration>,
+}
+
+impl Stopwatch {
+    fn start() -> Self {
+        Self {
+            clock: Instant::now(),
+            cpu_time: thread_cpu_time(),
+        }
+    }
+
+    fn elapsed(&self) -> Duration {
+        match self.cpu_time.zip(thread_cpu_time()) {
+            Some((start, now)) => now - start,
+            None => self.clock.elapsed(),
+        }
+    }
+}
+
+fn thread_cpu_time() -> Option<Duration> {
+    if !cfg!(target_os = "linux") {
+        return None;
+    }
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").expect("Linux has this file");
+    let (_, after_name) = stat.rsplit_once(") ").expect("the name is in parentheses");
+    // `utime` and `stime`.
+    let fields = after_name.split(' ').skip(11).take(2);
+    let ticks: u64 = fields
+        .map(|field| field.parse::<u64>().expect("a number"))
+        .sum();
+    Some(Duration::from_millis(
+        ticks * 1_000 / rustix::param::clock_ticks_per_second(),
+    ))
+}
+
 fn assert_takes_less_than(limit: Duration, what: &str, time: Duration) {
     println!("{what}: {time:?}");
     assert!(time < limit, "{what} took {time:?}, more than {limit:?}");
@@ -112,7 +151,7 @@ fn a_state_of_100_000_partitions() {
         chronik_base::testing::skip("only Linux reports the resident memory in /proc");
     }
 
-    let start = Instant::now();
+    let start = Stopwatch::start();
     let bytes = snapshot::encode(&image);
     assert_takes_less_than(
         Duration::from_secs(2),
@@ -120,7 +159,7 @@ fn a_state_of_100_000_partitions() {
         start.elapsed(),
     );
     println!("snapshot: {} kB", bytes.len() >> 10);
-    let start = Instant::now();
+    let start = Stopwatch::start();
     let decoded = snapshot::decode(bytes.into()).expect("the snapshot is valid");
     assert_takes_less_than(
         Duration::from_secs(2),
@@ -129,7 +168,7 @@ fn a_state_of_100_000_partitions() {
     );
     assert_eq!(decoded, *image);
 
-    let start = Instant::now();
+    let start = Stopwatch::start();
     state.apply(
         state.index() + 1,
         create_topic(10_000, vec![vec![NodeId::new(0)]]),
@@ -141,7 +180,7 @@ fn a_state_of_100_000_partitions() {
         start.elapsed(),
     );
 
-    let start = Instant::now();
+    let start = Stopwatch::start();
     state.apply(
         state.index() + 1,
         Command::RegisterNode {
@@ -167,7 +206,7 @@ fn a_node_of_100_000_partitions_is_drained_and_dies(mut state: State) {
         },
     );
     let drained = NodeId::new(0);
-    let start = Instant::now();
+    let start = Stopwatch::start();
     assert_eq!(
         state.apply(state.index() + 1, Command::BeginDrain(drained)),
         Outcome::Done
@@ -180,7 +219,7 @@ fn a_node_of_100_000_partitions_is_drained_and_dies(mut state: State) {
     );
     assert_eq!(moves.len(), 20);
 
-    let start = Instant::now();
+    let start = Stopwatch::start();
     assert!(is_safe_to_stop(&state.image(), drained).is_safe());
     assert_takes_less_than(
         Duration::from_secs(1),
@@ -189,7 +228,7 @@ fn a_node_of_100_000_partitions_is_drained_and_dies(mut state: State) {
     );
 
     let epoch = state.image().node(drained).expect("registered").epoch;
-    let start = Instant::now();
+    let start = Stopwatch::start();
     assert_eq!(
         state.apply(
             state.index() + 1,
