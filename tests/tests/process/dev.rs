@@ -211,12 +211,20 @@ fn the_cluster_version_of_earlier_data_is_raised() {
     let Some(earlier) = earlier_binary() else {
         return;
     };
-    let data_dir = tempfile::tempdir().expect("a temporary directory can be created");
+    let [old_data, new_data] =
+        [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory can be created"));
     let port = free_base_port();
     let admin = format!("127.0.0.1:{}", port + 299);
-    for (binary, version) in [(earlier, 1), (chronik_binary(), 2)] {
-        let _cluster = DevCluster::start_binary(&binary, data_dir.path(), port);
+    let version_after_start = |binary: &Path, data_dir: &Path| {
+        let _cluster = DevCluster::start_binary(binary, data_dir, port);
         let status = run_chronik(&["cluster", "status", "--output", "json", "--admin", &admin]);
-        assert_eq!(status.json()["cluster_version"], version);
-    }
+        status.json()["cluster_version"].as_u64()
+    };
+    let newest = version_after_start(&chronik_binary(), new_data.path());
+    assert!(newest > Some(1), "{newest:?}");
+    assert_eq!(version_after_start(&earlier, old_data.path()), Some(1));
+    assert_eq!(
+        version_after_start(&chronik_binary(), old_data.path()),
+        newest
+    );
 }
