@@ -9,6 +9,7 @@ use chronik_base::record::batch::NO_TIMESTAMP;
 use chronik_base::testing::short_or_long;
 
 use super::*;
+use crate::format::batches;
 use crate::read::testing::{append_in_transaction, end_transaction};
 
 const MAX_TIMESTAMP: u64 = 2000;
@@ -72,10 +73,23 @@ async fn fetch_all(reader: &RemoteReader, mut request: RemoteReadRequest) -> Rea
     all
 }
 
-fn comparable(mut read: ReadBatches) -> (Option<Offset>, Vec<(ProducerId, Offset)>, Vec<u8>) {
+/// The remote log begins at `uploaded_from`. It learns of a transaction that began earlier only from the
+/// transaction's next batch. A consumer needs it in the list only if the read has one of its batches.
+fn comparable(
+    mut read: ReadBatches,
+    uploaded_from: Offset,
+) -> (Option<Offset>, Vec<(ProducerId, Offset)>, Vec<u8>) {
+    let data = read.data.concat();
+    let continues_transaction = |producer| {
+        let mut headers = batches(&data).map(|batch| batch.expect("it is valid").0);
+        let first = headers.find(|header| header.producer() == Some(producer));
+        first.is_some_and(|header| !header.is_control())
+    };
+    read.aborted
+        .retain(|&(producer, first)| first >= uploaded_from || continues_transaction(producer));
     read.aborted.sort_unstable();
     read.aborted.dedup();
-    (read.end, read.aborted, read.data.concat())
+    (read.end, read.aborted, data)
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,7 +106,7 @@ async fn remote_reads_and_searches_equal_local_ones() {
             let start = partition.offsets().log_start;
             partition.delete_records(start.plus(rng.below(3) * rng.below(4)))
         };
-        delete_some().expect("they are committed");
+        let uploaded_from = delete_some().expect("they are committed");
         let layout = Layout {
             block_bytes: 100 + below(&rng, 1000),
             object_bytes: 200 + below(&rng, 3000),
@@ -119,9 +133,9 @@ async fn remote_reads_and_searches_equal_local_ones() {
                 at_least_one: rng.below(2) == 0,
                 read_committed: rng.below(4) > 0,
             };
-            let local = comparable(read_locally(&partition, &request));
+            let local = comparable(read_locally(&partition, &request), uploaded_from);
             aborted += local.1.len();
-            let remote = comparable(fetch_all(&reader, request).await);
+            let remote = comparable(fetch_all(&reader, request).await, uploaded_from);
             assert_eq!(remote, local, "seed {seed}: {request:?}");
 
             let range = SearchRange {
