@@ -20,6 +20,8 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 PYTEST_SKIPS = re.compile(r"\b\d+ skipped\b.* in [\d.]+s")
 # If this is in the output of tests/run while that file is empty, the script has used another file.
 SKIP_SUMMARY = "Skipped on this machine:"
+# Maven writes these even into a file.
+COLOURS = re.compile(r"\x1b\[[\d;]*m")
 
 
 class RefusalError(Exception):
@@ -46,7 +48,8 @@ def judge(step: Step, code: int, output: str, skips: list[str]) -> tuple[Result,
         return Result.SKIPPED, "its log names skipped tests"
     if step.test_count is None:
         return Result.PASSED, ""
-    count = sum(map(int, re.findall(step.test_count, output, re.MULTILINE))) - len(skips)
+    counts = re.findall(step.test_count, COLOURS.sub("", output), re.MULTILINE)
+    count = sum(map(int, counts)) - len(skips)
     return (Result.PASSED, f"{count} ran") if count > 0 else (Result.SKIPPED, "it ran no test")
 
 

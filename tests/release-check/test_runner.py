@@ -203,6 +203,7 @@ class JudgeTest(unittest.TestCase):
         cases: list[tuple[int, str, list[str], Result]] = [
             (0, "0 passed\n2 passed", [], Result.PASSED),
             (0, "2 passed, 0 failed, 0 skipped", [], Result.PASSED),
+            (0, "\x1b[0m\x1b[0m2 passed", [], Result.PASSED),
             (0, "2 passed\nSkipped on this machine:", [elsewhere], Result.PASSED),
             (0, "2 passed\nSkipped on this machine:", [], Result.SKIPPED),
             (0, "3 passed", [elsewhere, "two: needs root"], Result.SKIPPED),
