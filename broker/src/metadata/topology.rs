@@ -25,8 +25,10 @@ impl ClusterVersion {
     pub const SECURITY: Self = Self(3);
     /// Adds what long outages and failing disks need. `docs/operate/upgrade.md` has the list.
     pub const OPERATIONS: Self = Self(4);
+    /// Adds reports of damaged replicas, and their repair.
+    pub const INTEGRITY: Self = Self(5);
     /// The newest version that this software understands.
-    pub const NEWEST: Self = Self::OPERATIONS;
+    pub const NEWEST: Self = Self::INTEGRITY;
 
     /// The version with this number. `None` for 0, which is not a version.
     pub fn new(number: u32) -> Option<Self> {

@@ -229,7 +229,7 @@ async fn a_rolling_upgrade_from_the_previous_release_loses_no_record_and_no_offs
     }
     assert_eq!(
         block_in_place(|| cluster.administer(&["upgrade"]).expect_success()),
-        "the cluster has version 4, the newest that its nodes support\n"
+        "the cluster has version 5, the newest that its nodes support\n"
     );
     assert_new_apis_work(&cluster).await;
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
@@ -311,7 +311,7 @@ fn a_new_cluster_needs_no_upgrade() {
     assert!(cluster.nodes().all(has_new_apis));
     assert_eq!(
         cluster.administer(&["upgrade"]).expect_success(),
-        "the cluster has version 4, the newest that its nodes support\n"
+        "the cluster has version 5, the newest that its nodes support\n"
     );
 }
 
@@ -328,7 +328,7 @@ fn an_earlier_node_logs_why_it_cannot_join_a_cluster_of_a_newer_version() {
         .build();
     node.change_binary(Some(earlier));
     node.spawn();
-    let reason = "the cluster has version 4, and node 1 supports up to 1";
+    let reason = "the cluster has version 5, and node 1 supports up to 1";
     wait_until("the reason in both logs", || {
         [&node, &cluster[0]]
             .iter()
@@ -364,7 +364,7 @@ fn a_standalone_node_upgrades_at_its_start_and_cannot_return() {
     let message = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(2), "{message}");
     assert!(
-        message.contains("has format 4, written by a newer version"),
+        message.contains("has format 5, written by a newer version"),
         "{message}"
     );
 }

@@ -18,7 +18,7 @@ const FIRST_FORMAT: u32 = 1;
 const FURTHER_DIR_FORMAT: u32 = 4;
 /// The newest format that this binary can read. A directory has the format with the number of its
 /// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
-pub const FORMAT_VERSION: u32 = 4;
+pub const FORMAT_VERSION: u32 = 5;
 
 pub(super) const IDENTITY_FILE: &str = "node.json";
 
