@@ -28,6 +28,8 @@ pub enum PlantedBug {
     SentOffsetReused,
     /// A follower continues its log although its leader has purged tombstones or markers after its end.
     StaleReplicaResumes,
+    /// A leader that has lost the end of its log makes its followers truncate theirs.
+    DamagedLeaderTruncates,
     /// Markers are sent before the record that prepares them is committed.
     MarkerBeforePrepare,
     /// A marker does not clear the verification guard of its producer.

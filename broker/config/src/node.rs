@@ -106,6 +106,10 @@ pub struct NodeConfig {
     pub durability: Durability,
     /// How long a disk operation may take before the disk counts as stalled.
     pub disk_stall_timeout: Duration,
+    /// The time between the starts of two passes of the scrubber.
+    pub scrub_interval: Duration,
+    /// For each data directory. 0 turns scrubbing off.
+    pub scrub_bytes_per_second: u64,
     /// The time over which the traffic of each replica is averaged.
     pub load_window: Duration,
     /// Size limit of a produced batch's records after decompression.
@@ -401,6 +405,19 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "fsync",
         documentation: "When a write is acknowledged: `fsync` after it is flushed to disk, `os` after it is in the page \
                         cache of the operating system, as in Apache Kafka.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.scrub.interval.ms",
+        default: "604800000",
+        documentation: "The time between the starts of two [passes over all logs](../operate/damage.md#scrubbing) that \
+                        look for damage, 1000 at least.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.scrub.bytes.per.second",
+        default: "8388608",
+        documentation: "How fast such a pass reads each data directory. 0 turns scrubbing off.",
         synonyms: &[],
     },
     NodeSetting {

@@ -228,7 +228,7 @@ pub fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checkpoint>> {
     };
     let checkpoint = decode(&bytes);
     if checkpoint.is_none() {
-        tracing::warn!(path = %path.display(), "the log checkpoint is damaged, so all logs are read completely");
+        tracing::warn!(path = %path.display(), "the log checkpoint is damaged");
     }
     Ok(checkpoint)
 }
@@ -276,6 +276,14 @@ impl CurrentCheckpoint {
             && *recorded < end
         {
             *recorded = end;
+            self.changes += 1;
+        }
+    }
+
+    /// Lowers the end of a log's last compaction. It must be saved before keys occur twice above.
+    pub fn lower_cleaned_end(&mut self, id: &TopicPartition, end: Offset) {
+        if let Some(log) = self.logs.get_mut(id).filter(|log| log.cleaned_end > end) {
+            log.cleaned_end = end;
             self.changes += 1;
         }
     }
@@ -334,7 +342,7 @@ impl CheckpointFile {
     }
 
     /// Makes the changes so far durable. Writes nothing if another thread has done that.
-    fn save_changes(&self, disk: &dyn Disk) -> Result<(), LogError> {
+    pub fn save_changes(&self, disk: &dyn Disk) -> Result<(), LogError> {
         let changes = self.current().changes;
         let path = self.path.lock();
         if self.current().saved_changes >= changes {

@@ -14,6 +14,7 @@ use super::config::RemotePolicy;
 use super::dir_status::DirStatus;
 pub(super) use super::dir_status::LogCounters;
 use super::error::LogError;
+use super::health::EndState;
 use super::read_ahead::ReadAheadPool;
 use super::shutdown::ShutdownSignal;
 use crate::wal::{GroupCommitWal, WalError};
@@ -29,6 +30,10 @@ pub(super) struct LogContext {
     pub checkpoints: CheckpointFile,
     /// Directory for the logs of partitions that this node should not have.
     pub stray_dir: PathBuf,
+    /// Directory for the bytes that recovery removes from logs.
+    pub damaged_dir: PathBuf,
+    /// What a log gets that is opened or created now.
+    pub end_state: Mutex<EndState>,
     pub delayed_deletions: Mutex<Vec<DelayedDeletion>>,
     pub shutdown: ShutdownSignal,
     /// See [`Self::compaction_rate`]; 0 is unlimited.

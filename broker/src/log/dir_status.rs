@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::broker_topic_stats::BrokerTopicStats;
 use super::config::RemotePolicy;
+use super::health::DamagedLogs;
 
 /// What all data directories of a node share.
 #[derive(Debug, Clone, Default)]
@@ -15,6 +16,7 @@ pub struct NodeLogState {
     pub(super) counters: Arc<LogCounters>,
     pub(super) topic_stats: Arc<BrokerTopicStats>,
     pub(super) remote_policy: Arc<Mutex<RemotePolicy>>,
+    pub(super) damaged_logs: Arc<DamagedLogs>,
     /// Sent when a directory changes its state, or a move may begin.
     pub(super) changes: watch::Sender<()>,
 }
@@ -104,6 +106,11 @@ pub struct LogCounters {
     pub compaction_bytes_written: AtomicU64,
     /// Appends that were taken back because the disk was full.
     pub appends_refused: AtomicU64,
+    /// Damaged parts of segments.
+    pub holes_found: AtomicU64,
+    /// Bytes that repairs have copied from other replicas.
+    pub repair_bytes: AtomicU64,
+    pub scrubbed_bytes: AtomicU64,
 }
 
 impl LogCounters {

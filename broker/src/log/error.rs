@@ -1,11 +1,14 @@
 //! Errors of logs: refused appends, failed reads, failed file operations.
 
+use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use chronik_base::ids::{Offset, ProducerId};
 use chronik_base::io::disk::{is_full_error, is_out_of_descriptors};
 use chronik_base::record::RecordError;
 
+use super::files;
 use crate::wal::WalError;
 
 /// Why an append was refused. Nothing of it was stored.
@@ -115,6 +118,14 @@ pub enum LogError {
         position: u64,
         what: String,
     },
+    /// The records are in a known hole of the segment.
+    #[error("{path} is damaged: the offsets {} to {} cannot be read", offsets.start, offsets.end.get() - 1)]
+    Damaged {
+        path: PathBuf,
+        offsets: Range<Offset>,
+        /// No replica has an intact copy.
+        is_lost: bool,
+    },
     /// The segment left its log during a read. The log reads again, unless that happens repeatedly.
     #[error("{0} was replaced or removed while it was read")]
     Replaced(PathBuf),
@@ -149,12 +160,20 @@ impl LogError {
     /// Whether the content of a file is lost: it is damaged, or the disk cannot read it.
     pub(super) fn is_unreadable(&self) -> bool {
         match self {
-            Self::Corrupt { .. } => true,
-            Self::Io { action, .. } => *action == "reading" && !self.is_retriable(),
+            Self::Corrupt { .. } | Self::Damaged { .. } => true,
+            Self::Io { action, source, .. } => *action == "reading" && is_lost_content(source),
             Self::Replaced(_) | Self::FolderTaken { .. } | Self::DirOffline(_) | Self::Wal(_) => {
                 false
             }
         }
+    }
+
+    /// The base offset of the segment, if this says that a part of one is lost.
+    pub(super) fn unreadable_segment(&self) -> Option<Offset> {
+        let (Self::Corrupt { path, .. } | Self::Io { path, .. }) = self else {
+            return None;
+        };
+        files::offset_of(path.file_name()?.to_str()?, ".log").filter(|_| self.is_unreadable())
     }
 
     /// Whether the disk was full, no file descriptor was free, another topic has the directory, or the
@@ -163,9 +182,19 @@ impl LogError {
         match self {
             Self::Io { source, .. } => is_full_error(source) || is_out_of_descriptors(source),
             Self::FolderTaken { .. } | Self::DirOffline(_) => true,
-            Self::Corrupt { .. } | Self::Replaced(_) | Self::Wal(_) => false,
+            Self::Corrupt { .. } | Self::Damaged { .. } | Self::Replaced(_) | Self::Wal(_) => false,
         }
     }
+}
+
+/// Whether a read has failed because of the file: it is gone or too short, or the disk cannot read it.
+pub(super) fn is_lost_content(error: &io::Error) -> bool {
+    use io::ErrorKind::{Interrupted, OutOfMemory, PermissionDenied, WouldBlock};
+    !matches!(
+        error.kind(),
+        WouldBlock | Interrupted | OutOfMemory | PermissionDenied
+    ) && !is_full_error(error)
+        && !is_out_of_descriptors(error)
 }
 
 impl AppendError {

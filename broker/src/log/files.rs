@@ -7,7 +7,7 @@ use chronik_base::ids::{Offset, TopicId};
 use chronik_base::io::disk::{Disk, OpenMode};
 use serde::{Deserialize, Serialize};
 
-use super::error::LogError;
+use super::error::{LogError, is_lost_content};
 
 /// Holds the id of the topic that the directory belongs to.
 pub(crate) const METADATA_FILE: &str = "partition.json";
@@ -36,6 +36,17 @@ pub(crate) fn encode_metadata(topic: TopicId) -> Vec<u8> {
         topic_id: topic.uuid(),
     };
     serde_json::to_vec(&metadata).expect("a number and a UUID always serialize")
+}
+
+/// Replaces a missing or damaged `partition.json`, durably.
+pub(crate) fn replace_metadata(
+    disk: &dyn Disk,
+    folder: &Path,
+    topic: TopicId,
+) -> Result<(), LogError> {
+    let path = folder.join(METADATA_FILE);
+    tracing::warn!(path = %path.display(), "a missing or damaged file is written again");
+    replace_file(disk, &path, &encode_metadata(topic)).map_err(LogError::io("writing", &path))
 }
 
 /// The id of the topic that the directory belongs to. `None` if `partition.json` is missing, or if a
@@ -85,7 +96,7 @@ pub(crate) fn holds_records(disk: &dyn Disk, folder: &Path) -> io::Result<bool> 
     Ok(false)
 }
 
-/// Reads a whole file. `None` if it is missing, or longer than `max_bytes`.
+/// Reads a whole file. `None` if it is missing, longer than `max_bytes`, or unreadable.
 pub(crate) fn read_small(
     disk: &dyn Disk,
     path: &Path,
@@ -101,8 +112,15 @@ pub(crate) fn read_small(
         return Ok(None);
     }
     let mut bytes = vec![0; length as usize];
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(Some(bytes))
+    // Twice, because what depends on the file is rebuilt or set aside otherwise.
+    let read = file.read_exact_at(&mut bytes, 0);
+    match read.or_else(|_| file.read_exact_at(&mut bytes, 0)) {
+        Err(error) if is_lost_content(&error) => {
+            tracing::error!(path = %path.display(), %error, "a file cannot be read, and counts as lost");
+            Ok(None)
+        }
+        other => other.map(|()| Some(bytes)),
+    }
 }
 
 /// Replaces the file atomically: after a crash it has either the old or the new content.

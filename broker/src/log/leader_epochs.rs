@@ -1,5 +1,7 @@
 //! The leader epochs of a log's records (KIP-101).
 
+use std::ops::Range;
+
 use chronik_base::ids::{LeaderEpoch, Offset};
 
 use super::codec::{Reader, Writer};
@@ -71,6 +73,43 @@ impl LeaderEpochCache {
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start <= offset);
         after.checked_sub(1).map(|at| self.entries[at].epoch)
+    }
+
+    /// The epoch of the record at `offset`, and the offsets of that epoch. The newest one has no end.
+    pub fn span_at(&self, offset: Offset) -> Option<(LeaderEpoch, Range<Offset>)> {
+        let after = self.entries.partition_point(|entry| entry.start <= offset);
+        let entry = self.entries[after.checked_sub(1)?];
+        let next = self.entries.get(after).map(|next| next.start);
+        Some((
+            entry.epoch,
+            entry.start..next.unwrap_or(Offset::new(i64::MAX)),
+        ))
+    }
+
+    /// Records that a batch of `epoch` begins at `start`, in a part of the log that could not be read
+    /// when the history was rebuilt. Does nothing if that contradicts the other epochs.
+    pub fn insert(&mut self, epoch: LeaderEpoch, start: Offset) {
+        let at = self.entries.partition_point(|entry| entry.epoch < epoch);
+        let follows = self.entries[..at].last().is_none_or(|it| it.start < start);
+        match self.entries.get_mut(at) {
+            Some(next) if next.start <= start || !follows => {}
+            Some(next) if next.epoch == epoch => next.start = start,
+            _ if follows => self.entries.insert(at, EpochEntry { epoch, start }),
+            _ => {}
+        }
+    }
+
+    /// The offset up to which this log, which ends at `end`, equals another one: the end of the newest
+    /// epoch that both have. Offset 0 if they share no epoch.
+    pub fn common_end(&self, end: Offset, other: &[EpochEntry], mut other_end: Offset) -> Offset {
+        for entry in other.iter().rev() {
+            let is_shared = self.entries.iter().any(|it| it.epoch == entry.epoch);
+            if let Some((_, end)) = self.end_offset_for(entry.epoch, end).filter(|_| is_shared) {
+                return other_end.min(end);
+            }
+            other_end = other_end.min(entry.start);
+        }
+        Offset::FIRST
     }
 
     /// The largest known epoch that is not newer than `epoch`, and its end offset (KIP-101,

@@ -9,6 +9,7 @@
 //! - `read_ahead`: which readers are sequential, and how far the disk is read ahead of them
 //! - `shutdown`, `dir_status`, `context`: the signal that ends background work, whether a data
 //!   directory works, and what all its logs share
+//! - `health`, `set_aside`: which logs are damaged, and copies of the bytes that recovery removes
 //! - `codec`: the encoding of checkpoints and producer snapshots
 //! - `empty_batch`: batches that fill gaps
 //! - `leader_epochs`, `checkpoint`, `local_start_file`: what the next start needs to know of a log
@@ -20,6 +21,7 @@
 //! - `validation`: the checks of produced and of mirrored batches
 //! - `partition_log`: [`Log`] itself: appends, reads, truncation, retention
 //! - `compaction`: `cleanup.policy=compact`
+//! - `repair`: fills the holes of damaged segments
 //! - `manager`: all logs of a data directory, and their background work
 //! - `dirs`: all data directories: which one has a replica, and moves between them
 
@@ -35,6 +37,7 @@ mod dirs;
 mod empty_batch;
 mod error;
 mod files;
+mod health;
 mod leader_epochs;
 pub mod local_start_file;
 mod manager;
@@ -42,7 +45,9 @@ mod partition_log;
 pub mod producer_state;
 mod read_ahead;
 mod recovery;
+mod repair;
 pub mod segment;
+mod set_aside;
 mod shutdown;
 mod state;
 #[cfg(test)]
@@ -61,9 +66,11 @@ pub use dirs::{
 pub use empty_batch::trim_empty_batch;
 pub use error::{AppendError, LogError, ReadError};
 pub use files::LOCAL_START_FILE;
+pub use health::{DamagedLogs, EndState, LogDamage};
 pub use leader_epochs::{EpochEntry, LeaderEpochCache};
-pub use manager::LogManager;
+pub use manager::{LogManager, Scrubber};
 pub use partition_log::{LocalStart, Log, LogPin, MirrorAppend, find_record};
+pub use repair::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
 pub use state::PurgeState;
 pub use types::{
     AppendObserver, AppendOrigin, FetchIsolation, LogAppendInfo, LogAppendRequest, LogListener,

@@ -10,6 +10,7 @@ use chronik_base::security::quota::QuotaAlteration;
 use chronik_base::security::scram::{MockSaltKey, ScramAlteration};
 use uuid::Uuid;
 
+use super::damage::Damage;
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
 use super::mirror::MirrorCommand;
@@ -124,6 +125,26 @@ pub enum Command {
         /// The epoch to end. The command is refused in any other.
         leader_epoch: LeaderEpoch,
     },
+    /// Replaces what is known of the damage of some of a node's replicas (rule 21). Returns a result for
+    /// each partition.
+    ReportDamage {
+        node: NodeId,
+        /// The node's registration. An older registration is refused.
+        epoch: BrokerEpoch,
+        replicas: Vec<(TopicPartition, Damage)>,
+    },
+    /// Elects a replica that has records which the leader lacks. The leader has not served in its epoch,
+    /// and leaves the ISR and the ELR (rule 23).
+    HandOver {
+        partition: TopicPartition,
+        /// The epoch to end. The command is refused in any other.
+        leader_epoch: LeaderEpoch,
+        to: NodeId,
+        /// The registration of `to` in which it had those records.
+        to_epoch: BrokerEpoch,
+    },
+    /// Allows the damaged replicas of a partition to give up the records that no replica has.
+    AcceptLoss(TopicPartition),
     /// Fences a node that is considered dead. It leaves all ISRs, and leads nothing until it is
     /// unfenced or registers again.
     FenceNode {
@@ -303,6 +324,9 @@ impl Command {
     pub fn since(&self) -> ClusterVersion {
         match self {
             Self::UnderLease { command, .. } => command.since(),
+            Self::ReportDamage { .. } | Self::HandOver { .. } | Self::AcceptLoss(_) => {
+                ClusterVersion::INTEGRITY
+            }
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::SetEndpoints {
                 awaits_addresses: true,

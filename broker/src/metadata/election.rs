@@ -57,6 +57,8 @@ pub(super) fn initial_registration(
         reassignment: None,
         recovery: None,
         mirror: None,
+        damaged: Vec::new(),
+        unclean_epoch: None,
     })
 }
 
@@ -64,7 +66,7 @@ pub(super) fn initial_registration(
 /// are empty, the last leader may lead again, provided that it still has its data directory.
 /// Otherwise there is no leader, unless the partition is being restored: then any replica will do.
 ///
-/// A node that is stopping or awaits addresses is elected only if there is no better candidate. Among
+/// A replica with holes, or a node that is stopping or awaits addresses is elected only if there is no better candidate. Among
 /// such nodes of the same rank, the current leader stays.
 fn next_leader(
     partition: &PartitionRegistration,
@@ -80,7 +82,7 @@ fn next_leader(
                 let rank = candidate.rank();
                 let is_needless_change =
                     rank != Candidate::BEST_RANK && partition.leader != Some(*replica);
-                (rank, is_needless_change)
+                (partition.has_holes(*replica), rank, is_needless_change)
             })
     };
     let elected = candidate(&partition.isr)
@@ -203,11 +205,59 @@ fn lead(partition: &mut PartitionRegistration, elected: Option<(NodeId, BrokerEp
                 partition.recovery.get_or_insert(LeaderRecovery::Unclean);
                 // Only a restore gets here with an ELR: a former leader that had not recovered.
                 partition.elr.clear();
+                partition.unclean_epoch = Some(partition.leader_epoch);
             }
             partition.isr = vec![leader];
             partition.elr.retain(|&eligible| eligible != leader);
             partition.pass_reset_to(leader);
         }
+    }
+}
+
+/// Rule 23: replaces a leader that lacks records by a replica that has them.
+pub(super) fn hand_over(
+    partition: &mut PartitionRegistration,
+    (to, epoch): (NodeId, BrokerEpoch),
+    minimum: usize,
+) {
+    if let Some(leader) = partition.leader {
+        remove_from_isr_and_elr(partition, leader);
+    }
+    let mut isr = partition.isr.clone();
+    if !isr.contains(&to) {
+        isr.push(to);
+    }
+    replace_isr(partition, isr, minimum);
+    lead(partition, Some((to, epoch)));
+}
+
+/// Rule 21: takes damaged replicas out of the ISR while an intact one is in it, and elects another
+/// leader if necessary. One that may lack records is not eligible either, unless no other replica is.
+pub(super) fn exclude_damaged(
+    partition: &mut PartitionRegistration,
+    minimum: usize,
+    alive: impl Fn(NodeId) -> Option<Candidate>,
+) {
+    // The ISR of a leader that recovers or resets its log has no other member.
+    if partition.damaged.is_empty() || partition.recovery.is_some() {
+        return;
+    }
+    let eligible = partition.isr.iter().chain(&partition.elr).copied();
+    let (doubtful, complete): (Vec<_>, Vec<_>) =
+        eligible.partition(|it| partition.may_lack_end(*it));
+    for node in doubtful.into_iter().filter(|_| !complete.is_empty()) {
+        remove_from_isr_and_elr(partition, node);
+    }
+    let mut intact = partition.isr.clone();
+    intact.retain(|member| !partition.has_holes(*member));
+    if !intact.is_empty() && intact != partition.isr {
+        replace_isr(partition, intact, minimum);
+    }
+    if partition
+        .leader
+        .is_some_and(|it| !partition.isr.contains(&it))
+    {
+        elect(partition, minimum, alive);
     }
 }
 

@@ -282,7 +282,7 @@ impl Image {
     }
 
     /// The broker epoch of a node that is not fenced.
-    pub(super) fn active_epoch(&self, id: NodeId) -> Option<BrokerEpoch> {
+    pub(crate) fn active_epoch(&self, id: NodeId) -> Option<BrokerEpoch> {
         self.node(id)
             .filter(|node| !node.fenced)
             .map(|node| node.epoch)

@@ -4,6 +4,7 @@
 //! In reading order:
 //! - [`topology`]: the nodes, topics and partitions of a cluster
 //! - [`partitions`]: how a topic keeps its partitions
+//! - [`damage`]: the replicas that are damaged
 //! - [`topic_names`]: the names that topics may have
 //! - [`command`] and [`outcome`]: the changes that can be proposed, and their results
 //! - `propose`: proposes a command and waits for its outcome
@@ -34,6 +35,7 @@ pub mod balance;
 pub mod codec;
 pub mod command;
 pub mod controller;
+pub mod damage;
 mod election;
 pub mod endpoints;
 pub mod features;
@@ -67,6 +69,7 @@ pub use command::{
     AlterPartition, Command, ConfigChange, DirectoryReport, ElectionKind, Move, NewTopic,
     TopicPlacement,
 };
+pub use damage::{Damage, DamagedReplica, MAX_DAMAGED_RANGES};
 pub use endpoints::{ListenerEndpoints, ListenerId};
 pub use features::{Feature, FeatureUpdate};
 pub use heartbeat::{

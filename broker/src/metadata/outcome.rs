@@ -207,6 +207,8 @@ pub enum Refused {
         "the topic is tiered, and its uploads reach beyond that offset; turn tiering off, or delete the topic to copy it again"
     )]
     TruncationOfTieredRecords,
+    #[error("no replica of the partition is known to be damaged")]
+    NotDamaged,
     #[error("a leader epoch is too high")]
     LeaderEpochTooHigh,
     /// The Raft group has no such member, or the member has another data directory.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId};
 use prost::Message as _;
 use uuid::Uuid;
 
+use super::codec::damage::{damaged_replica_from, damaged_replica_to};
 use super::codec::mirror::{marks_from, marks_to, mirrors_from, mirrors_to};
 use super::codec::rebalance::{rebalance_from, rebalance_to};
 use super::codec::remote::{self, recovery_from, recovery_to};
@@ -262,6 +263,8 @@ fn partition_to(partition: &PartitionRegistration) -> proto::Partition {
         offline: replicas_to(&partition.offline),
         recovery: partition.recovery.map(recovery_to),
         mirror: partition.mirror.as_deref().map(marks_to),
+        damaged: partition.damaged.iter().map(damaged_replica_to).collect(),
+        unclean_epoch: partition.unclean_epoch.map(LeaderEpoch::get),
         leader: partition.leader.map(NodeId::get),
         leader_broker_epoch: partition.leader_broker_epoch.map(BrokerEpoch::get),
         leader_epoch: partition.leader_epoch.get(),
@@ -296,6 +299,12 @@ fn partition_from(message: &proto::Partition) -> Result<PartitionRegistration, D
             .map(marks_from)
             .transpose()?
             .map(Box::new),
+        damaged: message
+            .damaged
+            .iter()
+            .map(damaged_replica_from)
+            .collect::<Result<_, _>>()?,
+        unclean_epoch: message.unclean_epoch.map(TryInto::try_into).transpose()?,
         leader: message.leader.map(TryInto::try_into).transpose()?,
         leader_broker_epoch: message
             .leader_broker_epoch

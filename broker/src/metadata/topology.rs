@@ -8,6 +8,7 @@ use chronik_base::ids::{
 };
 use uuid::Uuid;
 
+use super::damage::DamagedReplica;
 use super::mirror::MirrorMarks;
 use super::partitions::Partitions;
 use super::remote::LeaderRecovery;
@@ -164,6 +165,11 @@ pub struct PartitionRegistration {
     pub recovery: Option<LeaderRecovery>,
     /// `None` unless the partition is or was mirrored, or is fenced for a mirror elsewhere.
     pub mirror: Option<Box<MirrorMarks>>,
+    /// The replicas that have reported damage, by node id.
+    pub damaged: Vec<DamagedReplica>,
+    /// The last leader epoch whose leader may have lacked committed records. Only records of earlier
+    /// epochs may be truncated although they are committed (rule 24).
+    pub unclean_epoch: Option<LeaderEpoch>,
 }
 
 impl PartitionRegistration {

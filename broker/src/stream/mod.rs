@@ -5,6 +5,7 @@
 //! - A `Partition` is one replica. As the leader it appends records, moves the high watermark and
 //!   acknowledges. As a follower it obeys the sessions of its leader.
 //! - `links` carries records between nodes. `replication` is the interface between the two.
+//! - `repair` reports damaged replicas, and repairs them from others.
 //! - `LoadMeter` measures the traffic of each replica, for balancing.
 //!
 //! The modules that decide do no I/O: `isr` (the high watermark), `isr_planner` (which followers
@@ -20,6 +21,7 @@ mod isr_planner;
 pub mod links;
 mod load_meter;
 mod partition;
+mod repair;
 mod replica_manager;
 pub mod replication;
 mod resume_point;
@@ -39,6 +41,7 @@ pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
 pub use partition::{
     Acks, AppendReceipt, AppendRequest, LogRecovery, MirrorPosition, Partition, ReadRequest,
 };
+pub use repair::{MAX_DESCRIBED, ReplicaPeers, ReplicaSummary, repair_replicas};
 pub use replica_manager::{
     ReplicaManager, finish_mirror_resets, move_replicas, report_directories,
     resign_offline_replicas, skip_recoveries,

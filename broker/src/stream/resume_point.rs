@@ -3,7 +3,9 @@
 //!
 //! Both logs are compared by their leader-epoch histories (rule 3; KIP-101, KIP-279).
 
-use chronik_base::ids::Offset;
+use std::cmp::Ordering;
+
+use chronik_base::ids::{LeaderEpoch, Offset};
 
 use super::replication::{FollowerState, ResumePoint};
 use crate::log::LeaderEpochCache;
@@ -73,27 +75,32 @@ pub(super) fn resume_point(
 
 /// The end of the newest epoch that both logs have, or offset 0 if they share no epoch.
 fn common_end(leader: &LeaderLog, follower: &FollowerState) -> Offset {
-    let mut end = follower.flushed_end;
     #[cfg(any(test, feature = "testing"))]
     if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::NoTruncation) {
-        return end.min(leader.end);
+        return follower.flushed_end.min(leader.end);
     }
-    for entry in follower.epochs.iter().rev() {
-        let is_shared = leader
-            .epochs
-            .entries()
-            .iter()
-            .any(|leaders| leaders.epoch == entry.epoch);
-        if let Some((_, leaders_end)) = leader
-            .epochs
-            .end_offset_for(entry.epoch, leader.end)
-            .filter(|_| is_shared)
-        {
-            return end.min(leaders_end);
-        }
-        end = end.min(entry.start);
+    (leader.epochs).common_end(leader.end, &follower.epochs, follower.flushed_end)
+}
+
+/// Whether a resume point proves that its leader lacks the follower's record at `offset`, which is of
+/// `epoch` and would be truncated. A follower also drops records that it gets again: for rule 17, or if
+/// compaction has left the leader no trace of their epoch.
+pub(super) fn lacks_record(point: &ResumePoint, offset: Offset, epoch: LeaderEpoch) -> bool {
+    #[cfg(any(test, feature = "testing"))]
+    if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::DamagedLeaderTruncates) {
+        return false;
     }
-    Offset::FIRST
+    let after = point.epochs.partition_point(|entry| entry.start <= offset);
+    let Some(leaders) = point.epochs[..after].last() else {
+        return point.epochs.is_empty();
+    };
+    let is_last = after == point.epochs.len();
+    match leaders.epoch.cmp(&epoch) {
+        Ordering::Greater => true,
+        Ordering::Less => is_last,
+        // Only the end of the leader's log lies within an epoch that both have.
+        Ordering::Equal => is_last && point.truncate_to > leaders.start,
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! before, or an ISR needs a check.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
@@ -16,8 +17,10 @@ pub(super) struct ReplicaSignals {
     led_partitions_version: watch::Sender<u64>,
     isr_checks: Mutex<BTreeSet<TopicPartition>>,
     isr_check_requested: Notify,
-    /// The one signal in the other direction: from the metadata to all partitions.
+    /// This and the next two go in the other direction: from the node to all partitions.
     pub(super) early_send: EarlySend,
+    has_repairs: AtomicBool,
+    reports_damage: AtomicBool,
 }
 
 impl Default for ReplicaSignals {
@@ -27,6 +30,8 @@ impl Default for ReplicaSignals {
             isr_checks: Mutex::default(),
             isr_check_requested: Notify::new(),
             early_send: EarlySend::default(),
+            has_repairs: AtomicBool::default(),
+            reports_damage: AtomicBool::default(),
         }
     }
 }
@@ -41,6 +46,25 @@ impl ReplicaSignals {
     /// A number that changes with each `led_partitions_changed`.
     pub(super) fn led_partitions_version(&self) -> watch::Receiver<u64> {
         self.led_partitions_version.subscribe()
+    }
+
+    /// Whether a task checks new leaders and repairs damage.
+    pub(super) fn has_repairs(&self) -> bool {
+        self.has_repairs.load(Ordering::Acquire)
+    }
+
+    pub(super) fn enable_repairs(&self) {
+        self.has_repairs.store(true, Ordering::Release);
+    }
+
+    /// Whether that task runs, and the cluster version has its commands.
+    pub(super) fn reports_damage(&self) -> bool {
+        self.reports_damage.load(Ordering::Acquire)
+    }
+
+    pub(super) fn enable_damage_reports(&self) {
+        self.reports_damage
+            .store(self.has_repairs(), Ordering::Release);
     }
 
     /// Asks for a check whether the partition's ISR has to change.

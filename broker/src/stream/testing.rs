@@ -246,6 +246,8 @@ pub fn registration(epoch: i32, replicas: &[i32], isr: &[i32]) -> PartitionRegis
         lost_leader: None,
         recovery: None,
         mirror: None,
+        damaged: Vec::new(),
+        unclean_epoch: None,
         reassignment: None,
     }
 }

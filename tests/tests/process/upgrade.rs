@@ -92,7 +92,7 @@ fn raise_version(cluster: &Cluster) {
     let status = cluster.administer(&["status"]).expect_success();
     assert!(status.contains("chronik cluster upgrade"), "{status}");
     let raised = cluster.administer(&["upgrade"]).expect_success();
-    assert_eq!(raised, "raised the cluster version from 1 to 4\n");
+    assert_eq!(raised, "raised the cluster version from 1 to 5\n");
     assert!(connections.iter_mut().all(RawConnection::is_closed));
     assert!(cluster.nodes().all(has_new_apis));
 }
@@ -197,7 +197,7 @@ async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
         assert!(damage.is_empty(), "{damage:?}");
     }
     let raised = block_in_place(|| cluster.administer(&["upgrade"]).expect_success());
-    assert_eq!(raised, "raised the cluster version from 3 to 4\n");
+    assert_eq!(raised, "raised the cluster version from 3 to 5\n");
     // Each node reads its files in the new format.
     for id in 0..3 {
         load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;

@@ -26,9 +26,11 @@ pub const MAGIC: i8 = 2;
 pub const NO_TIMESTAMP: i64 = -1;
 
 const EPOCH_AT: usize = 12;
-const MAGIC_AT: usize = 16;
+/// Position of the magic byte.
+pub const MAGIC_AT: usize = 16;
 const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
+/// Position of the attributes, where the bytes begin that the CRC covers.
+pub const ATTRIBUTES_AT: usize = 21;
 const MAX_TIMESTAMP_AT: usize = 35;
 const BASE_TIMESTAMP_AT: usize = 27;
 const COUNT_AT: usize = 57;

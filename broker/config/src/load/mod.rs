@@ -295,6 +295,12 @@ fn build_config(
         authorizer,
         durability: setting(&settings, "chronik.durability", parse::durability)?,
         disk_stall_timeout: setting(&settings, "chronik.disk.stall.timeout.ms", parse::timeout)?,
+        scrub_interval: setting(&settings, "chronik.scrub.interval.ms", parse::timeout)?,
+        scrub_bytes_per_second: setting(
+            &settings,
+            "chronik.scrub.bytes.per.second",
+            parse::byte_rate,
+        )?,
         load_window: setting(&settings, "chronik.load.window.ms", parse::timeout)?,
         max_decompressed_batch_bytes: setting(
             &settings,

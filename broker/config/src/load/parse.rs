@@ -150,6 +150,11 @@ pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
+pub(super) fn byte_rate(text: &str) -> Result<u64, String> {
+    text.parse()
+        .map_err(|_| "must be a number of bytes per second, or 0".to_owned())
+}
+
 pub(super) fn durability(text: &str) -> Result<Durability, String> {
     match text {
         "fsync" => Ok(Durability::Fsync),

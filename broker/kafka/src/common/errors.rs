@@ -199,7 +199,8 @@ impl ToErrorCode for ReadError {
     fn error_code(&self) -> ErrorCode {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-            Self::Log(LogError::Corrupt { .. }) => ErrorCode::CorruptMessage,
+            // Consumers don't retry this error, so it is only for records that no repair brings back.
+            Self::Log(LogError::Damaged { is_lost: true, .. }) => ErrorCode::CorruptMessage,
             Self::Log(_) | Self::Remote { .. } | Self::WouldBlock => ErrorCode::KafkaStorageError,
             Self::Closed => ErrorCode::NotLeaderOrFollower,
         }

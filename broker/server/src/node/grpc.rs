@@ -33,6 +33,7 @@ use tonic::service::interceptor::InterceptedService;
 use tower::Service;
 
 use super::Io;
+use super::replica_peers::{ReplicaService, ReplicasServer};
 use super::tasks::TaskGroup;
 use crate::admin::proto::admin_server::AdminServer;
 use crate::admin::{
@@ -74,6 +75,7 @@ pub(super) struct GrpcServer {
     partition_leaders: PeerService<PartitionLeadersServer<HighWatermarks>>,
     mirrors: DeferredService<InterceptedService<MirrorsServer<MirrorService>, CallerAuthenticator>>,
     mirror_peers: PeerService<MirrorPeersServer<MirrorPeerService>>,
+    replicas: PeerService<ReplicasServer<ReplicaService>>,
     pub(super) console: ConsoleRoute,
     /// Ends all running requests.
     stop_requests: CancellationToken,
@@ -97,13 +99,15 @@ impl GrpcServer {
         let partition_leaders = DeferredService::new(stop_requests.clone());
         let mirrors = DeferredService::new(stop_requests.clone());
         let mirror_peers = DeferredService::new(stop_requests.clone());
+        let replicas = DeferredService::new(stop_requests.clone());
         let mut routes = Routes::new(PeersService::server(peers.clone()))
             .add_service(admin.clone())
             .add_service(transactions.clone())
             .add_service(share_groups.clone())
             .add_service(partition_leaders.clone())
             .add_service(mirrors.clone())
-            .add_service(mirror_peers.clone());
+            .add_service(mirror_peers.clone())
+            .add_service(replicas.clone());
         let console = ConsoleRoute(DeferredService::new(stop_requests.clone()));
         // The service reads records on behalf of any principal, so no node has it unasked.
         if has_console {
@@ -118,6 +122,7 @@ impl GrpcServer {
             partition_leaders,
             mirrors,
             mirror_peers,
+            replicas,
             stop_requests: stop_requests.clone(),
         };
         tasks.spawn("serve gRPC requests", |stop| async move {
@@ -137,6 +142,15 @@ impl GrpcServer {
 
     pub(super) fn peers_service(&self) -> Arc<PeersService> {
         self.peers.clone()
+    }
+
+    /// Starts to serve the replicas of other nodes.
+    pub(super) fn serve_replicas(&self, local_node: &LocalNode, partitions: &Arc<ReplicaManager>) {
+        let cluster = local_node.cluster_id.as_str().into();
+        self.replicas.set(ReplicasServer::with_interceptor(
+            ReplicaService(partitions.clone()),
+            PeerAuthenticator { cluster },
+        ));
     }
 
     /// Starts to serve the coordinators and partition leaders of other nodes.

@@ -100,6 +100,7 @@ pub(super) async fn register(
     storage: &mut Storage,
     settings: &Settings,
 ) -> Result<BrokerEpoch, NodeError> {
+    storage.distrust_old_copies(dir, &raft.image()).await?;
     let logs = &storage.logs;
     let directories = logs.uses_all_dirs().then(|| DirectoryReport {
         online: logs.online_ids(),

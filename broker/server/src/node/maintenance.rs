@@ -1,4 +1,4 @@
-//! Runs the background work on the logs: retention, checkpoints and compaction. Each data directory has
+//! Runs the background work on the logs: retention, checkpoints, compaction and scrubbing. Each data directory has
 //! its own tasks, so that none waits for another one's disk.
 
 use std::sync::Arc;
@@ -7,11 +7,12 @@ use std::time::Duration;
 use chronik_base::io::blocking;
 use chronik_base::io::disk::Disk;
 use chronik_config::Settings;
-use chronik_core::log::{LogDir, LogDirs};
+use chronik_core::log::{LogDir, LogDirs, LogError, Scrubber};
 use chronik_core::metadata::Image;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::METADATA_PLANE_ENDED;
@@ -21,6 +22,11 @@ use super::tasks::{TaskGroup, TaskResult};
 /// How often the log manager checks whether maintenance is due. Each kind of maintenance has its
 /// own, longer interval.
 const MAINTENANCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What the scrubber reads at a time. A write may have to wait for that.
+const SCRUB_STEP_BYTES: u64 = 256 << 10;
+/// How often the position of a running pass is saved.
+const SCRUB_SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Starts the tasks. Changes of the dynamic settings apply at once.
 pub(super) fn spawn(
@@ -37,6 +43,14 @@ pub(super) fn spawn(
             let task = maintain(disk.clone(), dir.clone(), stop.clone());
             abandon_if_offline(task, dir.clone(), stop)
         });
+        let config = settings.config();
+        if config.scrub_bytes_per_second > 0 {
+            let pace = (config.scrub_interval, config.scrub_bytes_per_second);
+            tasks.spawn("scrub the logs", |stop| {
+                let task = scrub(disk.clone(), dir.clone(), pace, stop.clone());
+                abandon_if_offline(task, dir.clone(), stop)
+            });
+        }
         tasks.spawn("compact the logs", |stop| {
             let task = compact(disk.clone(), dir.clone(), stop.clone());
             abandon_if_offline(task, dir.clone(), stop)
@@ -98,6 +112,66 @@ async fn maintain(disk: Arc<dyn Disk>, dir: Arc<LogDir>, stop: CancellationToken
         let dir = dir.clone();
         on_disk(&*disk, move || dir.maintain()).await?;
     }
+}
+
+/// Begins a pass over the directory's logs after each `interval`. An error only skips a log: the node
+/// works without scrubbing.
+async fn scrub(
+    disk: Arc<dyn Disk>,
+    dir: Arc<LogDir>,
+    (interval, bytes_per_second): (Duration, u64),
+    stop: CancellationToken,
+) -> TaskResult {
+    let logs = dir.logs().expect("the directory was opened").clone();
+    let warn = |error: LogError| {
+        tracing::warn!(data_dir = %dir.path().display(), %error, "a step of scrubbing has failed");
+    };
+    let (mut scrubber, failure) = on_disk(&*disk, move || match Scrubber::resume(logs.clone()) {
+        Ok(scrubber) => (scrubber, None),
+        Err(error) => (Scrubber::new(logs), Some(error)),
+    })
+    .await;
+    if let Some(error) = failure {
+        warn(error);
+    }
+    let (mut pause, mut saved_at) = (MAINTENANCE_CHECK_INTERVAL, Instant::now());
+    while (stop.run_until_cancelled(tokio::time::sleep(pause)).await).is_some() {
+        pause = MAINTENANCE_CHECK_INTERVAL;
+        if dir.status().is_offline() {
+            continue;
+        }
+        if !scrubber.is_running() {
+            if !scrubber.is_due(interval.as_millis() as u64) {
+                continue;
+            }
+            scrubber.begin_pass();
+        }
+        let must_save = saved_at.elapsed() >= SCRUB_SAVE_INTERVAL;
+        if must_save {
+            saved_at = Instant::now();
+        }
+        let scrubbed;
+        (scrubber, scrubbed) = on_disk(&*disk, move || {
+            let scrubbed = scrubber.step(SCRUB_STEP_BYTES).and_then(|bytes| {
+                if must_save || !scrubber.is_running() {
+                    scrubber.save()?;
+                }
+                Ok(bytes)
+            });
+            (scrubber, scrubbed)
+        })
+        .await;
+        match scrubbed {
+            Ok(bytes) => pause = Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64),
+            Err(error) => warn(error),
+        }
+    }
+    if scrubber.is_running() {
+        on_disk(&*disk, move || scrubber.save())
+            .await
+            .unwrap_or_else(warn);
+    }
+    Ok(())
 }
 
 /// Looks for due compactions on one more thread each second, up to the limit. A thread that finds

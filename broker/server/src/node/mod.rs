@@ -17,7 +17,8 @@
 //! - `upgrade` raises the cluster version of a standalone node, and the format of the data directory.
 //! - `endpoints` publishes the addresses of its listeners.
 //! - `remote` starts the uploads to the object store, and `backups` the backups.
-//! - `replication` starts the links between leaders and followers.
+//! - `replication` starts the links between leaders and followers, and the repairs, which use
+//!   `replica_peers`.
 //! - `mirror` starts the copying of other clusters.
 
 pub mod addresses;
@@ -33,6 +34,7 @@ mod mirror;
 mod rack;
 mod raft_group;
 mod remote;
+mod replica_peers;
 mod replication;
 mod restore;
 mod storage;
@@ -315,6 +317,8 @@ impl Planes {
         upgrade::prepare_further_dirs(&io.disk, &logs, raft.image().cluster_version()).await?;
         let partitions =
             ReplicaManager::new(local_node.node, epoch, logs.clone(), settings.clone());
+        partitions.expect_repairs();
+        grpc_server.serve_replicas(&local_node, &partitions);
         let mut replica_tasks = TaskGroup::new();
         replica_tasks.spawn("raise the format of the data directory", |stop| {
             upgrade::raise_data_format(io.disk.clone(), logs.clone(), raft.subscribe(), stop)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::net::Listener;
 use chronik_config::Settings;
+use chronik_coordinator::peers::Peers;
 use chronik_core::metadata::controller::ControllerService;
 use chronik_core::metadata::{Membership as _, MetadataPlane as _};
 use chronik_core::raft::{LocalNode, RaftNode};
@@ -13,12 +14,13 @@ use chronik_core::stream::links::{
     LinkMetrics, LocalBroker, WalReceiver, WalSenderOptions, WalSenders,
 };
 use chronik_core::stream::{
-    ReplicaManager, maintain_isrs, report_directories, resign_offline_replicas,
+    ReplicaManager, maintain_isrs, repair_replicas, report_directories, resign_offline_replicas,
 };
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
 use super::Io;
+use super::replica_peers::GrpcReplicas;
 use super::tasks::{TaskGroup, TaskResult};
 
 /// The parts of a node that its replication services use.
@@ -35,7 +37,7 @@ pub(super) struct ReplicationServices<'a> {
 
 impl ReplicationServices<'_> {
     /// Starts the tasks that receive records from leaders at `listener`, send records to followers,
-    /// and keep the ISRs up to date.
+    /// keep the ISRs up to date, and repair damage.
     pub(super) fn start(self, listener: Box<dyn Listener>, tasks: &mut TaskGroup) {
         let local_broker = LocalBroker {
             cluster: self.local_node.cluster_id.clone(),
@@ -109,6 +111,12 @@ impl ReplicationServices<'_> {
         let reports = report_directories(self.partitions.clone(), self.raft.clone());
         tasks.spawn("report on the data directories", |stop| async move {
             stop.run_until_cancelled(reports).await;
+            Ok(())
+        });
+        let peers = GrpcReplicas(Peers::new(self.io.network.clone(), self.raft.clone()));
+        let repairs = repair_replicas(self.partitions.clone(), self.raft.clone(), Arc::new(peers));
+        tasks.spawn("repair damaged replicas", |stop| async move {
+            stop.run_until_cancelled(repairs).await;
             Ok(())
         });
         let resignations = resign_offline_replicas(self.partitions.clone(), self.raft.clone());

@@ -15,6 +15,7 @@ use chronik_config::NodeConfig;
 use chronik_core::log::{
     Assignments, DirStatus, LogDir, LogDirs, LogManager, LogManagerOptions, NodeLogState,
 };
+use chronik_core::metadata::Image;
 use chronik_core::wal::{GroupCommitWal, OnFatal, WalError, WalOptions, WalRunMode};
 use futures::future::join_all;
 use tokio::sync::mpsc;
@@ -219,6 +220,49 @@ impl Storage {
             .iter()
             .map(|(dir, data_dir)| (dir, data_dir.disk()));
         std::iter::once((&self.logs.dirs()[0], &self.metadata_disk)).chain(further)
+    }
+
+    /// Finds the directories that were last shut down before the node's last registration, although the
+    /// node has used them since. They are old copies, such as restored snapshots of their volumes. To be
+    /// called before the node registers again.
+    pub(super) async fn distrust_old_copies(
+        &self,
+        metadata_dir: &DataDir,
+        image: &Image,
+    ) -> Result<(), NodeError> {
+        let identity = metadata_dir.identity();
+        let node = image.node(identity.node);
+        let Some(node) = node.filter(|node| node.directory == identity.directory) else {
+            return Ok(());
+        };
+        let further = self.further.iter().map(|(dir, data_dir)| (dir, data_dir));
+        for (dir, data_dir) in std::iter::once((&self.logs.dirs()[0], metadata_dir)).chain(further)
+        {
+            let Some(logs) = dir.logs().cloned() else {
+                continue;
+            };
+            let was_offline = || {
+                let mut replicas = logs
+                    .logs()
+                    .into_iter()
+                    .filter_map(|it| image.partition(&it.id()));
+                replicas.any(|registration| registration.offline.contains(&node.id))
+            };
+            if data_dir
+                .clean_shutdown()
+                .is_some_and(|epoch| epoch < node.epoch)
+                && !was_offline()
+            {
+                tracing::error!(
+                    data_dir = %dir.path().display(),
+                    "the data directory is an old copy: the node has run since it was shut down. Its replicas don't lead before they are compared with the others"
+                );
+                blocking(move || logs.distrust_ends())
+                    .await
+                    .map_err(failed)?;
+            }
+        }
+        Ok(())
     }
 
     /// [`DataDir::acked_may_be_lost`] of any further directory.

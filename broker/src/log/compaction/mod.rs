@@ -26,7 +26,7 @@ use chronik_base::record::compression::STORED_SIZE_LIMIT;
 use chronik_base::record::records::Records;
 use filter::{BatchFilter, FilteredBatch};
 use offset_map::OffsetMap;
-use output::CompactedFile;
+pub(super) use output::CompactedFile;
 pub(crate) use plan::Dirtiness;
 use plan::{CompactionPlan, find_due_part, group_segments};
 use producers::ProducerHistory;
@@ -36,15 +36,15 @@ use upload_limit::upload_limit;
 use super::checkpoint::SegmentCheckpoint;
 use super::context::{LogContext, LogCounters};
 use super::error::LogError;
-use super::files;
+use super::files::{self, CLEANED_SUFFIX};
 use super::partition_log::Log;
 use super::segment::{Segment, finish_swap};
 use super::state::MaintenanceState;
 
 /// Whether a compaction may go on. It ends early if the node shuts down, or if the log is to be
-/// truncated, pinned or deleted.
+/// truncated, pinned, repaired or deleted.
 pub(crate) fn may_compact(log: &Log) -> bool {
-    !log.context().shutdown.is_shutting_down() && !log.is_needed_urgently()
+    !log.context().shutdown.is_shutting_down() && !log.is_needed_urgently() && !log.is_damaged()
 }
 
 /// How much a log needs a compaction; `None` if it needs none. Blocks while it is compacted.
@@ -70,8 +70,8 @@ fn compaction_limit(log: &Log, maintenance: &mut MaintenanceState) -> Option<Off
 /// Makes one pass over a log if enough of it is dirty. Returns whether the pass has left dirty
 /// records, because their keys did not fit into `map_bytes`. Blocks.
 ///
-/// A log with unreadable records is skipped from then on, so that the other logs are compacted all
-/// the same. Consumers get an error when they read the damaged part.
+/// A log with unreadable records is skipped until it is repaired, so that the other logs are compacted
+/// all the same.
 pub(crate) fn compact_log(log: &Log, now_ms: i64, map_bytes: u64) -> Result<bool, LogError> {
     let mut maintenance = log.lock_maintenance();
     if maintenance.is_unreadable {
@@ -79,7 +79,8 @@ pub(crate) fn compact_log(log: &Log, now_ms: i64, map_bytes: u64) -> Result<bool
     }
     match run(log, &mut maintenance, now_ms, map_bytes) {
         Err(error) if error.is_unreadable() => {
-            tracing::error!(log = %log.name(), %error, "the log has records that cannot be read, and is not compacted any more");
+            tracing::error!(log = %log.name(), %error, "the log has records that cannot be read, and is not compacted until it is repaired");
+            log.note_failure(&error);
             maintenance.is_unreadable = true;
             Ok(false)
         }
@@ -144,7 +145,7 @@ fn fill_offset_map(
         .filter(|it| it.end() > plan.dirty_start)
     {
         let file = segment.file();
-        let mut scanner = file.scanner(0, segment.size())?;
+        let mut scanner = segment.scanner(0, segment.size())?;
         while let Some(batch) = scanner.next_batch() {
             if !may_compact(log) {
                 return Ok(None);
@@ -187,7 +188,7 @@ fn compact_group(
     let context = log.context();
     let purge_limit = || log.with_purge_state(|purge| purge.limit());
     filter.set_purge_limit(purge_limit());
-    let mut output = CompactedFile::create(context, log.folder(), group[0].base())?;
+    let mut output = CompactedFile::create(log, group[0].base(), CLEANED_SUFFIX)?;
     let compacted = match write_compacted(log, group, filter, &mut output, throttle) {
         Ok(Some(compacted)) => compacted,
         unfinished => {
@@ -209,7 +210,14 @@ fn compact_group(
     let replaced = output
         .finish(&compacted.segment)
         .and_then(|()| remove_outdated_snapshots(log, maintenance, &compacted))
-        .and_then(|()| replace_group(log, group, compacted, output.path()));
+        .and_then(|()| {
+            let CompactedGroup {
+                segment,
+                purged_end,
+                ..
+            } = compacted;
+            replace_group(log, group, segment, purged_end, output.path())
+        });
     match replaced {
         Ok(()) => {
             LogCounters::add(&context.counters.compaction_bytes_written, bytes);
@@ -258,7 +266,7 @@ fn write_compacted(
     log: &Log,
     group: &[Segment],
     filter: &mut BatchFilter<'_>,
-    output: &mut CompactedFile<'_>,
+    output: &mut CompactedFile,
     throttle: &mut Throttle<'_>,
 ) -> Result<Option<CompactedGroup>, LogError> {
     let mut is_changed = group.len() > 1;
@@ -266,7 +274,7 @@ fn write_compacted(
     let mut compacted = Segment::replacement(group);
     for segment in group {
         let file = segment.file();
-        let mut scanner = file.scanner(0, segment.size())?;
+        let mut scanner = segment.scanner(0, segment.size())?;
         while let Some(batch) = scanner.next_batch() {
             if !may_compact(log) {
                 return Ok(None);
@@ -304,7 +312,7 @@ fn write_compacted(
                 .expect("a valid batch because it was just read or written");
             compacted.grow(&header);
             if is_changed {
-                output.write(bytes, throttle)?;
+                output.write(bytes, |count| throttle.add(count))?;
             }
         }
     }
@@ -321,26 +329,28 @@ fn copy_batches(
     log: &Log,
     segment: &Segment,
     bytes: u32,
-    output: &mut CompactedFile<'_>,
+    output: &mut CompactedFile,
     throttle: &mut Throttle<'_>,
 ) -> Result<bool, LogError> {
-    let mut scanner = segment.file().scanner(0, bytes)?;
+    let mut scanner = segment.scanner(0, bytes)?;
     while let Some(batch) = scanner.next_batch() {
         if !may_compact(log) {
             return Ok(false);
         }
         let batch = batch.map_err(|error| segment.file().scan_error(error))?;
         throttle.add_read(batch.bytes.len());
-        output.write(batch.bytes, throttle)?;
+        output.write(batch.bytes, |count| throttle.add(count))?;
     }
     Ok(true)
 }
 
-/// Replaces a group of segments with the compacted one, on disk and in memory.
-fn replace_group(
+/// Replaces a group of segments with the one in the file `written`, on disk and in memory. That lacks
+/// tombstones or markers below `purged_end`. The caller holds the maintenance lock.
+pub(super) fn replace_group(
     log: &Log,
     group: &[Segment],
-    compacted: CompactedGroup,
+    compacted: Segment,
+    purged_end: Option<Offset>,
     written: &Path,
 ) -> Result<(), LogError> {
     let context = log.context();
@@ -353,7 +363,7 @@ fn replace_group(
     );
     let replaced: Vec<Offset> = group.iter().map(Segment::base).collect();
     let is_replaced = |segment: &SegmentCheckpoint| replaced.contains(&segment.base);
-    if let Some(purged_end) = compacted.purged_end {
+    if let Some(purged_end) = purged_end {
         // Saved with the invalidation.
         context
             .checkpoints
@@ -371,7 +381,7 @@ fn replace_group(
         .map_err(LogError::io("renaming", written))?;
     // If this fails, the node must end. The next start replaces everything from `base` to `end`
     // with the swap file, so nothing newer may be written there.
-    finish_replacement(log, context, &replaced, compacted, end)
+    finish_replacement(log, context, &replaced, compacted, purged_end, end)
         .map_err(|error| context.fail_half_done(&error))
 }
 
@@ -380,10 +390,10 @@ fn finish_replacement(
     log: &Log,
     context: &LogContext,
     replaced: &[Offset],
-    compacted: CompactedGroup,
+    mut compacted: Segment,
+    purged_end: Option<Offset>,
     end: Offset,
 ) -> Result<(), LogError> {
-    let (purged_end, mut compacted) = (compacted.purged_end, compacted.segment);
     let (disk, folder, base) = (&*context.disk, log.folder(), compacted.base());
     files::sync_folder(disk, folder)?;
     compacted.set_all_flushed();

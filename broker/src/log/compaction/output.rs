@@ -1,4 +1,4 @@
-//! The file that a compacted segment is written to.
+//! The file that a compacted or repaired segment is written to.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use std::sync::Arc;
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::{DiskFile, OpenMode, remove_if_there};
 
-use super::throttle::Throttle;
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
-use crate::log::files::{self, CLEANED_SUFFIX};
+use crate::log::files;
+use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 
 /// Size of a write. Each is written back at once: the journal's sync waits for all that the disk is
@@ -18,22 +18,20 @@ use crate::log::segment::Segment;
 const WRITE_BYTES: usize = 1 << 20;
 
 /// A compacted segment that is being written.
-pub(super) struct CompactedFile<'a> {
-    context: &'a LogContext,
+pub(in crate::log) struct CompactedFile {
+    context: Arc<LogContext>,
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     buffer: Vec<u8>,
     written_bytes: u64,
 }
 
-impl<'a> CompactedFile<'a> {
-    pub(super) fn create(
-        context: &'a LogContext,
-        folder: &Path,
-        base: Offset,
-    ) -> Result<Self, LogError> {
-        let mut path = files::segment_path(folder, base).into_os_string();
-        path.push(CLEANED_SUFFIX);
+impl CompactedFile {
+    /// The file's name is that of the segment at `base`, with a suffix.
+    pub(in crate::log) fn create(log: &Log, base: Offset, suffix: &str) -> Result<Self, LogError> {
+        let context = Arc::clone(log.context());
+        let mut path = files::segment_path(log.folder(), base).into_os_string();
+        path.push(suffix);
         let path = PathBuf::from(path);
         let file = context
             .disk
@@ -49,10 +47,10 @@ impl<'a> CompactedFile<'a> {
         })
     }
 
-    pub(super) fn write(
+    pub(in crate::log) fn write(
         &mut self,
         mut bytes: &[u8],
-        throttle: &mut Throttle<'_>,
+        mut on_written: impl FnMut(usize),
     ) -> Result<(), LogError> {
         while !bytes.is_empty() {
             let (part, rest) = bytes.split_at(bytes.len().min(WRITE_BYTES - self.buffer.len()));
@@ -63,7 +61,7 @@ impl<'a> CompactedFile<'a> {
                     .sync_data()
                     .map_err(LogError::io("syncing", &self.path))?;
             }
-            throttle.add(part.len());
+            on_written(part.len());
             bytes = rest;
         }
         Ok(())
@@ -84,12 +82,12 @@ impl<'a> CompactedFile<'a> {
         Ok(())
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(in crate::log) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Makes the file durable. `segment` is what the file contains.
-    pub(super) fn finish(&mut self, segment: &Segment) -> Result<(), LogError> {
+    pub(in crate::log) fn finish(&mut self, segment: &Segment) -> Result<(), LogError> {
         self.flush()?;
         if !segment.has_timestamps()
             && let Err(error) = self.file.set_modified_ms(segment.appended_ms())
@@ -104,7 +102,7 @@ impl<'a> CompactedFile<'a> {
     }
 
     /// Removes the file, unless it has got its final name.
-    pub(super) fn discard(self) -> Result<(), LogError> {
+    pub(in crate::log) fn discard(&self) -> Result<(), LogError> {
         remove_if_there(&*self.context.disk, &self.path)
             .map_err(LogError::io("removing", &self.path))
     }

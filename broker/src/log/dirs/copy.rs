@@ -201,6 +201,7 @@ impl LogCopy {
         let copy = self
             .target_logs
             .adopt(log.topic(), log.id(), &self.folder, checkpoint)?;
+        copy.set_end_state(copy.end_state().max(log.end_state()));
         let end = copy.offsets().log_end;
         if end != offsets.log_end {
             self.target_logs

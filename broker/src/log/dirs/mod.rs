@@ -34,6 +34,7 @@ use super::broker_topic_stats::TopicTotals;
 use super::config::{LogConfig, LogManagerOptions, RemotePolicy};
 use super::dir_status::{LogCounters, NodeLogState};
 use super::error::LogError;
+use super::health::DamagedLogs;
 use super::partition_log::Log;
 
 /// The index of the directory with the metadata.
@@ -200,6 +201,34 @@ impl LogDirs {
         let mut replicas: BTreeSet<_> = logs.map(|log| log.id()).collect();
         replicas.extend(self.state.lock().assignments.replicas.keys());
         replicas
+    }
+
+    /// Opens the replicas whose directory is gone although they had records, as logs with holes.
+    /// `topic_of` returns no name for one that the node does not need. Blocks.
+    pub fn restore_missing(
+        &self,
+        topic_of: impl Fn(&TopicPartition) -> Option<Arc<str>>,
+    ) -> Result<(), LogError> {
+        for (at, dir) in self.dirs.iter().enumerate() {
+            for id in dir.logs().into_iter().flat_map(|logs| logs.missing_logs()) {
+                let belongs_here = self.index_of(&self.state.lock(), &id) == Some(at);
+                if let Some(topic) = topic_of(&id).filter(|_| belongs_here) {
+                    ignore_retriable(dir.run(move |logs| logs.restore_missing(&topic, id)))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// See [`super::LogManager::finish_start`].
+    pub fn finish_start(&self) {
+        for logs in self.dirs.iter().filter_map(|dir| dir.online_logs().ok()) {
+            logs.finish_start();
+        }
+    }
+
+    pub fn damaged_logs(&self) -> &DamagedLogs {
+        &self.node().damaged_logs
     }
 
     /// Chooses directories for those of these replicas that are new or lost.

@@ -94,6 +94,7 @@ impl LogManager {
         let mode = RecoveryMode {
             checkpoint_status: CheckpointStatus::Valid,
             is_synced: true,
+            is_tail_durable: false,
         };
         let (state, maintenance) = recover(context, folder, &listener, checkpoint.as_ref(), mode)?;
         if let Some(checkpoint) = checkpoint {

@@ -69,6 +69,7 @@ impl LogManager {
     /// Writes a checkpoint with everything, after the WAL has synced. The next start need not read
     /// any log. Blocks.
     pub fn close(&self) -> Result<(), LogError> {
+        self.store_end_state(true)?;
         self.checkpoint(true)
     }
 
@@ -94,6 +95,7 @@ impl LogManager {
         };
         // First, because the other work may need the disk space.
         self.do_delayed_deletions(monotonic_ms)?;
+        self.store_end_state(false)?;
         let logs = self.logs();
         for log in &logs {
             log.remove_orphans()?;

@@ -1,15 +1,18 @@
 //! Opening all logs at the start of the node.
 
+use std::collections::HashSet;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use chronik_base::ids::{PartitionIndex, TopicPartition};
-use chronik_base::io::disk::Disk;
+use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 
 use super::is_topic_folder;
 use super::stray::StrayFolder;
-use crate::log::checkpoint::Checkpoint;
+use crate::log::checkpoint::{Checkpoint, LogCheckpoint, SegmentCheckpoint};
 use crate::log::config::LogConfig;
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
@@ -20,9 +23,18 @@ use crate::log::segment::SegmentListenerCell;
 
 /// A partition's directory.
 pub(super) struct PartitionFolder {
-    topic: String,
-    partition: PartitionIndex,
-    path: PathBuf,
+    pub topic: String,
+    pub partition: PartitionIndex,
+    pub path: PathBuf,
+}
+
+impl PartitionFolder {
+    fn id(&self, topic: TopicId) -> TopicPartition {
+        TopicPartition {
+            topic,
+            partition: self.partition,
+        }
+    }
 }
 
 /// Finds the directories of all partitions. Removes directories that were being deleted, and empty
@@ -73,20 +85,47 @@ pub(super) fn open_logs(
     mode: RecoveryMode,
     threads: usize,
 ) -> Result<Vec<Arc<Log>>, LogError> {
-    let next = AtomicUsize::new(0);
-    let open_some = || {
-        let mut logs = Vec::new();
-        while let Some(folder) = folders.get(next.fetch_add(1, Ordering::Relaxed)) {
-            logs.extend(open_log(context, folder, checkpoint, mode)?);
+    let mut topics = on_threads(folders, threads, |folder| {
+        match files::read_topic_id(&*context.disk, &folder.path) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+            other => other.map_err(LogError::io("reading", &folder.path)),
         }
-        Ok::<_, LogError>(logs)
-    };
-    let threads = chronik_base::io::threads(threads).min(folders.len());
-    if threads == 1 {
-        return open_some();
+    })?;
+    identify_by_checkpoint(&*context.disk, folders, &mut topics, checkpoint)?;
+    let folders: Vec<_> = folders.iter().zip(topics).collect();
+    let logs = on_threads(&folders, threads, |&(folder, topic)| {
+        let Some(topic) = topic else {
+            return remove_unknown_folder(context, folder).map(|()| None);
+        };
+        let checkpoint = checkpoint.get(&folder.id(topic));
+        open_log(context, folder, topic, checkpoint, mode).map(Some)
+    })?;
+    Ok(logs.into_iter().flatten().collect())
+}
+
+/// Does the work for each item, on up to `threads` threads. The results are in the items' order.
+fn on_threads<I: Sync, T: Send>(
+    items: &[I],
+    threads: usize,
+    work: impl Fn(&I) -> Result<T, LogError> + Sync,
+) -> Result<Vec<T>, LogError> {
+    let threads = chronik_base::io::threads(threads).min(items.len());
+    if threads <= 1 {
+        return items.iter().map(work).collect();
     }
+    let next = AtomicUsize::new(0);
+    let do_some = || {
+        let mut done = Vec::new();
+        loop {
+            let at = next.fetch_add(1, Ordering::Relaxed);
+            let Some(item) = items.get(at) else {
+                return Ok::<_, LogError>(done);
+            };
+            done.push((at, work(item)?));
+        }
+    };
     let results: Vec<_> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(open_some)).collect();
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(do_some)).collect();
         workers
             .into_iter()
             .map(|worker| {
@@ -96,50 +135,109 @@ pub(super) fn open_logs(
             })
             .collect()
     });
-    let mut logs = Vec::with_capacity(folders.len());
+    let mut ordered: Vec<Option<T>> = items.iter().map(|_| None).collect();
     for result in results {
-        logs.extend(result?);
+        for (at, value) in result? {
+            ordered[at] = Some(value);
+        }
     }
-    Ok(logs)
+    Ok(ordered.into_iter().flatten().collect())
 }
 
-/// Opens the log in a directory. A directory without a topic id is moved to the stray directory, or
-/// removed if it has no records.
-fn open_log(
+/// Finds the topic of each directory whose `partition.json` is lost or damaged, and writes that again.
+/// The checkpoint must have exactly one log without a directory that fits.
+fn identify_by_checkpoint(
+    disk: &dyn Disk,
+    folders: &[PartitionFolder],
+    topics: &mut [Option<TopicId>],
+    checkpoint: &Checkpoint,
+) -> Result<(), LogError> {
+    let found = folders.iter().zip(&*topics);
+    let found: HashSet<_> = found
+        .filter_map(|(it, topic)| Some(it.id((*topic)?)))
+        .collect();
+    let mut missing: Vec<_> = checkpoint
+        .iter()
+        .filter(|it| !found.contains(it.0))
+        .collect();
+    for (folder, topic) in folders.iter().zip(topics) {
+        if topic.is_some_and(|topic| checkpoint.contains_key(&folder.id(topic))) {
+            continue;
+        }
+        let fits = |(id, log): &(&TopicPartition, &LogCheckpoint)| {
+            id.partition == folder.partition
+                && match *topic {
+                    // Any other id is that of a new topic.
+                    Some(topic) => differ_in_one_byte(topic, id.topic),
+                    None => has_segments(disk, &folder.path, log),
+                }
+        };
+        let fitting: Vec<usize> = (0..missing.len())
+            .filter(|at| fits(&missing[*at]))
+            .collect();
+        if let [at] = fitting[..] {
+            let (id, _) = missing.swap_remove(at);
+            files::replace_metadata(disk, &folder.path, id.topic)?;
+            *topic = Some(id.topic);
+        }
+    }
+    Ok(())
+}
+
+fn differ_in_one_byte(one: TopicId, other: TopicId) -> bool {
+    let pairs = one.to_bytes().into_iter().zip(other.to_bytes());
+    pairs.filter(|(one, other)| one != other).count() == 1
+}
+
+/// Whether a directory has the segments of a checkpoint, by their names, lengths and first timestamps.
+fn has_segments(disk: &dyn Disk, folder: &Path, log: &LogCheckpoint) -> bool {
+    let is_there = |segment: &SegmentCheckpoint| {
+        let file = disk.open(&files::segment_path(folder, segment.base), OpenMode::Read)?;
+        let mut header = [0; HEADER_BYTES];
+        file.read_exact_at(&mut header, 0)?;
+        let timestamp = BatchHeader::read(&header).map(|it| it.max_timestamp);
+        let is_long_enough = file.len()? >= u64::from(segment.size);
+        Ok::<_, io::Error>(
+            is_long_enough && timestamp.is_ok_and(|it| it == segment.first_timestamp),
+        )
+    };
+    let segments = log.segments.iter();
+    let mut needed = segments
+        .filter(|it| it.size > 0 && it.end > log.local_start)
+        .peekable();
+    needed.peek().is_some() && needed.all(|it| is_there(it).unwrap_or(false))
+}
+
+/// Moves a directory without a topic id to the stray directory, or removes it if it has no records.
+fn remove_unknown_folder(context: &LogContext, folder: &PartitionFolder) -> Result<(), LogError> {
+    let (disk, path) = (&*context.disk, &folder.path);
+    if !files::holds_records(disk, path).map_err(LogError::io("listing", path))? {
+        tracing::info!(folder = %path.display(), "an empty directory without partition.json is removed");
+        return disk
+            .remove_dir_all(path)
+            .map_err(LogError::io("removing", path));
+    }
+    let stray = StrayFolder {
+        path,
+        topic: &folder.topic,
+        partition: folder.partition,
+        topic_id: None,
+    };
+    let why = "it has records, but no valid partition.json";
+    stray.move_to(disk, &context.stray_dir, why)
+}
+
+/// Opens the log in a directory.
+pub(super) fn open_log(
     context: &Arc<LogContext>,
     folder: &PartitionFolder,
-    checkpoint: &Checkpoint,
+    topic_id: TopicId,
+    checkpoint: Option<&LogCheckpoint>,
     mode: RecoveryMode,
-) -> Result<Option<Arc<Log>>, LogError> {
-    let disk = &*context.disk;
-    let path = &folder.path;
-    let topic_id = files::read_topic_id(disk, path).map_err(LogError::io("reading", path))?;
-    let Some(topic_id) = topic_id else {
-        if files::holds_records(disk, path).map_err(LogError::io("listing", path))? {
-            let stray = StrayFolder {
-                path,
-                topic: &folder.topic,
-                partition: folder.partition,
-                topic_id: None,
-            };
-            stray.move_to(
-                disk,
-                &context.stray_dir,
-                "it has records, but no partition.json",
-            )?;
-        } else {
-            tracing::info!(folder = %path.display(), "an empty directory without partition.json is removed");
-            disk.remove_dir_all(path)
-                .map_err(LogError::io("removing", path))?;
-        }
-        return Ok(None);
-    };
-    let id = TopicPartition {
-        topic: topic_id,
-        partition: folder.partition,
-    };
+) -> Result<Arc<Log>, LogError> {
+    let (id, path) = (folder.id(topic_id), &folder.path);
     let listener = Arc::new(SegmentListenerCell::default());
-    let (state, maintenance) = recover(context, path, &listener, checkpoint.get(&id), mode)?;
+    let (state, maintenance) = recover(context, path, &listener, checkpoint, mode)?;
     let metadata_file =
         PartitionMetadataFile::existing(&context.wal, path, topic_id, Arc::clone(&listener));
     let parts = LogParts {
@@ -148,12 +246,12 @@ fn open_log(
         metadata_file,
         segment_listener: listener,
     };
-    Ok(Some(Log::new(
+    Ok(Log::new(
         Arc::clone(context),
         &folder.topic,
         id,
         path.clone(),
         Arc::new(LogConfig::before_metadata()),
         parts,
-    )))
+    ))
 }

@@ -5,6 +5,8 @@ mod background;
 mod checkpoints;
 mod cleaner;
 mod loading;
+mod lost_logs;
+mod scrubber;
 mod stray;
 
 use std::collections::{BTreeMap, HashMap};
@@ -14,12 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use background::Schedule;
-use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::Disk;
 use cleaner::Cleaner;
 use loading::{find_partition_folders, open_logs};
 use parking_lot::{Mutex, RwLock};
+pub use scrubber::Scrubber;
 use stray::{STRAY_DIR, StrayFolder};
 
 use super::broker_topic_stats::TopicTotals;
@@ -29,10 +32,12 @@ use super::context::{LogContext, LogCounters};
 use super::dir_status::DirStatus;
 use super::error::LogError;
 use super::files::DELETED_SUFFIX;
+use super::health::EndState;
 use super::partition_log::{Log, LogParts, PartitionMetadataFile};
 use super::read_ahead::ReadAheadPool;
 use super::recovery::{CheckpointStatus, RecoveryMode, recover};
 use super::segment::SegmentListenerCell;
+use super::set_aside::{self, DAMAGED_DIR};
 use super::shutdown::ShutdownSignal;
 use crate::wal::GroupCommitWal;
 
@@ -60,6 +65,8 @@ pub struct LogManager {
     checkpointed_ms: Mutex<Option<u64>>,
     schedule: Mutex<Schedule>,
     cleaner: Mutex<Cleaner>,
+    /// What the next start would find. Held while that is changed.
+    stored_end_state: Mutex<EndState>,
 }
 
 /// The logs, with an index by directory.
@@ -128,6 +135,8 @@ impl LogManager {
             status,
             checkpoints: CheckpointFile::new(path),
             stray_dir: data_dir.join(STRAY_DIR),
+            damaged_dir: data_dir.join(DAMAGED_DIR),
+            end_state: Mutex::default(),
             delayed_deletions: Mutex::default(),
             shutdown: ShutdownSignal::default(),
             compaction_bytes_per_second: AtomicU64::default(),
@@ -148,11 +157,19 @@ impl LogManager {
         let mode = RecoveryMode {
             checkpoint_status,
             is_synced,
+            is_tail_durable: clean_shutdown,
+        };
+        let stored_end_state = lost_logs::stored_end_state(&context, &root)?;
+        *context.end_state.lock() = if checkpoint_status == CheckpointStatus::CleanShutdown {
+            stored_end_state
+        } else {
+            stored_end_state.max(EndState::Unverified)
         };
         let mut logs = LogTable::default();
         for log in open_logs(&context, &folders, &loaded, mode, options.recovery_threads)? {
             logs.insert(log);
         }
+        set_aside::enforce_limits(&context);
         *context.checkpoints.current() = CurrentCheckpoint::loaded(loaded);
         let manager = Arc::new(Self {
             context,
@@ -164,6 +181,7 @@ impl LogManager {
             checkpointed_ms: Mutex::default(),
             schedule: Mutex::default(),
             cleaner: Mutex::default(),
+            stored_end_state: Mutex::new(stored_end_state),
         });
         manager.checkpoint_after_recovery(checkpoint_status)?;
         Ok(manager)
@@ -183,9 +201,15 @@ impl LogManager {
         let is_wrong = {
             let logs = self.logs.read();
             let mut checkpoints = self.context.checkpoints.current();
+            // One that had records stays until the metadata tells whether it was deleted.
             let ids: Vec<TopicPartition> = checkpoints.ids().collect();
             for id in ids.iter().filter(|id| !logs.by_id.contains_key(id)) {
-                checkpoints.remove(id);
+                if checkpoints
+                    .get(id)
+                    .is_some_and(|it| it.recovery_point == Offset::FIRST)
+                {
+                    checkpoints.remove(id);
+                }
             }
             logs.by_id.values().any(|log| {
                 checkpoints

@@ -56,7 +56,12 @@ impl Log {
         policy: Option<&mut SnapshotPolicy>,
     ) -> Option<CheckpointCapture> {
         let maintenance = self.maintenance.try_lock()?;
+        let has_checkpoint = self.context.checkpoints.current().get(&self.id).is_some();
         let state = self.state.lock();
+        // With the old checkpoint, the next start notices again that the producer state lacks batches.
+        if state.unreplayed_from().is_some() && has_checkpoint {
+            return None;
+        }
         let records_purged_end = self.context.writes_format_4.load(Ordering::Acquire);
         let producers_version = state.producers_version();
         let is_saved = producers_version == maintenance.snapshots.latest_version();

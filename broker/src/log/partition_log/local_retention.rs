@@ -156,14 +156,18 @@ impl Log {
         maintenance: &MaintenanceState,
     ) -> Result<ProducerStateManager, LogError> {
         let segments = self.state.lock().segments().to_vec();
-        let mut producers = match self.producers_at(offset, maintenance, &segments) {
+        let (mut producers, skipped) = match self.producers_at(offset, maintenance, &segments) {
             // The store has these records. Their damage must not keep them on this disk for good.
-            Err(error @ LogError::Corrupt { .. }) => {
-                tracing::error!(log = %self.name, %offset, %error, "the state of the producers at an offset is lost, so a replica that begins there may not recognize their retries");
-                ProducerStateManager::default()
+            Err(error) if error.is_unreadable() => {
+                self.note_failure(&error);
+                (ProducerStateManager::default(), Some(offset))
             }
             other => other?,
         };
+        if skipped.is_some() {
+            tracing::error!(log = %self.name, %offset, "the state of the producers at an offset is lost, so a replica that begins there may not recognize their retries");
+            producers = ProducerStateManager::default();
+        }
         producers.remove_expired(self.state.lock().producers());
         Ok(producers)
     }

@@ -84,7 +84,7 @@ impl Log {
     ) -> Result<Option<TimestampOffset>, LogError> {
         let file = segment.file();
         let start = self.search_index(segment, IndexTarget::Timestamp(timestamp_ms))?;
-        let mut scanner = file.scanner(start.position, segment.flushed_size())?;
+        let mut scanner = segment.scanner(start.position, segment.flushed_size())?;
         while let Some(batch) = scanner.next_batch() {
             let batch = batch.map_err(|error| file.scan_error(error))?;
             if batch.header.base_offset >= range.upto.get() {
@@ -120,7 +120,7 @@ impl Log {
             start = entry.position;
         }
         let file = segment.file();
-        let mut scanner = file.scanner(start, segment.flushed_size())?;
+        let mut scanner = segment.scanner(start, segment.flushed_size())?;
         while let Some(batch) = scanner.next_batch() {
             let header = batch.map_err(|error| file.scan_error(error))?.header;
             if header.base_offset >= range.upto.get() {

@@ -6,6 +6,7 @@
 
 mod append;
 mod capture;
+mod damage;
 mod flush;
 mod follow;
 mod local_retention;
@@ -19,12 +20,13 @@ mod remote;
 mod restart;
 mod retention;
 mod retry;
+mod scrub;
 mod takeover;
 mod truncate;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -41,6 +43,7 @@ use super::broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter};
 use super::config::LogConfig;
 use super::context::{LogContext, LogCounters};
 use super::error::ReadError;
+use super::health::EndState;
 use super::leader_epochs::LeaderEpochCache;
 use super::read_ahead::ReadStreams;
 use super::segment::{Segment, SegmentFile, SegmentListener, SegmentListenerCell};
@@ -71,6 +74,10 @@ pub struct Log {
     pins: AtomicUsize,
     /// Never held while the disk is used.
     read_streams: Mutex<ReadStreams>,
+    /// Sums up the damage of the segments, so that asking takes no lock.
+    is_damaged: AtomicBool,
+    is_unrepairable: AtomicBool,
+    end_state: Mutex<EndState>,
     weak_self: Weak<Self>,
 }
 
@@ -92,6 +99,9 @@ impl Log {
         config: Arc<LogConfig>,
         parts: LogParts,
     ) -> Arc<Self> {
+        let end_state = *context.end_state.lock();
+        let holes = parts.state.segments().iter().flat_map(Segment::holes);
+        LogCounters::add(&context.counters.holes_found, holes.count() as u64);
         let log = Arc::new_cyclic(|weak_self| Self {
             id,
             topic: topic.into(),
@@ -109,12 +119,21 @@ impl Log {
             urgent_waiters: AtomicUsize::new(0),
             pins: AtomicUsize::new(0),
             read_streams: Mutex::default(),
+            is_damaged: AtomicBool::default(),
+            is_unrepairable: AtomicBool::default(),
+            end_state: Mutex::default(),
             weak_self: weak_self.clone(),
         });
         let weak: Weak<Self> = Arc::downgrade(&log);
         parts
             .segment_listener
             .set(weak as Weak<dyn SegmentListener>);
+        log.update_damage();
+        log.set_end_state(if log.is_damaged() {
+            end_state.max(EndState::Unverified)
+        } else {
+            end_state
+        });
         log
     }
 
@@ -151,7 +170,7 @@ impl Log {
         &self.folder
     }
 
-    pub(in crate::log) fn context(&self) -> &LogContext {
+    pub(in crate::log) fn context(&self) -> &Arc<LogContext> {
         &self.context
     }
 
@@ -352,7 +371,7 @@ impl Log {
     }
 
     /// Adds a new segment at the log's end.
-    fn roll(&self, state: &mut LogState) {
+    pub(in crate::log) fn roll(&self, state: &mut LogState) {
         state.roll(
             self.new_segment_file(state.log_end()),
             self.context.clock.wall_ms(),

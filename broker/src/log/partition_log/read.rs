@@ -1,5 +1,5 @@
 //! Reading batches. The index gives the position in a segment, one read fills a buffer, and whole
-//! batches are taken out of it without a copy.
+//! batches are taken out of it without a copy. Each is verified first.
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::ids::Offset;
@@ -10,7 +10,7 @@ use super::Log;
 use crate::log::error::{LogError, ReadError};
 use crate::log::read_ahead::{CompletedRead, LogPosition};
 use crate::log::segment::index::IndexTarget;
-use crate::log::segment::{ReadSource, Segment, SegmentFile};
+use crate::log::segment::{Boundary, ReadSource, Segment, SegmentFile};
 use crate::log::types::{FetchIsolation, LogReadRequest, ReadBatches};
 
 /// Bytes that are read in addition to the requested ones, because the index entry may be before the
@@ -70,7 +70,7 @@ impl Log {
         outcome: Result<T, LogError>,
     ) -> Result<T, LogError> {
         if self.state.lock().has_file(segment.file()) {
-            outcome
+            outcome.inspect_err(|error| self.note_failure(error))
         } else {
             Err(LogError::Replaced(segment.file().path().to_owned()))
         }
@@ -165,27 +165,22 @@ impl Log {
         };
         let file = segment.file();
         file.wal_file().keep_cached();
-        let size = segment.flushed_size();
-        let mut position = u64::from(
-            if let Some(position) = file.next_read(source, request.from, size) {
-                position
-            } else {
-                let target = IndexTarget::Offset(request.from.since(file.base()) as u32);
-                let interval = self.config.load().index_interval_bytes;
-                file.find(&*self.context.disk, source, target, size, interval)?
-                    .position
-            },
-        );
-        match self.find_region(segment, source, position, request) {
+        let (first, limit) = self.intact_part(segment, source, request.from)?;
+        match self.find_region(segment, source, (first, limit), request) {
             Ok(Some((region, end, stop))) => return Ok(SegmentRead::Region(region, end, stop)),
             Err(error) if error.would_block() && !request.may_block => return Err(error),
             // After an error the batches are read. That reports the error if it concerns them.
             Ok(None) | Err(_) => {}
         }
-        let limit = u64::from(size);
+        let mut position = first.position;
         loop {
             let left = (limit - position) as usize;
             if left == 0 {
+                // A damaged header may have hidden the batch.
+                self.verify(segment, source, (&[], 0), &mut { first }, limit)?;
+                if limit < u64::from(segment.flushed_size()) {
+                    return Err(self.hole_error(segment, request.from));
+                }
                 return Ok(SegmentRead::NoBatch);
             }
             let bytes = request.max_bytes.saturating_add(INDEX_GAP_BYTES).min(left);
@@ -198,8 +193,10 @@ impl Log {
                 BatchSearch::NotFound { skipped } => position += skipped as u64,
                 BatchSearch::Found { at } => {
                     let part = SegmentPart {
-                        file,
+                        log: self,
+                        segment,
                         source,
+                        first,
                         position,
                         limit,
                         buffer,
@@ -208,8 +205,65 @@ impl Log {
                 }
             }
             if position > limit {
-                return Err(file.corrupt(position, "a batch reaches beyond the segment's end"));
+                return Err(
+                    file.corrupt(first.position, "a batch reaches beyond the segment's end")
+                );
             }
+        }
+    }
+
+    /// Where the search for an offset begins, and the position of the next hole or the segment's end.
+    pub(super) fn intact_part(
+        &self,
+        segment: &Segment,
+        source: ReadSource,
+        offset: Offset,
+    ) -> Result<(Boundary, u64), LogError> {
+        let (file, size) = (segment.file(), segment.flushed_size());
+        let (mut after_hole, mut limit) = (None, size);
+        if self.is_damaged() {
+            let holes = segment.holes();
+            let (before, after) =
+                holes.split_at(holes.partition_point(|it| it.offsets.end <= offset));
+            if after.first().is_some_and(|it| it.offsets.start <= offset) {
+                return Err(self.hole_error(segment, offset));
+            }
+            after_hole = before.last().map(|hole| (hole.bytes.end, hole.offsets.end));
+            limit = after
+                .first()
+                .map_or(size, |hole| hole.bytes.start.min(size));
+        }
+        let indexed = if let Some(position) = file.next_read(source, offset, size) {
+            (position, offset)
+        } else {
+            let target = IndexTarget::Offset(offset.since(file.base()) as u32);
+            let interval = self.config.load().index_interval_bytes;
+            let entry = file.find(&*self.context.disk, source, target, size, interval)?;
+            (
+                entry.position,
+                file.base().plus(entry.relative_offset.into()),
+            )
+        };
+        let (position, offset) = after_hole.map_or(indexed, |it| it.max(indexed));
+        let position = position.min(limit).into();
+        Ok((Boundary { position, offset }, limit.into()))
+    }
+
+    /// The error for a read of the first hole that ends after `offset`.
+    fn hole_error(&self, segment: &Segment, offset: Offset) -> LogError {
+        let hole = segment
+            .holes()
+            .into_iter()
+            .find(|it| it.offsets.end > offset);
+        let path = segment.file().path().to_owned();
+        match hole {
+            Some(hole) => LogError::Damaged {
+                path,
+                offsets: hole.offsets,
+                is_lost: self.is_unrepairable(),
+            },
+            // It was repaired meanwhile.
+            None => LogError::Replaced(path),
         }
     }
 }
@@ -257,8 +311,11 @@ fn find_batch(
 
 /// A part of a segment that was read into memory.
 struct SegmentPart<'a> {
-    file: &'a SegmentFile,
+    log: &'a Log,
+    segment: &'a Segment,
     source: ReadSource,
+    /// Where the search began. Everything from here on is verified.
+    first: Boundary,
     position: u64,
     /// The end of what may be read of the segment.
     limit: u64,
@@ -266,39 +323,71 @@ struct SegmentPart<'a> {
 }
 
 impl SegmentPart<'_> {
+    /// Verifies the batches that begin below `stop`. Returns the boundary after the intact ones, unless
+    /// that is not beyond `start`.
+    fn verified_end(&self, start: u64, stop: u64) -> Result<Boundary, LogError> {
+        let (mut at, known) = (self.first, (&self.buffer[..], self.position));
+        match self
+            .log
+            .verify(self.segment, self.source, known, &mut at, stop)
+        {
+            Err(error) if at.position <= start || !error.is_unreadable() => Err(error),
+            Err(error) => {
+                self.log.note_failure(&error);
+                Ok(at)
+            }
+            Ok(()) => Ok(at),
+        }
+    }
+
     /// Takes whole batches from `at` on. If the first one is not completely in the buffer, it is
     /// read again.
-    fn take_batches(self, at: usize, request: LogReadRequest) -> Result<SegmentRead, LogError> {
-        let (file, buffer) = (self.file, self.buffer);
+    fn take_batches(mut self, at: usize, request: LogReadRequest) -> Result<SegmentRead, LogError> {
+        let file = self.segment.file();
         let start = self.position + at as u64;
-        let first = header_at(file, start, &buffer[at..])?;
-        if first.last_offset() >= request.upto.get()
-            || (first.size() > request.max_bytes && !request.at_least_one)
-        {
+        let first = header_at(file, start, &self.buffer[at..])?;
+        if first.last_offset() >= request.upto.get() {
+            // A damaged offset must not look like the end of the log.
+            self.verified_end(start, start + 1)?;
             return Ok(SegmentRead::NotAllowed);
         }
-        if first.size() > buffer.len() - at {
+        if first.size() > request.max_bytes && !request.at_least_one {
+            return Ok(SegmentRead::NotAllowed);
+        }
+        if first.size() > self.buffer.len() - at {
             if start + first.size() as u64 > self.limit {
                 return Err(file.corrupt(start, "a batch reaches beyond the segment's end"));
             }
-            let whole = read_bytes(file, self.source, start, first.size())?;
-            if whole.len() < first.size() {
+            self.buffer = read_bytes(file, self.source, start, first.size())?;
+            self.position = start;
+            if self.buffer.len() < first.size() {
                 return Err(file.corrupt(start, "the file ends within a batch"));
             }
-            let stop = start + first.size() as u64;
-            return Ok(SegmentRead::Batches(whole.freeze(), first.end(), stop));
+            let end = self.verified_end(start, start + 1)?;
+            return Ok(SegmentRead::Batches(
+                self.buffer.freeze(),
+                end.offset,
+                end.position,
+            ));
         }
-        let (mut stop, mut end) = (at + first.size(), first.end());
-        while buffer.len() - stop >= HEADER_BYTES {
-            let header = header_at(file, self.position + stop as u64, &buffer[stop..])?;
-            let is_whole = header.size() <= buffer.len() - stop;
+        let mut stop = at + first.size();
+        while let Ok(header) = BatchHeader::read(&self.buffer[stop..]) {
+            let is_whole = header.size() <= self.buffer.len() - stop;
             let fits = stop - at + header.size() <= request.max_bytes;
             if !is_whole || !fits || header.last_offset() >= request.upto.get() {
                 break;
             }
             stop += header.size();
-            end = header.end();
         }
+        let verified = self.verified_end(start, self.position + stop as u64)?;
+        if verified.position > self.position + stop as u64 {
+            return Err(file.corrupt(start, "the file has changed while it was read"));
+        }
+        let (stop, end) = (
+            (verified.position - self.position) as usize,
+            verified.offset,
+        );
+        let buffer = self.buffer;
         // The returned slice keeps the whole buffer in memory, maybe for long. If it is much larger
         // than the batches, they are copied.
         let used = stop - at;

@@ -1,5 +1,5 @@
-//! Finds the batches of a large read in their file, so that they can be sent with `sendfile`. Only
-//! the headers near both ends are read.
+//! Finds the batches of a large read in their file, so that they can be sent with `sendfile`. The
+//! headers near both ends give its limits. Then it is verified, through a buffer that is reused.
 
 use std::sync::Arc;
 
@@ -12,22 +12,22 @@ use super::Log;
 use super::read::{INDEX_GAP_BYTES, header_at, read_bytes};
 use crate::log::error::LogError;
 use crate::log::segment::index::IndexTarget;
-use crate::log::segment::{ReadSource, Segment, SegmentFile};
+use crate::log::segment::{Boundary, ReadSource, Segment, SegmentFile};
 use crate::log::types::LogReadRequest;
 
 impl Log {
-    /// The batches for a request, their end, and the position after them. `position` is that of a
-    /// batch at or before the first one. Returns `None` if the batches have to be read: they are too
+    /// The batches for a request, their end, and the position after them. `first` is at or before
+    /// the first one, and no hole is between it and `size`. Returns `None` if the batches have to be read: they are too
     /// few, or too many regions wait to be sent. The region is in the page cache; if `source` allows
     /// it, it is read into it first.
     pub(super) fn find_region(
         &self,
         segment: &Segment,
         source: ReadSource,
-        position: u64,
+        (first, size): (Boundary, u64),
         request: LogReadRequest,
     ) -> Result<Option<(FileRegion, Offset, u64)>, LogError> {
-        let (file, size) = (segment.file(), u64::from(segment.flushed_size()));
+        let (file, position) = (segment.file(), first.position);
         let available = request
             .max_bytes
             .min(size.saturating_sub(position) as usize);
@@ -79,6 +79,11 @@ impl Log {
         let end = end.unwrap_or_else(|| file.base().plus(near_end.relative_offset.into()));
         let region = FileRegion::new(Arc::new(pinned), start, (stop - start) as usize);
         region.check_cached().map_err(error())?;
+        let mut verified = first;
+        self.verify(segment, source, (&[], 0), &mut verified, stop)?;
+        if verified.position != stop || verified.offset > end {
+            return Ok(None);
+        }
         file.set_next_read(end, stop as u32);
         Ok(Some((region, end, stop)))
     }

@@ -88,6 +88,8 @@ impl Log {
         let mut state = self.state.lock();
         state.restart(file, start.log_start, start.epochs, start.producers, now_ms);
         self.forget_remote_records_unless_tiered(&mut state);
+        drop(state);
+        self.update_damage();
         Ok(())
     }
 

@@ -91,6 +91,8 @@ impl Log {
             let (removed, kept) = state.segments().split_at(count);
             (removed.to_vec(), kept[0].base())
         };
+        // A segment that is in the checkpoint file and does not exist would count as lost.
+        self.context.checkpoints.save_changes(&*self.context.disk)?;
         // An active segment without records has no file yet. Without any file, the next start would
         // not know where the log ends.
         self.create_empty_segment_file(base)?;

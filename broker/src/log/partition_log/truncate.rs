@@ -12,7 +12,7 @@ use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::producer_state::{ProducerStateManager, replay_producer_state};
 use crate::log::segment::index::IndexTarget;
-use crate::log::segment::{ReadSource, Segment, remove_segment_files};
+use crate::log::segment::{ReadSource, Segment, first_hole, remove_segment_files};
 use crate::log::state::{LogState, MaintenanceState};
 use crate::wal::WalFile;
 
@@ -44,7 +44,8 @@ impl Log {
         };
         let (kept, removed) = segments.split_at(count);
         let (last, before) = kept.split_last().expect("a log has at least one segment");
-        let last = self.truncated_segment(last, to)?;
+        let noted = |error: &LogError| self.note_failure(error);
+        let last = self.truncated_segment(last, to).inspect_err(noted)?;
         // Below `to` if a batch reaches beyond it, or if compaction has left a gap there.
         let end = last.end();
         if end <= log_start {
@@ -52,7 +53,9 @@ impl Log {
             // batch.
             return self.start_again_at(LocalStart::at(log_start), &mut maintenance);
         }
-        let producers = self.producers_at(to, &maintenance, kept)?;
+        let (producers, skipped) = self
+            .producers_at(to, &maintenance, kept)
+            .inspect_err(noted)?;
         // Opened before anything is changed, because there may be no free file descriptor.
         let file = last.file().handle()?;
 
@@ -69,8 +72,12 @@ impl Log {
             .map_err(|error| self.context.fail_half_done(&error))?;
 
         let mut state = self.state.lock();
+        let unreplayed_from = state.unreplayed_from().into_iter().chain(skipped).min();
+        state.set_unreplayed_from(unreplayed_from);
         state.truncate([before, &[last]].concat(), producers, to);
         self.reopen(&mut state);
+        drop(state);
+        self.update_damage();
         Ok(())
     }
 
@@ -125,6 +132,7 @@ impl Log {
         last_file
             .sync_all()
             .map_err(LogError::io("syncing", path))?;
+        last.file().damage().truncate(last.size(), last.end());
         let interval = self.config.load().index_interval_bytes;
         last.file().load_index(disk, last.size(), interval)?;
         last.file().truncate_index(disk, last.size())?;
@@ -161,16 +169,16 @@ impl Log {
             .collect()
     }
 
-    /// The producer state of the log truncated to `to`.
+    /// The producer state of the log truncated to `to`, and the first hole whose batches it lacks.
     pub(super) fn producers_at(
         &self,
         to: Offset,
         maintenance: &MaintenanceState,
         segments: &[Segment],
-    ) -> Result<ProducerStateManager, LogError> {
+    ) -> Result<(ProducerStateManager, Option<Offset>), LogError> {
         // Without a producer at the log's end there was none before, or it has expired.
         if self.state.lock().producers().is_empty() {
-            return Ok(ProducerStateManager::default());
+            return Ok((ProducerStateManager::default(), None));
         }
         let snapshots = &maintenance.snapshots;
         replay_producer_state(
@@ -182,10 +190,11 @@ impl Log {
             to,
             |_| {},
         )
-        .map(|(_, producers)| producers)
+        .map(|(from, producers)| (producers, first_hole(segments, from..to)))
     }
 
-    /// The segment with only the batches that end at or below `to`. Changes no file.
+    /// The segment with only the batches that end at or below `to`. A hole that begins below `to` stays,
+    /// and ends there at the latest. Changes no file.
     fn truncated_segment(&self, segment: &Segment, to: Offset) -> Result<Segment, LogError> {
         let file = segment.file();
         let entry = file.find(
@@ -196,13 +205,21 @@ impl Log {
             self.config.load().index_interval_bytes,
         )?;
         let mut truncated = segment.truncated_to_entry(&entry);
-        let mut scanner = file.scanner(entry.position, segment.size())?;
-        while let Some(batch) = scanner.next_batch() {
-            let header = batch.map_err(|error| file.scan_error(error))?.header;
-            if header.end() > to {
-                break;
+        let parts = file.damage().split(entry.position..segment.size());
+        'parts: for (part, hole) in parts {
+            let mut scanner = segment.scanner(part.start, part.end)?;
+            while let Some(batch) = scanner.next_batch() {
+                let header = batch.map_err(|error| file.scan_error(error))?.header;
+                if header.end() > to {
+                    break 'parts;
+                }
+                truncated.grow(&header);
             }
-            truncated.grow(&header);
+            let Some(mut hole) = hole.filter(|hole| hole.offsets.start < to) else {
+                break;
+            };
+            hole.offsets.end = hole.offsets.end.min(to);
+            truncated.skip(&hole);
         }
         truncated.aborted_mut().truncate(to);
         truncated.set_all_flushed();

@@ -56,7 +56,7 @@ pub(in crate::log) fn replay_producer_state(
 }
 
 /// Applies the batches within `offsets` to the producer state at their start. `on_abort` gets the
-/// transactions that they abort.
+/// transactions that they abort. Holes are skipped.
 pub(in crate::log) fn replay_batches(
     context: &LogContext,
     segments: &[Segment],
@@ -82,20 +82,23 @@ pub(in crate::log) fn replay_batches(
         } else {
             0
         };
-        let mut scanner = segment.file().scanner(position, segment.size())?;
-        while let Some(batch) = scanner.next_batch() {
-            let batch = batch.map_err(|error| segment.file().scan_error(error))?;
-            if batch.header.end() > end {
-                break;
-            }
-            if batch.header.base() >= from
-                && let Some(aborted) = producers.replay(&batch)
-            {
-                on_abort(aborted);
-            }
-            // The next batch may still be on its way to the file.
-            if batch.header.end() == end {
-                break;
+        let parts = segment.file().damage().split(position..segment.size());
+        for (part, _) in parts {
+            let mut scanner = segment.scanner(part.start, part.end)?;
+            while let Some(batch) = scanner.next_batch() {
+                let batch = batch.map_err(|error| segment.file().scan_error(error))?;
+                if batch.header.end() > end {
+                    return Ok(());
+                }
+                if batch.header.base() >= from
+                    && let Some(aborted) = producers.replay(&batch)
+                {
+                    on_abort(aborted);
+                }
+                // The next batch may still be on its way to the file.
+                if batch.header.end() == end {
+                    return Ok(());
+                }
             }
         }
     }

@@ -4,8 +4,10 @@
 //! After a power loss a file may be short, have holes, or end with data that was never reported as
 //! durable. The WAL has already restored everything that was. Of the rest, batches are kept as long
 //! as they are valid, their offsets are contiguous and their epochs don't decrease. What follows is
-//! truncated, durably, before anything is appended.
+//! set aside and truncated, durably, before anything is appended. Batches that were durable are never
+//! truncated: see `damage`.
 
+mod damage;
 mod folder;
 mod log_start;
 mod tail;
@@ -17,6 +19,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::disk::{OpenMode, remove_if_there};
+use damage::{Suspects, add_suspect};
 use folder::{FolderContent, clean_up_folder, split_deleted};
 
 use super::checkpoint::{LogCheckpoint, SegmentCheckpoint};
@@ -30,6 +33,7 @@ use super::producer_state::{
 use super::segment::{
     DEFAULT_INDEX_INTERVAL_BYTES, Segment, SegmentFile, SegmentListenerCell, remove_segment_files,
 };
+use super::set_aside::keep_copy;
 use super::state::{LogState, MaintenanceState, PurgeState, RecoveredState};
 
 /// What is known about the checkpoint of all logs.
@@ -50,6 +54,9 @@ pub(super) struct RecoveryMode {
     /// Whether the file system was synced. Otherwise data that is read may only be in the page
     /// cache.
     pub is_synced: bool,
+    /// Whether a bad batch between intact ones is damage, also after the checkpoint. That is so after a
+    /// clean shutdown, and if the journal has lost rounds.
+    pub is_tail_durable: bool,
 }
 
 impl RecoveryMode {
@@ -57,6 +64,7 @@ impl RecoveryMode {
     pub(super) const NEW_LOG: Self = Self {
         checkpoint_status: CheckpointStatus::Valid,
         is_synced: false,
+        is_tail_durable: false,
     };
 }
 
@@ -68,31 +76,41 @@ pub(super) fn recover(
     checkpoint: Option<&LogCheckpoint>,
     mode: RecoveryMode,
 ) -> Result<(LogState, MaintenanceState), LogError> {
-    let content = clean_up_folder(&*context.disk, folder)?;
-    let mut recovery = Recovery {
-        context,
-        folder,
-        listener,
-        checkpoint,
-        mode,
-        contiguous_from: match checkpoint {
-            Some(checkpoint) => Some(checkpoint.recovery_point),
-            None => (mode.checkpoint_status != CheckpointStatus::Missing).then_some(Offset::FIRST),
-        },
-        segments: Vec::new(),
-        epochs: checkpoint
-            .map(|checkpoint| checkpoint.epochs.clone())
-            .unwrap_or_default(),
-        newest_epoch: -1,
-        producers: ProducerStateManager::default(),
-        recovery_point: checkpoint.map_or(Offset::FIRST, |it| it.recovery_point),
-        has_lost_producers: false,
-        lost_transaction_indexes: BTreeSet::new(),
-        has_lost_end: false,
-        last_gap_end: Offset::FIRST,
-        end: None,
-    };
-    recovery.run(content)
+    // Each attempt knows of one more damaged segment, and skips its holes.
+    let mut suspects = Suspects::new();
+    loop {
+        let content = clean_up_folder(&*context.disk, folder)?;
+        let mut recovery = Recovery {
+            context,
+            folder,
+            listener,
+            checkpoint,
+            mode,
+            suspects: &suspects,
+            contiguous_from: match checkpoint {
+                Some(checkpoint) => Some(checkpoint.recovery_point),
+                None => {
+                    (mode.checkpoint_status != CheckpointStatus::Missing).then_some(Offset::FIRST)
+                }
+            },
+            segments: Vec::new(),
+            epochs: checkpoint
+                .map(|checkpoint| checkpoint.epochs.clone())
+                .unwrap_or_default(),
+            newest_epoch: -1,
+            producers: ProducerStateManager::default(),
+            recovery_point: checkpoint.map_or(Offset::FIRST, |it| it.recovery_point),
+            has_lost_producers: false,
+            lost_transaction_indexes: BTreeSet::new(),
+            unreplayed_from: None,
+            last_gap_end: Offset::FIRST,
+            end: None,
+        };
+        match recovery.run(content) {
+            Err(error) if add_suspect(&mut suspects, &error) => {}
+            outcome => return outcome,
+        }
+    }
 }
 
 struct Recovery<'a> {
@@ -101,6 +119,7 @@ struct Recovery<'a> {
     listener: &'a Arc<SegmentListenerCell>,
     checkpoint: Option<&'a LogCheckpoint>,
     mode: RecoveryMode,
+    suspects: &'a Suspects,
     /// From here on nothing was compacted, so offsets are contiguous. `None` if that is not known
     /// for any part of the log.
     contiguous_from: Option<Offset>,
@@ -116,9 +135,8 @@ struct Recovery<'a> {
     has_lost_producers: bool,
     /// Base offsets of the segments whose index of aborted transactions must be rebuilt.
     lost_transaction_indexes: BTreeSet<Offset>,
-    /// The newest segment is shorter than in the checkpoint. It is read from its beginning, and
-    /// ends after its last whole batch.
-    has_lost_end: bool,
+    /// The first hole whose batches had to be read.
+    unreplayed_from: Option<Offset>,
     /// The end of the last batch with gaps that is not in the checkpoint.
     last_gap_end: Offset,
     /// The end of the segments so far.
@@ -131,6 +149,7 @@ impl Recovery<'_> {
         mut content: FolderContent,
     ) -> Result<(LogState, MaintenanceState), LogError> {
         let local_start = self.checkpoint.map(|checkpoint| checkpoint.local_start);
+        self.create_missing_segments(&mut content)?;
         let local_start_file = self.load_local_start_file(&content)?;
         let leftovers = self.leftover_segments(&content.segments)?;
         content.segments.retain(|base| !leftovers.contains(base));
@@ -142,11 +161,9 @@ impl Recovery<'_> {
             if is_intact {
                 is_intact = self.open_segment(*base, bases.get(at + 1).copied())?;
             } else {
+                keep_copy(self.context, &files::segment_path(self.folder, *base), 0);
                 unneeded.push(*base);
             }
-        }
-        if !is_intact && self.segments.last().map(Segment::base) != bases.last().copied() {
-            tracing::warn!(folder = %self.folder.display(), "segments after a gap are removed");
         }
         self.remove_segments(&unneeded)?;
         let end = self.open_active_segment(local_start)?;
@@ -215,6 +232,7 @@ impl Recovery<'_> {
             epochs: std::mem::take(&mut self.epochs),
             producers: std::mem::take(&mut self.producers),
             producers_version: u64::from(!is_saved),
+            unreplayed_from: self.unreplayed_from,
             purge: self.purge_state(cleaned_end > local_start, end),
         });
         let maintenance = MaintenanceState {
@@ -235,7 +253,6 @@ impl Recovery<'_> {
         let replay_from = self.checkpoint.map_or(Offset::FIRST, |it| it.replay_from);
         let is_usable = latest == named
             && !self.has_lost_producers
-            && !self.has_lost_end
             && (self.checkpoint.is_some() || end == Offset::FIRST);
         let coverage = is_usable.then(|| SnapshotCoverage {
             end: replay_from,
@@ -270,23 +287,17 @@ impl Recovery<'_> {
     fn open_segment(&mut self, base: Offset, next: Option<Offset>) -> Result<bool, LogError> {
         let expected = self.end.unwrap_or(base);
         if !self.may_follow(expected, base) || self.has_lost_beginning(base) {
-            if self.segments.is_empty() {
-                tracing::error!(folder = %self.folder.display(), %base, "the log has lost its first segment, so all are removed");
-            }
+            keep_copy(self.context, &files::segment_path(self.folder, base), 0);
             self.remove_segments(&[base])?;
             return Ok(false);
         }
         let listener = Arc::clone(self.listener);
         let file = SegmentFile::open(&self.context.wal, self.folder, base, listener);
-        let mut known = self
+        let known = self
             .checkpoint
             .and_then(|checkpoint| checkpoint.segments.iter().find(|it| it.base == base));
-        if let Some(checkpoint) = known
-            && !self.is_complete(&file, checkpoint)?
-            && next.is_none()
-        {
-            self.distrust_newest_segment(base)?;
-            known = None;
+        if let Some(checkpoint) = known {
+            self.survey_known_part(&file, checkpoint)?;
         }
         let now_ms = self.context.clock.wall_ms();
         let mut segment = match known {
@@ -311,6 +322,12 @@ impl Recovery<'_> {
             other => other.is_some(),
         };
         let is_intact = is_trusted || self.read_tail(&mut segment, next)?;
+        if let Some(next) = next.filter(|next| is_intact && *next > segment.end())
+            && self.mode.is_tail_durable
+            && !self.may_follow(segment.end().max(expected), next)
+        {
+            self.end_with_hole(&mut segment, 0, next);
+        }
         if segment.size() > 0 && !segment.has_timestamps() {
             segment.restore_times(segment.file().modified_ms()?);
         }
@@ -341,41 +358,6 @@ impl Recovery<'_> {
             self.mode.checkpoint_status == CheckpointStatus::CleanShutdown
                 && segment.file().length()? == u64::from(segment.size()),
         )
-    }
-
-    /// Whether a segment is at least as long as in the checkpoint.
-    ///
-    /// A segment other than the newest is kept even if it is not, together with those after it.
-    /// Its whole batches can be read, and a read of the lost ones fails.
-    fn is_complete(
-        &self,
-        file: &SegmentFile,
-        checkpoint: &SegmentCheckpoint,
-    ) -> Result<bool, LogError> {
-        let length = file.length()?;
-        let size = u64::from(checkpoint.size);
-        let is_sealed = self.newest_in_checkpoint() != Some(checkpoint);
-        if length < size || (is_sealed && length > size) {
-            let path = file.path().display();
-            tracing::warn!(%path, bytes = length, expected = size, "a segment does not have the length that the checkpoint says");
-        }
-        Ok(length >= size)
-    }
-
-    /// Prepares to read the newest segment from its beginning, because it has lost its end. The
-    /// checkpoint and the producer snapshots may refer to lost batches.
-    fn distrust_newest_segment(&mut self, base: Offset) -> Result<(), LogError> {
-        self.has_lost_end = true;
-        self.epochs.truncate_from_end(base);
-        self.producers = ProducerStateManager::default();
-        // Otherwise there was no producer state up to the checkpoint.
-        self.has_lost_producers = self.is_snapshot_behind()
-            || self
-                .checkpoint
-                .is_some_and(|checkpoint| checkpoint.producer_snapshot.is_some());
-        let index = files::index_path(self.folder, base);
-        remove_if_there(&*self.context.disk, &index).map_err(LogError::io("removing", &index))?;
-        files::sync_folder(&*self.context.disk, self.folder)
     }
 
     fn newest_in_checkpoint(&self) -> Option<&SegmentCheckpoint> {
@@ -467,6 +449,7 @@ impl Recovery<'_> {
         )?;
         tracing::warn!(folder = %self.folder.display(), %from, "a producer snapshot was lost, and was rebuilt from the log");
         self.producers = producers;
+        self.note_replay(from..end);
         Ok(())
     }
 

@@ -1,12 +1,15 @@
 //! Reading the part of a segment that is not in the checkpoint.
 
+use std::ops::Range;
+
 use chronik_base::ids::Offset;
-use chronik_base::record::batch::{BatchError, BatchHeader};
+use chronik_base::record::batch::BatchHeader;
 
 use super::Recovery;
 use crate::log::error::LogError;
 use crate::log::segment::scan::ScanError;
 use crate::log::segment::{DEFAULT_INDEX_INTERVAL_BYTES, Segment};
+use crate::log::set_aside::keep_copy;
 
 impl Recovery<'_> {
     /// Reads the batches after the known part of a segment, and truncates the file after the last
@@ -21,31 +24,71 @@ impl Recovery<'_> {
         let path = segment_file.path();
         let file = segment_file.handle()?;
         let length = file.len().map_err(LogError::io("reading", path))?;
+        let length = u32::try_from(length).unwrap_or(u32::MAX);
         let known_size = segment.size();
-        if length < u64::from(known_size) {
-            return Err(segment_file.corrupt(
-                length,
-                format!("it has {length} bytes, but {known_size} in the checkpoint"),
-            ));
-        }
         segment_file.load_index(disk, known_size, DEFAULT_INDEX_INTERVAL_BYTES)?;
-        let mut scanner =
-            segment_file.scanner(known_size, u32::try_from(length).unwrap_or(u32::MAX))?;
-        let mut ends_within_batch = false;
+        self.survey_tail(segment, length, next)?;
+        let parts = segment_file.damage().split(known_size..length);
+        let mut read_error = None;
+        for (part, hole) in parts {
+            match self.read_batches(segment, part.clone(), next) {
+                Err(error) if error.is_unreadable() => read_error = Some(error),
+                other => other?,
+            }
+            match hole {
+                Some(hole) if segment.size() == part.end => self.skip_hole(segment, &hole),
+                _ => break,
+            }
+        }
+        let size = segment.size();
+        segment_file
+            .damage()
+            .holes
+            .retain(|it| it.bytes.end <= size);
+        segment.set_all_flushed();
+        if size < length {
+            let was_complete = self.was_complete(segment, known_size);
+            match (read_error, self.suspects.get(&segment.base())) {
+                (Some(error), None | Some(super::damage::Failure::BadBatch)) => return Err(error),
+                (_, None) if was_complete || self.mode.is_tail_durable => {
+                    return Err(segment_file.corrupt(size.into(), "a durable batch is damaged"));
+                }
+                (_, Some(_)) if was_complete => {
+                    self.end_with_hole(segment, length, next.unwrap_or(self.recovery_point));
+                }
+                _ => {}
+            }
+        }
+        let is_torn = segment.size() < length;
+        if is_torn {
+            tracing::warn!(path = %path.display(), from = size, to = length, "the incomplete end of a segment is truncated");
+            keep_copy(self.context, path, size.into());
+            file.set_len(size.into())
+                .map_err(LogError::io("truncating", path))?;
+            segment_file.truncate_index(disk, size)?;
+        }
+        if is_torn || (segment.size() > known_size && !self.mode.is_synced) {
+            // Everything in the segment counts as durable from now on.
+            file.sync_all().map_err(LogError::io("syncing", path))?;
+        }
+        Ok(!is_torn)
+    }
+
+    /// Adds the batches at these positions to the segment, as far as they continue the log.
+    fn read_batches(
+        &mut self,
+        segment: &mut Segment,
+        bytes: Range<u32>,
+        next: Option<Offset>,
+    ) -> Result<(), LogError> {
+        let mut scanner = segment.file().scanner(bytes.start, bytes.end)?;
         while let Some(batch) = scanner.next_batch() {
             let batch = match batch {
-                Ok(batch) => batch,
-                Err(ScanError::Batch { source, .. }) => {
-                    ends_within_batch = matches!(source, BatchError::Truncated { .. });
-                    break;
-                }
-                // Data that cannot be read may be intact, so it must not be truncated.
-                Err(error @ ScanError::Io { .. }) => return Err(segment_file.scan_error(error)),
+                Ok(batch) if self.continues_log(&batch.header, segment, next) => batch,
+                Ok(_) | Err(ScanError::Batch { .. }) => break,
+                Err(error @ ScanError::Io { .. }) => return Err(segment.file().scan_error(error)),
             };
             let header = &batch.header;
-            if !self.continues_log(header, segment, next) {
-                break;
-            }
             segment.grow_and_index(header, DEFAULT_INDEX_INTERVAL_BYTES);
             self.newest_epoch = header.leader_epoch;
             if header.has_gaps() && self.must_be_contiguous(header.base()) {
@@ -54,28 +97,7 @@ impl Recovery<'_> {
             self.epochs.assign(header.stored_epoch(), header.base());
             self.replay_batch(segment, &batch);
         }
-        segment.set_all_flushed();
-        let is_torn = u64::from(segment.size()) < length;
-        if is_torn
-            && !(self.has_lost_end && ends_within_batch)
-            && self.was_complete(segment, known_size)
-        {
-            return Err(segment_file.corrupt(
-                segment.size().into(),
-                "a batch is damaged that was whole at the last checkpoint",
-            ));
-        }
-        if is_torn {
-            tracing::warn!(path = %path.display(), from = segment.size(), to = length, "the incomplete end of a segment is truncated");
-            file.set_len(u64::from(segment.size()))
-                .map_err(LogError::io("truncating", path))?;
-            segment_file.truncate_index(disk, segment.size())?;
-        }
-        if is_torn || (segment.size() > known_size && !self.mode.is_synced) {
-            // Everything in the segment counts as durable from now on.
-            file.sync_all().map_err(LogError::io("syncing", path))?;
-        }
-        Ok(!is_torn)
+        Ok(())
     }
 
     /// Whether the segment was complete at the last checkpoint, although the checkpoint does not
@@ -92,7 +114,12 @@ impl Recovery<'_> {
     fn continues_log(&self, header: &BatchHeader, segment: &Segment, next: Option<Offset>) -> bool {
         let is_before_next =
             self.must_be_contiguous(header.base()) || next.is_none_or(|next| header.end() <= next);
+        let known = self
+            .checkpoint
+            .filter(|it| header.base() < it.recovery_point);
+        let known_epoch = known.and_then(|it| it.epochs.epoch_at(header.base()));
         self.may_follow(segment.end(), header.base())
+            && known_epoch.is_none_or(|epoch| epoch == header.stored_epoch())
             && is_before_next
             && header.leader_epoch >= self.newest_epoch
             && header.last_offset() - segment.base().get() <= i64::from(i32::MAX)

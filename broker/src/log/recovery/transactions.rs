@@ -70,6 +70,7 @@ impl Recovery<'_> {
                 }
             },
         )?;
+        self.note_replay(checkpoint.replay_from..end);
         for aborted in new {
             let after = self
                 .segments
@@ -90,14 +91,14 @@ impl Recovery<'_> {
             return Ok(());
         };
         let usable = snapshots.partition_point(|at| *at <= self.recovery_point.min(*first_base));
-        let mut found = Vec::new();
-        replay_producer_state(
+        let (mut found, end) = (Vec::new(), last.end());
+        let (from, _) = replay_producer_state(
             self.context,
             self.folder,
             &snapshots[..usable],
             Offset::FIRST,
             &self.segments,
-            last.end(),
+            end,
             |aborted| found.push(aborted),
         )?;
         let position = |offset| found.partition_point(|aborted| aborted.last < offset);
@@ -106,12 +107,10 @@ impl Recovery<'_> {
             .iter_mut()
             .filter(|it| lost.contains(&it.base()))
         {
-            let mut index = TransactionIndex::default();
-            for aborted in &found[position(segment.base())..position(segment.end())] {
-                index.push(*aborted);
-            }
-            *segment.aborted_mut() = index;
+            let own = &found[position(segment.base())..position(segment.end())];
+            *segment.aborted_mut() = own.iter().copied().collect();
         }
+        self.note_replay(from..end);
         Ok(())
     }
 }

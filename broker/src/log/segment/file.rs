@@ -6,14 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use chronik_base::ids::Offset;
-use chronik_base::io::disk::{Disk, DiskFile, ReadAt};
-use chronik_base::record::batch::{BatchError, BatchHeader, HEADER_BYTES};
-use parking_lot::Mutex;
+use chronik_base::io::disk::{Disk, DiskFile, OpenMode, ReadAt};
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
+use parking_lot::{Mutex, MutexGuard};
 
+use super::damage::{Hole, SegmentDamage};
 use super::index::{IndexEntry, IndexTarget, SegmentIndex};
 use super::read_source::ReadSource;
 use super::scan::{BatchScanner, ScanError};
-use crate::log::error::LogError;
+use super::survey::find_holes;
+use super::verify::{Boundary, EpochLookup};
+use crate::log::error::{LogError, is_lost_content};
 use crate::log::files;
 use crate::wal::{FlushListener, GroupCommitWal, Refusal, WalFile};
 
@@ -52,6 +55,7 @@ pub(crate) struct SegmentFile {
     /// Where the last large read ended. A consumer that catches up continues there, and needs no
     /// search in the index file.
     next_read: Mutex<Option<(Offset, u32)>>,
+    damage: Mutex<SegmentDamage>,
 }
 
 impl FlushListener for SegmentFile {
@@ -116,6 +120,7 @@ impl SegmentFile {
             truncations: AtomicU64::new(0),
             index: Mutex::new(index),
             next_read: Mutex::new(None),
+            damage: Mutex::default(),
         })
     }
 
@@ -186,17 +191,26 @@ impl SegmentFile {
         };
         let index = match opened {
             Ok(index) => index,
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.build_index(disk, size, interval)?
-            }
+            Err(error) if is_lost_content(&error) => self.build_index(disk, size, interval)?,
             Err(error) => return Err(LogError::io("reading", &self.index_path())(error)),
         };
         self.index.lock().get_or_insert(index);
         Ok(())
     }
 
-    /// Builds the index from the segment, and writes it if the disk has room. If the file has lost
-    /// its end, the batches before are indexed.
+    /// Replaces the index by one that is built from the segment.
+    pub(crate) fn rebuild_index(
+        &self,
+        disk: &dyn Disk,
+        size: u32,
+        interval: u32,
+    ) -> Result<(), LogError> {
+        let index = self.build_index(disk, size, interval)?;
+        *self.index.lock() = Some(index);
+        Ok(())
+    }
+
+    /// Builds the index from the segment's intact batches, and writes it if the disk has room.
     fn build_index(
         &self,
         disk: &dyn Disk,
@@ -205,22 +219,18 @@ impl SegmentFile {
     ) -> Result<SegmentIndex, LogError> {
         let mut index = SegmentIndex::empty(self.index_path());
         let mut max_timestamp_before = i64::MIN;
-        let existing = u32::try_from(self.length()?).map_or(size, |length| length.min(size));
-        let mut scanner = self.scanner(0, existing)?;
-        while let Some(batch) = scanner.next_batch() {
-            let batch = match batch {
-                Err(ScanError::Batch {
-                    source: BatchError::Truncated { .. },
-                    ..
-                }) if existing < size => break,
-                other => other.map_err(|error| self.scan_error(error))?,
-            };
-            let position = batch.position as u32;
-            index.add(
-                self.index_entry(&batch.header, position, max_timestamp_before),
-                interval,
-            );
-            max_timestamp_before = max_timestamp_before.max(batch.header.max_timestamp);
+        let parts = self.damage().split(0..size);
+        for (part, _) in parts {
+            let mut scanner = self.scanner(part.start, part.end)?;
+            while let Some(batch) = scanner.next_batch() {
+                let batch = batch.map_err(|error| self.scan_error(error))?;
+                let position = batch.position as u32;
+                index.add(
+                    self.index_entry(&batch.header, position, max_timestamp_before),
+                    interval,
+                );
+                max_timestamp_before = max_timestamp_before.max(batch.header.max_timestamp);
+            }
         }
         match index
             .store(disk, u32::MAX, true)
@@ -264,19 +274,11 @@ impl SegmentFile {
         };
         match found {
             Ok(entry) if self.is_batch_start(source, entry, size)? => return Ok(entry),
-            Err(error)
-                if !matches!(
-                    error.kind(),
-                    io::ErrorKind::InvalidData | io::ErrorKind::NotFound
-                ) =>
-            {
-                return Err(index_error(error));
-            }
+            Err(error) if !is_lost_content(&error) => return Err(index_error(error)),
             _ => {}
         }
         tracing::warn!(path = %self.index_path().display(), "a damaged segment index is rebuilt");
-        let index = self.build_index(disk, size, interval)?;
-        *self.index.lock() = Some(index);
+        self.rebuild_index(disk, size, interval)?;
         Ok(IndexEntry::START)
     }
 
@@ -305,7 +307,10 @@ impl SegmentFile {
         entry: IndexEntry,
         size: u32,
     ) -> Result<bool, LogError> {
-        if entry == IndexEntry::START || entry.position >= size {
+        if entry == IndexEntry::START
+            || entry.position >= size
+            || self.damage().explains(entry.position.into())
+        {
             return Ok(true);
         }
         // An entry from before a truncation may point into the last batch.
@@ -373,7 +378,7 @@ impl SegmentFile {
         };
         match index.truncate(disk, size) {
             // The index is damaged. It is built again when it is needed.
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(error) if is_lost_content(&error) => {
                 *loaded = None;
                 Ok(())
             }
@@ -405,14 +410,78 @@ impl SegmentFile {
     /// Iterates over the batches between two positions. Fails if the file is shorter.
     pub(crate) fn scanner(&self, from: u32, to: u32) -> Result<BatchScanner, LogError> {
         let length = self.length()?;
-        if length < u64::from(to) {
+        if from < to && length < u64::from(to) {
             return Err(self.corrupt(
                 length,
                 format!("the file ends here, but {to} bytes were written"),
             ));
         }
         BatchScanner::new(self.wal_file.clone(), u64::from(from), u64::from(to))
+            .map(|scanner| scanner.in_order_from(self.base))
             .map_err(LogError::io("reading", self.path()))
+    }
+
+    /// No I/O may happen while this is locked.
+    pub(crate) fn damage(&self) -> MutexGuard<'_, SegmentDamage> {
+        self.damage.lock()
+    }
+
+    /// The holes between two boundaries. Reads all that is between them.
+    pub(crate) fn find_holes(
+        &self,
+        from: Boundary,
+        end: Boundary,
+        epochs: EpochLookup<'_>,
+    ) -> Result<Vec<Hole>, LogError> {
+        find_holes(&*self.wal_file, from, end, epochs).map_err(LogError::io("reading", self.path()))
+    }
+
+    /// The holes up to `end`. If the segment `is_sealed`, the file has to end there.
+    pub(crate) fn survey(
+        &self,
+        end: Boundary,
+        is_sealed: bool,
+        epochs: EpochLookup<'_>,
+    ) -> Result<Vec<Hole>, LogError> {
+        if is_sealed && self.length().is_ok_and(|length| length > end.position) {
+            // Another version of the segment, as from before a compaction. Its batches look intact.
+            return Ok(vec![Hole {
+                bytes: 0..end.position as u32,
+                offsets: self.base..end.offset,
+            }]);
+        }
+        let start = Boundary {
+            position: 0,
+            offset: self.base,
+        };
+        self.find_holes(start, end, epochs)
+    }
+
+    /// Adds a hole after the known ones.
+    pub(crate) fn add_hole(&self, hole: Hole) {
+        self.log_hole(&hole);
+        self.damage().holes.push(hole);
+    }
+
+    pub(crate) fn log_hole(&self, hole: &Hole) {
+        tracing::error!(
+            path = %self.path().display(), first_offset = %hole.offsets.start,
+            last_offset = hole.offsets.end.get() - 1, bytes = ?hole.bytes, "a part of a segment is damaged"
+        );
+    }
+
+    /// Whether the path leads to no file, or to a shorter one than the open file.
+    pub(crate) fn is_unlinked(&self, disk: &dyn Disk) -> Result<bool, LogError> {
+        let length = |file: io::Result<Arc<dyn DiskFile>>| match file.and_then(|it| it.len()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            other => other
+                .map(Some)
+                .map_err(LogError::io("opening", self.path())),
+        };
+        // In this order, because the file may grow meanwhile.
+        let open = length(self.wal_file.handle())?;
+        let named = length(disk.open(self.path(), OpenMode::Read))?;
+        Ok(named.is_none() || named < open)
     }
 
     /// Adds the file's path to an error of a scan.

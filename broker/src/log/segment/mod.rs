@@ -2,24 +2,33 @@
 //! ([`file::SegmentFile`]), a sparse index ([`index::SegmentIndex`]), and an index of aborted
 //! transactions.
 
+mod damage;
 mod file;
 pub mod index;
 mod read_source;
 pub mod scan;
+mod survey;
 mod swap;
 pub mod transaction_index;
+mod verify;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use chronik_base::ids::Offset;
 use chronik_base::record::batch::BatchHeader;
+pub use damage::Hole;
+pub(crate) use damage::SegmentDamage;
 pub(crate) use file::{SegmentFile, SegmentListener, SegmentListenerCell};
 use index::IndexEntry;
 pub(crate) use read_source::ReadSource;
+use scan::BatchScanner;
 pub(crate) use swap::{finish_swap, remove_index_files, remove_segment_files};
 use transaction_index::TransactionIndex;
+pub(crate) use verify::{BatchVerifier, Boundary};
 
 use super::checkpoint::SegmentCheckpoint;
+use super::error::LogError;
 
 /// Distance between index entries until the topic's settings are known, bytes.
 pub(crate) const DEFAULT_INDEX_INTERVAL_BYTES: u32 = 4096;
@@ -100,6 +109,15 @@ impl Segment {
 
     pub(crate) fn file(&self) -> &Arc<SegmentFile> {
         &self.file
+    }
+
+    pub(crate) fn holes(&self) -> Vec<Hole> {
+        self.file.damage().holes.clone()
+    }
+
+    /// Iterates over the batches between two positions. Fails at one that is out of order.
+    pub(crate) fn scanner(&self, from: u32, to: u32) -> Result<BatchScanner, LogError> {
+        Ok(self.file.scanner(from, to)?.ending_by(self.end))
     }
 
     /// The transactions whose abort markers are in this segment.
@@ -214,6 +232,17 @@ impl Segment {
         self.grow(header);
     }
 
+    /// Accounts for a hole at the end of the file.
+    pub(crate) fn skip(&mut self, hole: &Hole) {
+        self.size = hole.bytes.end;
+        self.end = hole.offsets.end;
+    }
+
+    /// Accounts for a batch that a repair has written into a hole.
+    pub(crate) fn include_timestamp(&mut self, max_timestamp: i64) {
+        self.max_timestamp = self.max_timestamp.max(max_timestamp);
+    }
+
     pub(crate) fn set_appended_ms(&mut self, now_ms: i64) {
         self.appended_ms = now_ms;
     }
@@ -276,6 +305,14 @@ impl Segment {
             ..self.clone()
         }
     }
+}
+
+/// Where the first hole begins that has any of these offsets.
+pub(crate) fn first_hole(segments: &[Segment], offsets: Range<Offset>) -> Option<Offset> {
+    let holes = segments.iter().flat_map(Segment::holes);
+    let mut holes = holes.map(|hole| hole.offsets);
+    let first = holes.find(|hole| hole.end > offsets.start && hole.start < offsets.end)?;
+    Some(first.start)
 }
 
 fn age_ms(now_ms: i64, since_ms: i64) -> u64 {

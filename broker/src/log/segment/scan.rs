@@ -2,8 +2,10 @@
 //! compaction and fuzzing.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
+use chronik_base::ids::Offset;
 use chronik_base::io::disk::ReadAt;
 use chronik_base::record::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use chronik_base::record::compression::{DecompressError, decompress};
@@ -67,6 +69,8 @@ pub struct BatchScanner {
     buffer: Vec<u8>,
     /// Position of the buffer's first byte in the file.
     buffer_position: u64,
+    /// The offsets that the remaining batches must be within. `None` accepts any order.
+    offsets: Option<Range<Offset>>,
 }
 
 impl BatchScanner {
@@ -79,7 +83,20 @@ impl BatchScanner {
             end,
             buffer: Vec::new(),
             buffer_position: position,
+            offsets: None,
         })
+    }
+
+    /// Refuses a batch that begins below `start`, or overlaps the one before.
+    pub(super) fn in_order_from(mut self, start: Offset) -> Self {
+        self.offsets = Some(start..Offset::new(i64::MAX));
+        self
+    }
+
+    /// Also refuses a batch that reaches beyond `end`.
+    pub(super) fn ending_by(mut self, end: Offset) -> Self {
+        self.offsets = self.offsets.map(|offsets| offsets.start..end);
+        self
     }
 
     /// Position of the next batch. After an error this is the end of the last valid batch.
@@ -121,7 +138,14 @@ impl BatchScanner {
             }));
         }
         self.fill(header.size())?;
-        BatchHeader::read_stored(self.unread()).map_err(invalid)
+        let header = BatchHeader::read_stored(self.unread()).map_err(invalid)?;
+        if let Some(offsets) = &mut self.offsets {
+            if header.base() < offsets.start || header.end() > offsets.end {
+                return Err(invalid(BatchError::Field("base offset")));
+            }
+            offsets.start = header.end();
+        }
+        Ok(header)
     }
 
     fn unread(&self) -> &[u8] {

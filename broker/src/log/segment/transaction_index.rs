@@ -36,7 +36,7 @@ pub struct AbortedTransaction {
 }
 
 impl AbortedTransaction {
-    fn encode(&self) -> [[u8; 8]; 4] {
+    pub fn encode(&self) -> [[u8; 8]; 4] {
         let (first, last) = (self.first.get(), self.last.get());
         [self.producer_id.get(), first, last, self.last_stable.get()].map(i64::to_le_bytes)
     }
@@ -79,10 +79,7 @@ impl TransactionIndex {
             .map_err(LogError::io("reading", path))?
             .unwrap_or_default();
         let entries = bytes.as_chunks().0.iter().take(expected.entries as usize);
-        let mut index = Self::default();
-        for aborted in entries.map_while(AbortedTransaction::decode) {
-            index.push(aborted);
-        }
+        let index: Self = entries.map_while(AbortedTransaction::decode).collect();
         index.entries.lock().stored = index.len();
         Ok((index.checkpoint == expected).then_some(index))
     }
@@ -150,6 +147,11 @@ impl TransactionIndex {
         })
     }
 
+    /// Has the next checkpoint write the whole file again.
+    pub(crate) fn forget_file(&self) {
+        self.entries.lock().stored = 0;
+    }
+
     /// Whether the file has all entries.
     pub(crate) fn is_stored(&self) -> bool {
         self.len() == 0 || self.entries.lock().stored >= self.len()
@@ -181,6 +183,16 @@ impl TransactionIndex {
             .map_err(LogError::io("writing", path))?;
         self.entries.lock().stored = stored + new.len();
         Ok(())
+    }
+}
+
+impl FromIterator<AbortedTransaction> for TransactionIndex {
+    fn from_iter<I: IntoIterator<Item = AbortedTransaction>>(entries: I) -> Self {
+        let mut index = Self::default();
+        for aborted in entries {
+            index.push(aborted);
+        }
+        index
     }
 }
 

@@ -12,7 +12,7 @@ const MAX_WAITING: usize = 16;
 impl LogState {
     /// Keeps the present state, which is that at the base of the empty active segment.
     pub(crate) fn keep_base_producers(&mut self) {
-        if self.producers.is_empty() {
+        if self.producers.is_empty() || self.unreplayed_from.is_some() {
             return;
         }
         if self.base_producers.len() == MAX_WAITING {

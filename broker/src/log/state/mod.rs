@@ -9,6 +9,7 @@ mod appends;
 mod base_producers;
 mod maintenance;
 mod purge;
+mod repair;
 mod segments;
 mod takeover;
 
@@ -56,6 +57,8 @@ pub(crate) struct LogState {
     producers: ProducerStateManager,
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
+    /// From this offset on, `producers` and the aborted transactions may lack batches of holes.
+    unreplayed_from: Option<Offset>,
     /// The state at the bases of the newest segments of a tiered topic, until it is in snapshots.
     base_producers: Vec<(Offset, ProducerStateManager)>,
     /// The bytes of all appends since the log was opened.
@@ -90,6 +93,7 @@ pub(crate) struct RecoveredState {
     pub producers: ProducerStateManager,
     /// Version 0 is the state that is stored in a snapshot.
     pub producers_version: u64,
+    pub unreplayed_from: Option<Offset>,
     pub purge: PurgeState,
 }
 
@@ -114,6 +118,7 @@ impl LogState {
             takeover: None,
             producers: recovered.producers,
             producers_version: recovered.producers_version,
+            unreplayed_from: recovered.unreplayed_from,
             base_producers: Vec::new(),
             appended_bytes: 0,
             guards: VerificationGuards::default(),

@@ -152,6 +152,7 @@ impl LogState {
         self.pending.clear();
         self.producers = producers;
         self.producers_version += 1;
+        self.unreplayed_from = None;
         self.epochs = epochs;
         self.epoch_before_start = None;
         self.purge.truncate(Offset::FIRST);

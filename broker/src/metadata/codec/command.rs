@@ -48,6 +48,14 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::RegisterWithDirectories(message) => registration_from(message)?,
         Kind::SetOfflineReplicas(message) => offline_from(&message)?,
         Kind::RenewLeaderEpoch(message) => renewal_from(&message)?,
+        Kind::ReportDamage(message) => super::damage::report_from(&message)?,
+        Kind::HandOver(message) => Command::HandOver {
+            partition: required_partition(message.partition.as_ref())?,
+            leader_epoch: message.leader_epoch.try_into()?,
+            to: message.to.try_into()?,
+            to_epoch: message.to_epoch.try_into()?,
+        },
+        Kind::AcceptLoss(message) => Command::AcceptLoss(required_partition(Some(&message))?),
         Kind::FenceNode(message) => Command::FenceNode {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
@@ -241,6 +249,23 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             partition,
             leader_epoch,
         } => renewal_to(*partition, *leader_epoch),
+        Command::ReportDamage {
+            node,
+            epoch,
+            replicas,
+        } => super::damage::report_to(*node, *epoch, replicas),
+        Command::HandOver {
+            partition,
+            leader_epoch,
+            to,
+            to_epoch,
+        } => Kind::HandOver(proto::HandOver {
+            partition: Some(topic_partition_to(*partition)),
+            leader_epoch: leader_epoch.get(),
+            to: to.get(),
+            to_epoch: to_epoch.get(),
+        }),
+        Command::AcceptLoss(partition) => Kind::AcceptLoss(topic_partition_to(*partition)),
         Command::FenceNode { node, epoch } => Kind::FenceNode(proto::FenceNode {
             node: node.get(),
             epoch: epoch.get(),

@@ -13,6 +13,7 @@ use super::proto;
 use super::topology::{ClusterVersion, ConfigResource, Endpoint, Node};
 
 mod command;
+pub(super) mod damage;
 mod directories;
 mod heartbeat;
 pub(super) mod mirror;

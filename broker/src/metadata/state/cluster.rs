@@ -68,7 +68,10 @@ impl State {
         if version < self.image.cluster_version || !understood {
             return Err(Refused::UnsupportedClusterVersion);
         }
-        self.image.cluster_version = version;
+        let before = std::mem::replace(&mut self.image.cluster_version, version);
+        if before < ClusterVersion::INTEGRITY && version >= ClusterVersion::INTEGRITY {
+            self.assume_unclean_elections();
+        }
         Ok(Outcome::Done)
     }
 

@@ -17,9 +17,10 @@ use super::command::{Command, DirectoryReport};
 use super::image::Image;
 use super::membership::VotingRole;
 use super::outcome::{Outcome, Refused};
-use super::topology::{Node, PartitionRegistration, Topic};
+use super::topology::{ClusterVersion, Node, PartitionRegistration, Topic};
 
 mod cluster;
+mod damage;
 mod drain;
 mod mirror;
 mod nodes;
@@ -109,6 +110,18 @@ impl State {
                 partition,
                 leader_epoch,
             } => self.renew_leader_epoch(partition, leader_epoch),
+            Command::ReportDamage {
+                node,
+                epoch,
+                replicas,
+            } => self.report_damage(node, epoch, replicas),
+            Command::HandOver {
+                partition,
+                leader_epoch,
+                to,
+                to_epoch,
+            } => self.hand_over(partition, leader_epoch, (to, to_epoch)),
+            Command::AcceptLoss(partition) => self.accept_loss(partition),
             Command::FenceNode { node, epoch } => self.fence_node(node, epoch),
             Command::UnfenceNode { node, epoch } => self.unfence_node(node, epoch),
             Command::UnregisterNode {
@@ -214,9 +227,16 @@ impl State {
         self.image.topics_by_id.insert(topic.id, topic);
     }
 
-    /// A new leader has nothing to recover from if the partition has no remote log. Nor can it get
-    /// one from an earlier leader.
-    fn skip_needless_recovery(&self, id: TopicPartition, partition: &mut PartitionRegistration) {
+    /// Removes from a changed registration what does not apply to it.
+    fn remove_needless_marks(&self, id: TopicPartition, partition: &mut PartitionRegistration) {
+        // Nodes of all releases must come to the same state.
+        if self.image.cluster_version < ClusterVersion::INTEGRITY {
+            partition.unclean_epoch = None;
+        }
+        let replicas = &partition.replicas;
+        partition.damaged.retain(|it| replicas.contains(&it.node));
+        // A new leader has nothing to recover from if the partition has no remote log. Nor can it get
+        // one from an earlier leader.
         partition.recovery = partition
             .recovery
             .filter(|_| self.image.remote_log(&id).is_some());
@@ -252,7 +272,7 @@ impl State {
                     self.image.minimum_isr(topic, before),
                     &mut after,
                 );
-                self.skip_needless_recovery(id, &mut after);
+                self.remove_needless_marks(id, &mut after);
                 if after != **before {
                     after.partition_epoch = after.partition_epoch.next();
                     updated
@@ -292,7 +312,7 @@ impl State {
             self.image.min_insync_replicas(&topic.name),
             &mut after,
         )?;
-        self.skip_needless_recovery(id, &mut after);
+        self.remove_needless_marks(id, &mut after);
         if after != **before {
             after.partition_epoch = before.partition_epoch.next();
             let mut topic = Topic::clone(topic);

@@ -42,7 +42,9 @@ impl State {
                 return Err(Refused::ResetPending);
             }
             if change.isr.iter().any(|&(node, epoch)| {
-                image.active_epoch(node) != Some(epoch) || partition.offline.contains(&node)
+                image.active_epoch(node) != Some(epoch)
+                    || partition.offline.contains(&node)
+                    || partition.is_too_damaged_to_join(node)
             }) {
                 // The new epoch makes sure that a delayed copy of the command is refused, too. The
                 // replica may be eligible by then, but lack records that were acknowledged since.
@@ -55,6 +57,7 @@ impl State {
             if resigns || image.awaits_addresses(change.leader) {
                 election::elect(partition, minimum, |node| image.candidate(node));
             }
+            election::exclude_damaged(partition, minimum, |node| image.candidate(node));
             if change.ends_leader_epoch && partition.leader_epoch == change.leader_epoch {
                 partition.leader_epoch = partition.leader_epoch.next();
             }

@@ -71,6 +71,7 @@ impl Partition {
         let mut session = self.session.lock();
         let known_leader = self.state.lock().known_leader();
         let acks = session.begin_truncation(known_leader, id)?;
+        self.defend_committed_records(resume_point)?;
         let offsets = self.log.offsets();
         // Records below either log's start were deleted on purpose, so none of them is lost here.
         let first_needed = offsets.local_start.max(resume_point.start_at);
@@ -113,6 +114,7 @@ impl Partition {
                     high_watermark: Offset::FIRST,
                     log_start: Offset::FIRST,
                 },
+                has_leader_offsets: false,
                 acked_log_start: offsets.log_start,
             };
             // The role cannot have changed: that takes the lock of the session.
@@ -289,6 +291,7 @@ impl Partition {
             let known = &mut streaming.leader_offsets;
             known.high_watermark = known.high_watermark.max(offsets.high_watermark);
             known.log_start = known.log_start.max(offsets.log_start);
+            streaming.has_leader_offsets = true;
             acked_log_start = Some(streaming.acked_log_start);
         }
         let streaming = self.advance_follower(&mut state, &mut due);

@@ -50,7 +50,11 @@ impl Partition {
         state: &mut ReplicaState,
         due: &mut DueWaiters,
     ) -> Option<StreamingSession> {
-        let leader_offsets = state.follower_mut()?.streaming.as_ref()?.leader_offsets;
+        let session = state.follower_mut()?.streaming.as_ref()?;
+        let (leader_offsets, are_known) = (session.leader_offsets, session.has_leader_offsets);
+        if are_known && leader_offsets.high_watermark <= state.flushed_end {
+            self.set_end_verified(state);
+        }
         let to = leader_offsets.high_watermark.min(state.flushed_end);
         if to > state.high_watermark {
             self.move_high_watermark(state, to, due);

@@ -389,11 +389,15 @@ impl Partition {
     ) -> Option<AlterPartition> {
         let mut state = self.state.lock();
         let leader_epoch = state.led_epoch()?;
-        let offline = image.partition(&self.id).map_or(&[][..], |it| &it.offline);
+        let registration = image.partition(&self.id);
+        let is_excluded = |node| {
+            registration
+                .is_some_and(|it| it.offline.contains(&node) || it.is_too_damaged_to_join(node))
+        };
         let alive = |node| {
             image
                 .node(node)
-                .filter(|node: &&Node| !node.fenced && !offline.contains(&node.id))
+                .filter(|node: &&Node| !node.fenced && !is_excluded(node.id))
                 .map(|node| node.epoch)
         };
         let log_end = self.log.offsets().log_end;

@@ -17,6 +17,7 @@ mod delete_records;
 mod epochs;
 mod follower;
 mod high_watermark;
+mod integrity;
 mod leader;
 mod mirror;
 mod mirror_reset;
@@ -142,7 +143,7 @@ impl Partition {
         // A reset is the exception to that (mirroring rule 8).
         let is_reset =
             state.due_reset().is_some() || (state.leader().is_none() && state.is_stale(self.node));
-        if state.is_closed || state.is_recovering || is_reset {
+        if state.is_closed || state.is_recovering || state.integrity.awaits_check || is_reset {
             return Err(PartitionError::NotLeader);
         }
         Ok(epoch)

@@ -68,6 +68,8 @@ impl Partition {
         state.is_recovering = leads && registration.recovery.is_some();
         let leads = leads && !state.is_recovering;
         let is_elected = leads && state.led_epoch() != Some(epoch);
+        let awaits_check = self.register_integrity(&mut state, registration, is_elected);
+        let (leads, is_elected) = (leads && !awaits_check, is_elected && !awaits_check);
         if is_elected {
             self.begin_leading(&mut state, registration, minimum_isr, was_mirror, &mut due);
         } else if leads {
@@ -192,7 +194,7 @@ impl Partition {
         self.release_purge_holds();
         state.epoch = Some(registration.leader_epoch);
         // The registration may name this node, but for an earlier start of its process, or before
-        // its recovery or reset. Then there is no leader to follow.
+        // its recovery, reset or check. Then there is no leader to follow.
         if let Some(leader) = registration.leader.filter(|leader| *leader != self.node) {
             state.role = Role::Follower(FollowerRole { leader, streaming });
         }
@@ -242,6 +244,7 @@ impl Partition {
             fail_waiters(&mut state, &mut due);
             state.is_closed = true;
             state.is_recovering = false;
+            state.integrity.awaits_check = false;
             if let Some(mirror) = &mut state.mirror {
                 mirror.due_reset = None;
             }

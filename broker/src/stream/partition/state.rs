@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartition};
 
+use super::integrity::IntegrityState;
 use super::mirror_state::MirrorState;
 use crate::log::LogOffsets;
 use crate::stream::PartitionError;
@@ -38,6 +39,7 @@ pub(super) struct ReplicaState {
     pub(super) readers: DataQueue,
     /// `None` unless the registration has the marks of mirroring.
     pub(super) mirror: Option<Box<MirrorState>>,
+    pub(super) integrity: IntegrityState,
 }
 
 pub(super) enum Role {
@@ -83,6 +85,8 @@ pub(super) struct StreamingSession {
     pub(super) acks: Weak<dyn AckSink>,
     /// The leader's offsets. They may be higher than what is flushed here.
     pub(super) leader_offsets: LeaderOffsets,
+    /// Whether the leader has sent them.
+    pub(super) has_leader_offsets: bool,
     /// This replica's log start, as the leader knows it.
     pub(super) acked_log_start: Offset,
 }
@@ -101,6 +105,7 @@ impl ReplicaState {
             awaiting_commit: AckQueue::default(),
             readers: DataQueue::default(),
             mirror: None,
+            integrity: IntegrityState::default(),
         }
     }
 

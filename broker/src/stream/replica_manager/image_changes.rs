@@ -18,8 +18,8 @@ pub(super) struct ImageChanges<'a> {
     image: &'a Image,
     pub(super) replicas: ReplicaMap,
     pub(super) events: Vec<LeadershipEvent>,
-    /// Whether a partition got other replicas, which may be followers of this node, or a recovery
-    /// or a reset began or ended.
+    /// Whether a partition got other replicas, which may be followers of this node, or a recovery,
+    /// a reset or a check began or ended.
     pub(super) followers_changed: bool,
 }
 
@@ -63,7 +63,40 @@ impl<'a> ImageChanges<'a> {
                 }
             }
         }
-        self.update_topics(self.image.topics().map(|it| (&**it, None)).collect())
+        // Any other replica may as well begin with an empty log.
+        logs.restore_missing(|id| {
+            let (registration, node) = (self.image.partition(id)?, self.manager.node);
+            let is_relied_on = registration.isr.contains(&node)
+                || registration.elr.contains(&node)
+                || registration.last_leader == Some(node);
+            let topic = self.image.topic_by_id(id.topic).filter(|_| is_relied_on)?;
+            Some(Arc::clone(&topic.name)).filter(|_| self.hosts(registration))
+        })?;
+        self.update_topics(self.image.topics().map(|it| (&**it, None)).collect())?;
+        logs.finish_start();
+        Ok(())
+    }
+
+    /// Applies the registration of an open replica that has waited for its check.
+    pub(super) fn register_again(&mut self, partition: &Arc<Partition>) {
+        let id = partition.id();
+        let is_open = self
+            .manager
+            .get(&id)
+            .is_some_and(|it| Arc::ptr_eq(&it, partition));
+        let Some(registration) = self.image.partition(&id).filter(|_| is_open) else {
+            return;
+        };
+        let min_insync = self
+            .manager
+            .settings
+            .min_insync_replicas(self.image, partition.topic());
+        self.register(partition, registration, min_insync);
+        if partition.is_closed() {
+            let mut replicas = TopicReplicas::clone(&self.replicas.by_id[&id.topic]);
+            replicas.set(id.partition, None);
+            self.insert_topic(id.topic, Arc::new(replicas));
+        }
     }
 
     /// Applies what changed since the image before.
@@ -327,7 +360,13 @@ impl<'a> ImageChanges<'a> {
         let leads = self.leads(registration) && !is_ended;
         // First, so that a new leader never has an older remote end than its epoch.
         partition.set_remote_bounds(self.image.remote_log(&id).map(remote_bounds));
-        let awaited = || (partition.recovery_epoch(), partition.reset_epoch());
+        let awaited = || {
+            (
+                partition.recovery_epoch(),
+                partition.reset_epoch(),
+                partition.check_epoch(),
+            )
+        };
         let awaited_before = awaited();
         let new_epoch = partition.register(registration, leads, min_insync);
         self.followers_changed |= awaited() != awaited_before;

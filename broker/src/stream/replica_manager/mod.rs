@@ -34,7 +34,7 @@ use crate::metadata::{ClusterVersion, Image};
 
 /// All replicas of this node.
 pub struct ReplicaManager {
-    node: NodeId,
+    pub(super) node: NodeId,
     pub(super) broker_epoch: BrokerEpoch,
     pub(super) logs: Arc<LogDirs>,
     settings: Arc<dyn TopicSettings>,
@@ -158,6 +158,9 @@ impl ReplicaManager {
         // Before the replicas get their registrations: by an older image, a leader would remove
         // members from its new ISR that were fenced then.
         let before = self.image.swap(Some(Arc::clone(image)));
+        if image.cluster_version() >= ClusterVersion::INTEGRITY {
+            self.signals.enable_damage_reports();
+        }
         let mut changes = ImageChanges::new(self, image);
         match &before {
             None => changes.apply_first()?,
@@ -170,6 +173,25 @@ impl ReplicaManager {
         self.publish(changes, &listeners);
         self.applied_index.send_replace(image.index());
         self.logs.remove_leftovers()
+    }
+
+    /// Makes replicas rely on [`super::repair_replicas`]: one that may lack records does not lead before
+    /// that has checked it.
+    pub fn expect_repairs(&self) {
+        self.signals.enable_repairs();
+    }
+
+    /// Applies the current registrations of these replicas again, after their checks. Blocks.
+    pub(super) fn register_again(&self, partitions: &[Arc<Partition>]) {
+        let listeners = self.listeners.lock();
+        let Some(image) = self.image.load_full() else {
+            return;
+        };
+        let mut changes = ImageChanges::new(self, &image);
+        for partition in partitions {
+            changes.register_again(partition);
+        }
+        self.publish(changes, &listeners);
     }
 
     /// Lets requests see the changes, and notifies the listeners.

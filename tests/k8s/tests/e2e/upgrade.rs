@@ -49,7 +49,7 @@ fn a_cluster_of_the_first_release_upgrades_under_load_though_its_rolling_restart
     assert_eq!(resource["status"]["ready"], "3/3");
     cluster.assert_all_pods_replaced(&restarted_pods);
     cluster.wait_for_resource("cluster version 5", timeout, |resource| {
-        resource["status"]["metadata"]["clusterVersion"] == 4
+        resource["status"]["metadata"]["clusterVersion"] == 5
     });
     loads.wait_for_acks(600);
     loads.stop_and_verify();

@@ -1,0 +1,128 @@
+//! Logs that may have lost records while the node was down: those whose directory is gone, and those
+//! whose end is not verified.
+
+use std::sync::Arc;
+
+use chronik_base::ids::TopicPartition;
+use chronik_base::io::disk::{create_dir_durably, remove_if_there};
+
+use super::LogManager;
+use super::loading::{PartitionFolder, open_log};
+use crate::log::context::LogContext;
+use crate::log::error::LogError;
+use crate::log::files;
+use crate::log::health::EndState;
+use crate::log::recovery::{CheckpointStatus, RecoveryMode};
+
+/// Beside the checkpoint file, while a start could not tell otherwise that ends are not verified.
+const UNVERIFIED_FILE: &str = "unverified-logs";
+const UNVERIFIED: &[u8] = b"not compared with other replicas since a crash\n";
+const UNKNOWN: &[u8] = b"acknowledged records may be missing\n";
+
+/// What an earlier run has left of [`LogManager::distrust_ends`].
+pub(super) fn stored_end_state(
+    context: &LogContext,
+    root: &std::path::Path,
+) -> Result<EndState, LogError> {
+    let path = root.with_file_name(UNVERIFIED_FILE);
+    let exists = context.disk.exists(&path);
+    if !exists.map_err(LogError::io("looking for", &path))? {
+        return Ok(EndState::Verified);
+    }
+    let text = files::read_small(&*context.disk, &path, 4096);
+    let is_unverified =
+        text.map_err(LogError::io("reading", &path))?.as_deref() == Some(UNVERIFIED);
+    Ok(if is_unverified {
+        EndState::Unverified
+    } else {
+        EndState::Unknown
+    })
+}
+
+impl LogManager {
+    /// Records, durably, that any log may lack acknowledged records at its end. That includes the logs
+    /// that are created before [`Self::finish_start`]. Blocks.
+    pub fn distrust_ends(&self) -> Result<(), LogError> {
+        *self.context.end_state.lock() = EndState::Unknown;
+        for log in self.logs() {
+            log.set_end_state(EndState::Unknown);
+        }
+        self.store_end_state(true)
+    }
+
+    /// Keeps the file up to date. Without a clean shutdown, the next start needs it only for
+    /// [`EndState::Unknown`].
+    pub(super) fn store_end_state(&self, is_closing: bool) -> Result<(), LogError> {
+        let mut stored = self.stored_end_state.lock();
+        if *stored == EndState::Verified && !is_closing {
+            return Ok(());
+        }
+        let states = self.logs().into_iter().map(|log| log.end_state());
+        let state = states.fold(*self.context.end_state.lock(), EndState::max);
+        if state == *stored {
+            return Ok(());
+        }
+        let (disk, path) = (
+            &*self.context.disk,
+            self.root.with_file_name(UNVERIFIED_FILE),
+        );
+        match state {
+            EndState::Verified => remove_if_there(disk, &path),
+            EndState::Unverified => files::replace_file(disk, &path, UNVERIFIED),
+            EndState::Unknown => files::replace_file(disk, &path, UNKNOWN),
+        }
+        .map_err(LogError::io("writing", &path))?;
+        *stored = state;
+        Ok(())
+    }
+
+    /// The logs that have records by the checkpoint, and no directory.
+    pub fn missing_logs(&self) -> Vec<TopicPartition> {
+        let logs = self.logs.read();
+        let mut ids: Vec<_> = self.context.checkpoints.current().ids().collect();
+        ids.retain(|id| !logs.by_id.contains_key(id));
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Opens a missing log. It has the offsets of its checkpoint, and holes for all records. Blocks.
+    pub fn restore_missing(&self, topic: &str, id: TopicPartition) -> Result<(), LogError> {
+        let _changing = self.changing.lock();
+        let path = self.partition_folder(topic, id.partition)?;
+        if let Some(other) = { self.logs.read().by_folder.get(&path).copied() } {
+            let why = "its partition.json names another topic";
+            self.close_and_remove(&other, super::Removal::Stray(why))?;
+        }
+        let Some(checkpoint) = self.context.checkpoints.current().get(&id).cloned() else {
+            return Ok(());
+        };
+        tracing::error!(folder = %path.display(), "the directory of a log is missing");
+        let disk = &*self.context.disk;
+        create_dir_durably(disk, &path).map_err(LogError::io("creating", &path))?;
+        files::replace_metadata(disk, &path, id.topic)?;
+        let folder = PartitionFolder {
+            topic: topic.to_owned(),
+            partition: id.partition,
+            path,
+        };
+        let mode = RecoveryMode {
+            checkpoint_status: CheckpointStatus::Valid,
+            is_synced: true,
+            is_tail_durable: false,
+        };
+        let log = open_log(&self.context, &folder, id.topic, Some(&checkpoint), mode)?;
+        log.set_end_state(log.end_state().max(EndState::Unverified));
+        self.logs.write().insert(Arc::clone(&log));
+        Ok(())
+    }
+
+    /// To be called when the node has opened its replicas. Forgets the logs that are still missing, and
+    /// logs that are created from now on are new.
+    pub fn finish_start(&self) {
+        let _changing = self.changing.lock();
+        for id in self.missing_logs() {
+            self.context.checkpoints.current().remove(&id);
+        }
+        *self.context.end_state.lock() = EndState::Verified;
+    }
+}

@@ -1,0 +1,168 @@
+//! Recovery of a log whose files lack batches that were durable. Such a part becomes a hole: the log
+//! keeps its offsets and everything after it, and is repaired later.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::OpenMode;
+
+use super::folder::FolderContent;
+use super::{CheckpointStatus, Recovery};
+use crate::log::checkpoint::SegmentCheckpoint;
+use crate::log::error::LogError;
+use crate::log::files;
+use crate::log::segment::{Boundary, Hole, Segment, SegmentFile, first_hole};
+
+/// The segments that an earlier attempt could not read, by base offset.
+pub(super) type Suspects = BTreeMap<Offset, Failure>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Failure {
+    BadBatch,
+    /// No crash causes this.
+    ReadError,
+}
+
+/// Adds the segment that an error concerns. Returns whether another attempt can get further.
+pub(super) fn add_suspect(suspects: &mut Suspects, error: &LogError) -> bool {
+    let Some(base) = error.unreadable_segment() else {
+        return false;
+    };
+    let failure = match error {
+        LogError::Io { .. } => Failure::ReadError,
+        _ => Failure::BadBatch,
+    };
+    let is_new = suspects.get(&base) < Some(&failure);
+    if is_new {
+        suspects.insert(base, failure);
+    }
+    is_new
+}
+
+impl Recovery<'_> {
+    /// Creates empty files for the segments that must exist and don't.
+    pub(super) fn create_missing_segments(
+        &self,
+        content: &mut FolderContent,
+    ) -> Result<(), LogError> {
+        let Some(checkpoint) = self.checkpoint else {
+            return Ok(());
+        };
+        let needed = checkpoint.segments.iter();
+        let needed = needed.filter(|it| it.size > 0 && it.end > checkpoint.local_start);
+        let mut missing: Vec<Offset> = needed.map(|it| it.base).collect();
+        missing.retain(|base| content.segments.binary_search(base).is_err());
+        if missing.is_empty()
+            && self.mode.checkpoint_status == CheckpointStatus::CleanShutdown
+            && (content.segments.first()).is_some_and(|base| self.has_lost_beginning(*base))
+        {
+            missing.push(checkpoint.local_start.max(checkpoint.recovery_point));
+        }
+        for base in &missing {
+            create_file(self, &files::segment_path(self.folder, *base))?;
+        }
+        content.segments.extend(missing);
+        content.segments.sort_unstable();
+        Ok(())
+    }
+
+    /// Finds the holes in the part of a segment that the checkpoint has, if there is a sign of any.
+    pub(super) fn survey_known_part(
+        &self,
+        file: &SegmentFile,
+        known: &SegmentCheckpoint,
+    ) -> Result<(), LogError> {
+        let is_sealed = self.newest_in_checkpoint() != Some(known);
+        let (length, size) = (file.length()?, u64::from(known.size));
+        let has_its_length = length == size || (length > size && !is_sealed);
+        if known.size > 0 && (!has_its_length || self.suspects.contains_key(&known.base)) {
+            let epochs = |offset| self.epochs.span_at(offset);
+            let end = Boundary {
+                position: size,
+                offset: known.end,
+            };
+            for hole in file.survey(end, is_sealed, &epochs)? {
+                file.add_hole(hole);
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the holes after the known part of a suspect segment. A bad batch that a crash may have
+    /// left is none: the log ends before it.
+    pub(super) fn survey_tail(
+        &self,
+        segment: &Segment,
+        length: u32,
+        next: Option<Offset>,
+    ) -> Result<(), LogError> {
+        let Some(failure) = self.suspects.get(&segment.base()) else {
+            return Ok(());
+        };
+        let from = Boundary {
+            position: segment.size().into(),
+            offset: segment.end(),
+        };
+        let end = Boundary {
+            position: length.into(),
+            offset: next.unwrap_or(Offset::new(i64::MAX)),
+        };
+        let epochs = |offset| {
+            let (epoch, span) = self.checkpoint?.epochs.span_at(offset)?;
+            let span = span.start..span.end.min(self.recovery_point);
+            span.contains(&offset).then_some((epoch, span))
+        };
+        for mut hole in segment.file().find_holes(from, end, &epochs)? {
+            if hole.bytes.end == length && next.is_none() {
+                // Only the checkpoint can tell how far the lost batches reached.
+                hole.offsets.end = self.recovery_point;
+            }
+            let was_durable = hole.offsets.start < self.recovery_point
+                || self.mode.is_tail_durable
+                || *failure == Failure::ReadError;
+            if !was_durable || hole.offsets.is_empty() {
+                break;
+            }
+            segment.file().add_hole(hole);
+        }
+        Ok(())
+    }
+
+    /// Makes a hole of the rest of a segment, up to the offset `end`.
+    pub(super) fn end_with_hole(&mut self, segment: &mut Segment, length: u32, end: Offset) {
+        let hole = Hole {
+            bytes: segment.size()..length.max(segment.size() + 1),
+            offsets: segment.end()..end,
+        };
+        segment.file().add_hole(hole.clone());
+        self.skip_hole(segment, &hole);
+        segment.set_all_flushed();
+    }
+
+    /// Continues a segment after a hole whose batches recovery had to read.
+    pub(super) fn skip_hole(&mut self, segment: &mut Segment, hole: &Hole) {
+        segment.skip(hole);
+        if hole.offsets.start < self.recovery_point {
+            self.lost_transaction_indexes.insert(segment.base());
+        }
+        self.note_unreplayed(Some(hole.offsets.start));
+    }
+
+    /// Notes the holes that a replay of these offsets has skipped.
+    pub(super) fn note_replay(&mut self, offsets: std::ops::Range<Offset>) {
+        self.note_unreplayed(first_hole(&self.segments, offsets));
+    }
+
+    fn note_unreplayed(&mut self, from: Option<Offset>) {
+        self.unreplayed_from = self.unreplayed_from.into_iter().chain(from).min();
+    }
+}
+
+fn create_file(recovery: &Recovery<'_>, path: &Path) -> Result<(), LogError> {
+    let disk = &*recovery.context.disk;
+    disk.create_dir_all(recovery.folder)
+        .and_then(|()| disk.open(path, OpenMode::Create))
+        .map(drop)
+        .map_err(LogError::io("creating", path))
+}

@@ -1,0 +1,452 @@
+//! Fills the holes of a log with the batches of an intact copy.
+//!
+//! If the copy has the same number of bytes there, they are written into the hole. Otherwise the
+//! segment is written anew, and replaces the old one as after a compaction. The caller finds the copy,
+//! and makes sure that it is one of the same records.
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch};
+use chronik_base::io::disk::OpenMode;
+use chronik_base::record::batch::{BatchHeader, NO_TIMESTAMP, set_offset_and_epoch};
+use chronik_base::record::{BatchBuilder, EndTransactionMarker, TransactionResult};
+
+use super::compaction::{CompactedFile, replace_group};
+use super::context::LogCounters;
+use super::empty_batch::empty_batches;
+use super::error::{LogError, ReadError};
+use super::leader_epochs::LeaderEpochCache;
+use super::partition_log::Log;
+use super::segment::transaction_index::AbortedTransaction;
+use super::segment::{Boundary, Hole, ReadSource, Segment};
+use super::set_aside;
+use super::state::AppendState;
+use super::types::{FetchIsolation, LogReadRequest};
+
+/// Like all names that end in `.cleaned`, the next start removes it.
+const REPAIRED_SUFFIX: &str = ".repaired.cleaned";
+
+/// What other replicas need to know of a log, to compare theirs with it and to copy from it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogSummary {
+    pub epochs: LeaderEpochCache,
+    pub log_start: Offset,
+    /// The offsets that are durable on this disk.
+    pub offsets: Range<Offset>,
+    pub high_watermark: Offset,
+    /// Compaction has come at least this far. Offset 0 if there was none.
+    pub cleaned_end: Offset,
+    pub purged_end: Offset,
+    /// Changes with each compaction.
+    pub compactions: u64,
+    pub holes: Vec<Range<Offset>>,
+}
+
+/// A piece of a log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogPiece {
+    /// Whole batches. The first and the last may reach beyond what was asked for.
+    pub batches: Bytes,
+    /// The log has no other batches between the requested offset and this one.
+    pub end: Offset,
+    /// The transactions that these batches abort.
+    pub aborted: Vec<AbortedTransaction>,
+}
+
+impl LogPiece {
+    /// Whether the batches that begin within `offsets` have the epochs of this history. If so, they are
+    /// the records that the history was taken from, even if the log was truncated since.
+    pub fn has_epochs(&self, epochs: &LeaderEpochCache, offsets: Range<Offset>) -> bool {
+        let mut rest = &self.batches[..];
+        while let Ok(header) = BatchHeader::read(rest) {
+            let base = Offset::try_from(header.base_offset).ok();
+            let base = base.filter(|base| offsets.contains(base));
+            if base.is_some_and(|base| epochs.epoch_at(base) != header.epoch()) {
+                return false;
+            }
+            rest = rest.get(header.size()..).unwrap_or_default();
+        }
+        true
+    }
+}
+
+/// A segment, as a repair sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SegmentHoles {
+    pub offsets: Range<Offset>,
+    pub holes: Vec<Hole>,
+    /// Whether its file is gone, so that it must be written anew even without holes.
+    pub is_unlinked: bool,
+}
+
+impl Log {
+    pub fn summary(&self) -> LogSummary {
+        let checkpoints = self.context().checkpoints.current();
+        let cleaned = checkpoints.get(&self.id());
+        let cleaned = cleaned.filter(|it| it.cleaned_end > it.local_start);
+        let cleaned_end = cleaned.map_or(Offset::FIRST, |it| it.cleaned_end);
+        drop(checkpoints);
+        let state = self.state();
+        let start = state.segments()[0].base().min(state.local_start());
+        let holes = state.segments().iter().flat_map(Segment::holes);
+        LogSummary {
+            epochs: state.epochs().below(state.flushed_end()),
+            log_start: state.log_start(),
+            offsets: start..state.flushed_end(),
+            high_watermark: state.high_watermark(),
+            cleaned_end,
+            purged_end: state.purge().end(),
+            compactions: state.compactions(),
+            holes: holes.map(|hole| hole.offsets).collect(),
+        }
+    }
+
+    /// Like `summary`, with the exact end of the last compaction. Ends a running one. Blocks.
+    pub fn exact_summary(&self) -> LogSummary {
+        let cleaned_end = self.lock_maintenance_urgently().cleaned_end;
+        let mut summary = self.summary();
+        if cleaned_end > self.offsets().local_start {
+            summary.cleaned_end = cleaned_end;
+        }
+        summary
+    }
+
+    /// Reads verified batches, also uncommitted ones. Blocks.
+    pub fn read_piece(&self, from: Offset, max_bytes: usize) -> Result<LogPiece, ReadError> {
+        let version = self.state().compactions();
+        let read = self.read(LogReadRequest {
+            from,
+            upto: Offset::new(i64::MAX),
+            max_bytes,
+            at_least_one: true,
+            isolation: FetchIsolation::LogEnd,
+            may_block: true,
+            min_region_bytes: None,
+        })?;
+        let end = read.end.unwrap_or(from);
+        let state = self.state();
+        if state.compactions() != version {
+            return Err(LogError::Replaced(self.folder().to_owned()).into());
+        }
+        let mut aborted = Vec::new();
+        for segment in state
+            .segments_from(from)
+            .iter()
+            .take_while(|it| it.base() < end)
+        {
+            segment.aborted().read(|all| {
+                let below = |offset| all.partition_point(|it| it.last < offset);
+                aborted.extend_from_slice(&all[below(from)..below(end)]);
+            });
+        }
+        Ok(LogPiece {
+            batches: read.data.into_iter().next().unwrap_or_default(),
+            end,
+            aborted,
+        })
+    }
+
+    /// The segments that have records, from the one with the local start on.
+    pub fn segment_holes(&self) -> Vec<SegmentHoles> {
+        let state = self.state();
+        let segments = state.segments_from(state.local_start()).iter();
+        let describe = |segment: &Segment| {
+            let damage = segment.file().damage();
+            SegmentHoles {
+                offsets: segment.base()..segment.end(),
+                holes: damage.holes.clone(),
+                is_unlinked: damage.is_unlinked,
+            }
+        };
+        segments.filter(|it| it.size() > 0).map(describe).collect()
+    }
+
+    /// Writes the batches of a hole's offsets into it. Returns false if they have another size, or if
+    /// the disk does not keep them there. Blocks.
+    pub fn patch(&self, base: Offset, hole: &Hole, pieces: &[LogPiece]) -> Result<bool, LogError> {
+        let mut batches: Vec<(BatchHeader, Bytes)> = Vec::new();
+        for piece in pieces {
+            let from = batches.last().map_or(hole.offsets.start, |it| it.0.end());
+            batches.extend(self.batches_within(piece, from..piece.end.min(hole.offsets.end))?);
+        }
+        if batches.iter().map(|it| it.1.len()).sum::<usize>() != hole.bytes.len() {
+            return Ok(false);
+        }
+        let mut maintenance = self.lock_maintenance_urgently();
+        let segment = self.segment_at(base)?;
+        let file = segment.file();
+        if !file.damage().holes.contains(hole) {
+            return Err(LogError::Replaced(file.path().to_owned()));
+        }
+        let parts: Vec<IoSlice<'_>> = batches.iter().map(|it| IoSlice::new(&it.1)).collect();
+        let disk = &*self.context().disk;
+        // A handle of its own, so that the WAL's still reports a failed writeback.
+        let written = disk.open(file.path(), OpenMode::Write).and_then(|handle| {
+            handle.write_all_at(&parts, hole.bytes.start.into())?;
+            handle.sync_all()
+        });
+        for (header, _) in &batches {
+            self.state().add_repaired(base, header);
+        }
+        let mut at = Boundary {
+            position: hole.bytes.start.into(),
+            offset: hole.offsets.start,
+        };
+        let verified = written
+            .map_err(LogError::io("writing", file.path()))
+            .and_then(|()| {
+                let until = hole.bytes.end.into();
+                self.verify(&segment, ReadSource::Disk, (&[], 0), &mut at, until)
+            });
+        if let Err(error) = verified {
+            tracing::warn!(log = %self.name(), %error, "a segment cannot be repaired in place");
+            return Ok(false);
+        }
+        let holes_left = {
+            let mut damage = file.damage();
+            damage.holes.retain(|it| it != hole);
+            damage.holes.len()
+        };
+        maintenance.is_unreadable = false;
+        self.note_repair(&hole.offsets, hole.bytes.len());
+        if holes_left == 0 {
+            // It may have been built without the holes' batches, or from their damaged headers.
+            let interval = self.config().index_interval_bytes;
+            let size = self.segment_at(base)?.flushed_size();
+            let rebuilt = file.rebuild_index(disk, size, interval);
+            rebuilt.inspect_err(|error| self.note_failure(error))?;
+        }
+        Ok(true)
+    }
+
+    /// Begins to write a segment anew. If it is the active one, another one follows it. Blocks.
+    pub fn begin_rewrite(self: &Arc<Self>, base: Offset) -> Result<SegmentRewrite, LogError> {
+        self.restore_metadata_file()?;
+        let is_durable = {
+            let mut state = self.state();
+            if state.active().base() == base && state.append_state() == AppendState::Open {
+                self.roll(&mut state);
+            }
+            let segment = state.segments().iter().find(|it| it.base() == base);
+            segment.is_some_and(|it| it.flushed_size() == it.size())
+        };
+        if !is_durable {
+            self.context().wal.sync_all()?;
+        }
+        let old = self.segment_at(base)?;
+        if old.flushed_size() < old.size() || self.state().active().base() == base {
+            let full = io::ErrorKind::StorageFull.into();
+            return Err(LogError::io("sealing", old.file().path())(full));
+        }
+        let checkpoints = self.context().checkpoints.current();
+        let recovery_point = checkpoints.get(&self.id()).map(|it| it.recovery_point);
+        drop(checkpoints);
+        Ok(SegmentRewrite {
+            log: Arc::clone(self),
+            truncations: old.file().truncations(),
+            new: Segment::replacement(std::slice::from_ref(&old)),
+            output: CompactedFile::create(self, base, REPAIRED_SUFFIX)?,
+            may_have_gaps: recovery_point.is_some_and(|point| old.end() <= point),
+            next: base,
+            copied_bytes: 0,
+            first_lost: None,
+            old,
+        })
+    }
+
+    fn segment_at(&self, base: Offset) -> Result<Segment, LogError> {
+        let state = self.state();
+        let segment = state.segments().iter().find(|it| it.base() == base);
+        let segment = segment.filter(|_| !state.is_closed()).cloned();
+        segment.ok_or_else(|| LogError::Replaced(self.folder().to_owned()))
+    }
+
+    /// The batches of a piece that are within `offsets`. Only one without records may be partly within.
+    fn batches_within(
+        &self,
+        piece: &LogPiece,
+        mut offsets: Range<Offset>,
+    ) -> Result<Vec<(BatchHeader, Bytes)>, LogError> {
+        let invalid = |what: &dyn std::fmt::Display| {
+            let error = io::Error::new(io::ErrorKind::InvalidData, what.to_string());
+            LogError::io("copying batches into", self.folder())(error)
+        };
+        let (mut rest, mut batches) = (piece.batches.clone(), Vec::new());
+        while !rest.is_empty() {
+            let header = BatchHeader::read_stored(&rest).map_err(|error| invalid(&error))?;
+            let batch = rest.split_to(header.size());
+            if offsets.start <= header.base() && header.end() <= offsets.end {
+                offsets.start = header.end();
+                batches.push((header, batch));
+            } else if header.count > 0
+                && header.base() < offsets.end
+                && offsets.start < header.end()
+            {
+                return Err(invalid(&"the copy has other batches"));
+            }
+        }
+        Ok(batches)
+    }
+
+    fn note_repair(&self, offsets: &Range<Offset>, bytes: usize) {
+        LogCounters::add(&self.context().counters.repair_bytes, bytes as u64);
+        tracing::info!(
+            log = %self.name(), first_offset = %offsets.start, last_offset = offsets.end.get() - 1,
+            copied_bytes = bytes, "repaired a segment"
+        );
+    }
+}
+
+/// A segment that is being written anew. The log keeps the old one until `finish`. All methods block.
+pub struct SegmentRewrite {
+    log: Arc<Log>,
+    old: Segment,
+    truncations: u64,
+    new: Segment,
+    output: CompactedFile,
+    /// Above the checkpoint's recovery point, a gap would look like the end of the log.
+    may_have_gaps: bool,
+    /// Everything below is written.
+    next: Offset,
+    copied_bytes: usize,
+    first_lost: Option<Offset>,
+}
+
+impl SegmentRewrite {
+    /// The offsets that are still to be written.
+    pub fn remaining(&self) -> Range<Offset> {
+        self.next..self.old.end()
+    }
+
+    /// Adds a piece that begins at the remaining offsets. `is_own` says that it is from this log.
+    pub fn add(&mut self, piece: &LogPiece, is_own: bool) -> Result<(), LogError> {
+        let end = piece.end.min(self.old.end());
+        for (header, batch) in self.log.batches_within(piece, self.new.end()..end)? {
+            if !is_own {
+                self.copied_bytes += batch.len();
+                self.log.state().add_repaired(self.old.base(), &header);
+            }
+            let copied = piece.aborted.iter().find(|it| it.last == header.base());
+            let aborted = self.old.aborted().find(header.base()).or(copied.copied());
+            self.write(&header, &batch, aborted)?;
+        }
+        self.next = self.next.max(end);
+        Ok(())
+    }
+
+    /// Gives up the records below `end`. Aborted transactions keep their markers, or their other
+    /// records would count as committed.
+    pub fn skip_to(&mut self, end: Offset) -> Result<(), LogError> {
+        let lost = self.next..end.min(self.old.end());
+        let mut aborted = self.old.aborted().read(<[_]>::to_vec);
+        aborted.retain(|it| lost.contains(&it.last));
+        for aborted in aborted {
+            let marker = EndTransactionMarker {
+                result: TransactionResult::Abort,
+                coordinator_epoch: 0,
+            };
+            let (producer, epoch) = (aborted.producer_id, ProducerEpoch::FIRST);
+            let batch = BatchBuilder::transaction_marker(NO_TIMESTAMP, producer, epoch, marker);
+            let mut batch = BytesMut::from(batch.build());
+            set_offset_and_epoch(&mut batch, aborted.last, self.epoch_span(aborted.last).0);
+            let header = BatchHeader::read_stored(&batch).expect("it was just written");
+            self.write(&header, &batch, Some(aborted))?;
+        }
+        if lost.end > self.log.offsets().local_start {
+            self.first_lost.get_or_insert(lost.start);
+            tracing::error!(
+                log = %self.log.name(), first_offset = %lost.start, last_offset = lost.end.get() - 1,
+                "records are given up, because their loss was accepted"
+            );
+        }
+        self.next = lost.end;
+        Ok(())
+    }
+
+    fn write(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        aborted: Option<AbortedTransaction>,
+    ) -> Result<(), LogError> {
+        if !self.may_have_gaps {
+            self.fill_gap(header.base())?;
+        }
+        if u64::from(self.new.size()) + batch.len() as u64 > i32::MAX as u64 {
+            let error = io::Error::other("the copy is too large, until it is compacted");
+            return Err(LogError::io("writing", self.output.path())(error));
+        }
+        self.output.write(batch, drop)?;
+        self.new.grow(header);
+        if let Some(aborted) = aborted.filter(|_| header.is_control() && header.count > 0) {
+            self.new.aborted_mut().push(aborted);
+        }
+        Ok(())
+    }
+
+    fn fill_gap(&mut self, end: Offset) -> Result<(), LogError> {
+        while self.new.end() < end {
+            let (epoch, epoch_end) = self.epoch_span(self.new.end());
+            let gap = self.new.end()..end.min(epoch_end);
+            for (header, batch) in empty_batches(gap, epoch, NO_TIMESTAMP) {
+                self.output.write(&batch, drop)?;
+                self.new.grow(&header);
+            }
+        }
+        Ok(())
+    }
+
+    /// The epoch of an offset, and its end. Below the log start that is the first known one.
+    fn epoch_span(&self, offset: Offset) -> (LeaderEpoch, Offset) {
+        let state = self.log.state();
+        let first = state.epochs().entries().first();
+        let span = state
+            .epochs()
+            .span_at(first.map_or(offset, |it| it.start.max(offset)));
+        span.map_or((LeaderEpoch::FIRST, self.old.end()), |it| (it.0, it.1.end))
+    }
+
+    /// Replaces the old segment. `sources` are the logs that pieces were copied from.
+    pub fn finish(mut self, sources: &[LogSummary]) -> Result<(), LogError> {
+        assert!(self.remaining().is_empty(), "the whole segment is written");
+        self.fill_gap(self.old.end())?;
+        self.output.finish(&self.new)?;
+        let (log, file) = (&*self.log, self.old.file());
+        let (base, end) = (self.old.base(), self.old.end());
+        let mut maintenance = log.lock_maintenance_urgently();
+        if file.truncations() != self.truncations || !log.state().has_file(file) {
+            return Err(LogError::Replaced(file.path().to_owned()));
+        }
+        if let Some(lost) = self.first_lost {
+            let holes = self.old.holes();
+            let hole = holes.iter().find(|hole| hole.offsets.end > lost);
+            let from = hole.map_or(0, |hole| hole.bytes.start);
+            set_aside::keep_copy(log.context(), file.path(), from.into());
+            set_aside::enforce_limits(log.context());
+        }
+        if sources.iter().any(|it| it.cleaned_end < end) && maintenance.cleaned_end > base {
+            // Keys may occur twice again. Saved with the replacement.
+            maintenance.cleaned_end = base;
+            let mut checkpoints = log.context().checkpoints.current();
+            checkpoints.lower_cleaned_end(&log.id(), base);
+        }
+        let purged_end = sources.iter().map(|it| it.purged_end.min(end)).max();
+        let purged_end = purged_end.filter(|purged_end| *purged_end > base);
+        let old = std::slice::from_ref(&self.old);
+        replace_group(log, old, self.new.clone(), purged_end, self.output.path())?;
+        maintenance.is_unreadable = false;
+        log.note_repair(&(base..end), self.copied_bytes);
+        Ok(())
+    }
+}
+
+impl Drop for SegmentRewrite {
+    fn drop(&mut self) {
+        if let Err(error) = self.output.discard() {
+            tracing::warn!(%error, "cannot remove the file of an unfinished repair");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Keeps the bytes that recovery removes from a log. Mostly they are writes that a crash has
+//! interrupted, but recovery can't always tell those from damage.
+
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
+
+use chronik_base::io::disk::{OpenMode, create_dir_durably, remove_if_there};
+
+use super::context::LogContext;
+use super::error::is_lost_content;
+
+/// Below the data directory.
+pub(super) const DAMAGED_DIR: &str = "damaged/logs";
+/// The oldest copies are deleted while all have more bytes, or are more files. The newest one stays.
+const MAX_BYTES: u64 = 1 << 30;
+const MAX_FILES: usize = 1000;
+const CHUNK_BYTES: usize = 64 << 10;
+/// Leaves room for the rest of a file name.
+const MAX_TOPIC_BYTES: usize = 150;
+
+/// Copies a segment from the position `from` on, unless it has only zeros there. A failure is only
+/// logged, because a node with a full disk must start all the same.
+pub(super) fn keep_copy(context: &LogContext, segment: &Path, from: u64) {
+    let path = segment.display();
+    match copy(context, segment, from) {
+        Ok(None) => {}
+        Ok(Some(copy)) => {
+            tracing::warn!(%path, from, copy = %copy.display(), "bytes that do not continue their log were set aside");
+        }
+        Err(error) => {
+            tracing::error!(%path, from, %error, "cannot set aside bytes that do not continue their log");
+        }
+    }
+}
+
+fn copy(context: &LogContext, segment: &Path, from: u64) -> io::Result<Option<PathBuf>> {
+    let disk = &*context.disk;
+    let source = disk.open(segment, OpenMode::Read)?;
+    let length = source.len()?;
+    let path = context.damaged_dir.join(copy_name(context, segment, from));
+    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut target = None;
+    let copied = (from..length).step_by(CHUNK_BYTES).try_for_each(|at| {
+        let chunk = &mut buffer[..CHUNK_BYTES.min((length - at) as usize)];
+        match source.read_exact_at(chunk, at) {
+            Err(error) if is_lost_content(&error) => return Ok(()),
+            other => other?,
+        }
+        if chunk.iter().all(|byte| *byte == 0) {
+            return Ok(());
+        }
+        let file = if let Some(file) = &target {
+            file
+        } else {
+            create_dir_durably(disk, &context.damaged_dir)?;
+            target.insert(disk.open(&path, OpenMode::Create)?)
+        };
+        file.write_all_at(&[IoSlice::new(chunk)], at - from)
+    });
+    let Some(file) = target else {
+        return copied.map(|()| None);
+    };
+    if let Err(error) = copied.and_then(|()| file.sync_all()) {
+        remove_if_there(disk, &path)?;
+        return Err(error);
+    }
+    disk.sync_dir(&context.damaged_dir)?;
+    Ok(Some(path))
+}
+
+/// `{time}.{topic}.{partition}.{segment}.{position}`, so that the names sort by age.
+fn copy_name(context: &LogContext, segment: &Path, from: u64) -> String {
+    let mut names = segment.iter().rev().map(|name| name.to_string_lossy());
+    let [file, partition, topic] = [(); 3].map(|()| names.next().unwrap_or_default());
+    let topic = &topic[..topic.floor_char_boundary(MAX_TOPIC_BYTES)];
+    let time = context.clock.wall_ms();
+    format!("{time:013}.{topic}.{partition}.{file}.{from}")
+}
+
+/// Deletes the oldest copies that are beyond the limits.
+pub(super) fn enforce_limits(context: &LogContext) {
+    if let Err(error) = delete_oldest(context) {
+        tracing::warn!(path = %context.damaged_dir.display(), %error, "cannot delete the oldest copies of damaged bytes");
+    }
+}
+
+fn delete_oldest(context: &LogContext) -> io::Result<()> {
+    let disk = &*context.disk;
+    let mut entries = match disk.list(&context.damaged_dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        other => other?,
+    };
+    entries.retain(|entry| !entry.is_dir);
+    entries.sort_unstable_by(|one, other| other.name.cmp(&one.name));
+    let mut bytes = 0;
+    for (newer, entry) in entries.iter().enumerate() {
+        let path = context.damaged_dir.join(&entry.name);
+        bytes += disk.open(&path, OpenMode::Read)?.len()?;
+        if newer > 0 && (bytes > MAX_BYTES || newer >= MAX_FILES) {
+            remove_if_there(disk, &path)?;
+        }
+    }
+    Ok(())
+}

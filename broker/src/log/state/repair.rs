@@ -1,0 +1,58 @@
+//! What a repair changes of a log's state, besides replacing segments.
+
+use chronik_base::ids::Offset;
+use chronik_base::record::batch::BatchHeader;
+
+use super::LogState;
+use crate::log::producer_state::ProducerStateManager;
+use crate::log::segment::transaction_index::{AbortedTransaction, TransactionIndex};
+
+impl LogState {
+    /// From this offset on, the producer state and the aborted transactions may lack batches.
+    pub(crate) fn unreplayed_from(&self) -> Option<Offset> {
+        self.unreplayed_from
+    }
+
+    pub(crate) fn set_unreplayed_from(&mut self, from: Option<Offset>) {
+        self.unreplayed_from = from;
+    }
+
+    /// Takes the result of a replay from `from` up to the log's end.
+    pub(crate) fn finish_replay(
+        &mut self,
+        from: Offset,
+        producers: ProducerStateManager,
+        aborted: &[AbortedTransaction],
+    ) {
+        for segment in self.segments.iter_mut().filter(|it| it.end() > from) {
+            let offsets = segment.base()..segment.end();
+            let before = segment.aborted().read(<[_]>::to_vec);
+            let before = before.iter().filter(|it| it.last < from);
+            let found = aborted.iter().filter(|it| offsets.contains(&it.last));
+            *segment.aborted_mut() = before.chain(found).copied().collect::<TransactionIndex>();
+        }
+        self.may_have_aborted |= !aborted.is_empty();
+        self.producers = producers;
+        self.producers
+            .forget_ended_transactions(self.high_watermark);
+        self.producers_version += 1;
+        self.segments_version += 1;
+        self.unreplayed_from = None;
+    }
+
+    /// Makes the producer state count as changed, so that it gets a new snapshot.
+    pub(crate) fn request_producer_snapshot(&mut self) {
+        self.producers_version += 1;
+    }
+
+    /// Accounts for a batch that was missing from the segment at `base`.
+    pub(crate) fn add_repaired(&mut self, base: Offset, header: &BatchHeader) {
+        if header.base() >= self.log_start {
+            self.epochs.insert(header.stored_epoch(), header.base());
+        }
+        self.may_have_aborted |= header.is_control();
+        if let Some(segment) = self.segment_at_mut(base) {
+            segment.include_timestamp(header.max_timestamp);
+        }
+    }
+}

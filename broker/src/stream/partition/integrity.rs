@@ -1,0 +1,175 @@
+//! What a replica does so that damage does not spread: it waits before it leads with a log that may
+//! lack records, and keeps committed records that its leader lacks (rules 21 to 24).
+
+use std::ops::Range;
+
+use chronik_base::ids::{LeaderEpoch, Offset};
+
+use super::Partition;
+use super::state::ReplicaState;
+use crate::log::{EndState, LogError};
+use crate::metadata::{Damage, MAX_DAMAGED_RANGES, PartitionRegistration};
+use crate::stream::replication::{RejectReason, ResumePoint};
+use crate::stream::resume_point::lacks_record;
+
+#[derive(Debug, Default)]
+pub(super) struct IntegrityState {
+    /// Whether this node is elected, and has no role until its log is checked.
+    pub(super) awaits_check: bool,
+    /// The leader epoch in which no other replica had more.
+    checked_epoch: Option<LeaderEpoch>,
+    /// A copy of what the log says, because each commit round of a follower asks.
+    is_end_verified: bool,
+    /// The registration's.
+    unclean_epoch: Option<LeaderEpoch>,
+    /// Committed records that the leader lacks.
+    conflict: Option<Range<Offset>>,
+}
+
+impl Partition {
+    /// Takes a registration. `is_elected` says whether this node would begin to lead by it. Returns
+    /// whether it has to wait instead.
+    pub(super) fn register_integrity(
+        &self,
+        state: &mut ReplicaState,
+        registration: &PartitionRegistration,
+        is_elected: bool,
+    ) -> bool {
+        if state.epoch.is_none() {
+            self.recall_damage(registration);
+            state.integrity.is_end_verified = self.log.end_state() == EndState::Verified;
+        }
+        let (integrity, epoch) = (&mut state.integrity, Some(registration.leader_epoch));
+        integrity.unclean_epoch = registration.unclean_epoch;
+        let compares = self.signals.reports_damage()
+            && (!integrity.is_end_verified || registration.has_conflict())
+            && integrity.checked_epoch != epoch
+            && registration.unclean_epoch != epoch;
+        let needs_replay = || self.log.is_damaged() && self.log.damage().needs_replay;
+        integrity.awaits_check = is_elected
+            && registration.replicas.len() > 1
+            && self.signals.has_repairs()
+            && (compares || needs_replay());
+        if is_elected && !integrity.awaits_check {
+            if needs_replay() {
+                self.log.skip_replay();
+            }
+            if self.log.end_state() == EndState::Unknown {
+                tracing::error!(
+                    topic = %self.topic, partition = %self.index(), log_end = %self.log.offsets().log_end,
+                    "the replica leads although acknowledged records may be missing at its end: no other replica has more"
+                );
+            }
+            self.set_end_verified(state);
+            self.set_conflict(state, None);
+        }
+        state.integrity.awaits_check
+    }
+
+    /// The metadata remembers damage across restarts.
+    fn recall_damage(&self, registration: &PartitionRegistration) {
+        let Some(reported) = registration.damaged_replica(self.node) else {
+            return;
+        };
+        for hole in &reported.damage.holes {
+            self.log.suspect_offsets(hole);
+        }
+        if reported.damage.may_lack_end {
+            self.log.set_end_state(EndState::Unknown);
+        }
+        self.log.request_attention();
+    }
+
+    /// This replica leads, or has all that its leader has committed.
+    pub(super) fn set_end_verified(&self, state: &mut ReplicaState) {
+        if !std::mem::replace(&mut state.integrity.is_end_verified, true) {
+            self.log.set_end_state(EndState::Verified);
+        }
+    }
+
+    fn set_conflict(&self, state: &mut ReplicaState, conflict: Option<Range<Offset>>) -> bool {
+        let is_changed = state.integrity.conflict != conflict;
+        if is_changed {
+            state.integrity.conflict = conflict;
+            self.log.request_attention();
+        }
+        is_changed
+    }
+
+    /// Rule 24: refuses a session whose leader lacks records that are committed here.
+    pub(super) fn defend_committed_records(&self, point: &ResumePoint) -> Result<(), RejectReason> {
+        let mut state = self.state.lock();
+        let offsets = self.log.offsets();
+        let lost = offsets.local_start.max(point.start_at)..offsets.high_watermark;
+        // A mirror's log has the source's epochs, and a reset drops committed records on purpose.
+        let has_own_epochs = !state
+            .mirror
+            .as_ref()
+            .is_some_and(|it| it.has_source_epochs())
+            && !state.is_stale(self.node);
+        let is_conflict = self.signals.reports_damage() && has_own_epochs && !lost.is_empty() && {
+            let last = Offset::new(lost.end.get() - 1);
+            self.log.epoch_at(last).is_some_and(|epoch| {
+                Some(epoch) >= state.integrity.unclean_epoch && lacks_record(point, last, epoch)
+            })
+        };
+        let is_new = self.set_conflict(&mut state, is_conflict.then(|| lost.clone()));
+        if !is_conflict {
+            return Ok(());
+        }
+        let why = format!(
+            "the leader lacks the committed offsets {} to {}",
+            lost.start,
+            lost.end.get() - 1
+        );
+        if is_new {
+            tracing::error!(topic = %self.topic, partition = %self.index(), "{why}, so this replica keeps them and does not follow");
+        }
+        Err(RejectReason::Storage(why))
+    }
+
+    /// What the metadata should say of this replica.
+    pub(in crate::stream) fn damage(&self) -> Damage {
+        let mut holes = self.log.damage().ranges;
+        if let Some(end) = holes
+            .get(MAX_DAMAGED_RANGES..)
+            .and_then(<[_]>::last)
+            .map(|it| it.end)
+        {
+            holes.truncate(MAX_DAMAGED_RANGES);
+            holes[MAX_DAMAGED_RANGES - 1].end = end;
+        }
+        Damage {
+            is_unrepairable: !holes.is_empty() && self.log.is_unrepairable(),
+            holes,
+            may_lack_end: self.log.end_state() == EndState::Unknown,
+            conflict: self.state.lock().integrity.conflict.clone(),
+        }
+    }
+
+    /// The leader epoch in which this node waits for a check to lead.
+    pub(in crate::stream) fn check_epoch(&self) -> Option<LeaderEpoch> {
+        let state = self.state.lock();
+        state.epoch.filter(|_| state.integrity.awaits_check)
+    }
+
+    /// Lets the next registration of this epoch make this node the leader.
+    pub(in crate::stream) fn pass_check(&self, epoch: LeaderEpoch) {
+        self.state.lock().integrity.checked_epoch = Some(epoch);
+    }
+
+    /// The newest leader epoch that this replica knows. `None` if its records must not be copied,
+    /// because a reset of its mirror has replaced them.
+    pub(in crate::stream) fn epoch_for_peers(&self) -> Option<LeaderEpoch> {
+        let state = self.state.lock();
+        let is_outdated =
+            state.is_closed || state.is_stale(self.node) || state.due_reset().is_some();
+        state.epoch.filter(|_| !is_outdated)
+    }
+
+    /// See [`crate::log::Log::replay_repaired`]. A leader's log never needs that. Blocks.
+    pub(in crate::stream) fn replay_repaired(&self) -> Result<(), LogError> {
+        let _session = self.session.lock();
+        self.log.replay_repaired()
+    }
+}

@@ -1,0 +1,354 @@
+//! Rule 22: fills the holes of this node's replicas with the batches of other replicas.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::ids::{Offset, TopicPartition};
+use chronik_base::io::rate_limited_log::RateLimitedLog;
+use tokio::time::{Instant, sleep};
+
+use super::sources::{Source, first_lacking, segments_to_replace, source_of};
+use super::{PIECE_BYTES, Repairs, on_disk};
+use crate::log::segment::Hole;
+use crate::log::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
+use crate::stream::{Partition, PartitionError};
+
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
+/// The copy of a larger hole is not collected in memory.
+const MAX_PATCH_BYTES: usize = 16 << 20;
+
+static FAILURES: RateLimitedLog = RateLimitedLog::new("failed repairs");
+
+#[derive(Debug, thiserror::Error)]
+enum RepairError {
+    #[error(transparent)]
+    Local(#[from] PartitionError),
+    #[error("{0}")]
+    Source(String),
+}
+
+/// One attempt to repair a replica.
+struct Repair<'a> {
+    repairs: &'a Repairs,
+    partition: &'a Arc<Partition>,
+    own: LogSummary,
+    sources: Vec<Source>,
+    /// Records below are deleted, or in the object store.
+    local_start: Offset,
+    /// What may be given up.
+    accepted: Vec<Range<Offset>>,
+}
+
+impl Repairs {
+    /// Repairs one segment of each replica in turn.
+    pub(super) async fn fill_holes(&self) {
+        let damaged = self.manager.logs.damaged_logs();
+        let mut additions = damaged.additions();
+        // When each replica is tried again, and the delay before that.
+        let mut retries: BTreeMap<TopicPartition, (Instant, Duration)> = BTreeMap::new();
+        loop {
+            additions.mark_unchanged();
+            let ids = damaged.ids();
+            retries.retain(|id, _| ids.binary_search(id).is_ok());
+            if ids.is_empty() {
+                additions.changed().await.expect("the logs have the sender");
+                continue;
+            }
+            let mut has_progressed = false;
+            for id in ids {
+                let retry = retries.get(&id).copied();
+                let partition = self.manager.get(&id).filter(|it| it.log().is_damaged());
+                let Some(partition) =
+                    partition.filter(|_| retry.is_none_or(|it| it.0 <= Instant::now()))
+                else {
+                    continue;
+                };
+                let repaired = Box::pin(self.repair(&partition)).await;
+                partition.log().update_damage();
+                if let Err(error) = &repaired
+                    && let Some(line) = FAILURES.line()
+                {
+                    tracing::warn!(topic = %partition.topic(), partition = %partition.index(), %error, left_out = line.left_out(), "a repair has failed, and is tried again");
+                }
+                if matches!(repaired, Ok(true)) {
+                    has_progressed = true;
+                    retries.remove(&id);
+                } else {
+                    let delay = retry.map_or(MIN_RETRY_DELAY, |it| MAX_RETRY_DELAY.min(it.1 * 2));
+                    retries.insert(id, (Instant::now() + delay, delay));
+                }
+            }
+            if has_progressed {
+                tokio::task::yield_now().await;
+            } else {
+                sleep(MIN_RETRY_DELAY).await;
+            }
+        }
+    }
+
+    /// Returns whether anything was repaired.
+    async fn repair(&self, partition: &Arc<Partition>) -> Result<bool, RepairError> {
+        let (id, log, node) = (partition.id(), partition.log(), self.manager.node);
+        let is_damaged = |segment: &SegmentHoles| segment.is_unlinked || !segment.holes.is_empty();
+        if !log.segment_holes().iter().any(is_damaged) {
+            return replay(partition).await;
+        }
+        let image = self.plane.image();
+        let Some(registration) = image
+            .partition(&id)
+            .filter(|_| partition.epoch_for_peers().is_some())
+        else {
+            return Ok(false);
+        };
+        let others = registration.replicas.iter().filter(|other| **other != node);
+        let summaries = self
+            .describe(others.map(|other| (*other, vec![id])).collect())
+            .await;
+        let has_all_answers = summaries.len() + 1 >= registration.replicas.len();
+        let own = on_disk(partition, |it| Ok(it.log().exact_summary())).await?;
+        let sources = summaries
+            .into_iter()
+            .map(|((_, node), it)| Source::new(&own, node, it));
+        let accepted = registration
+            .damaged_replica(node)
+            .filter(|it| it.is_loss_accepted);
+        let mut repair = Repair {
+            repairs: self,
+            partition,
+            sources: sources.collect(),
+            own,
+            local_start: log.offsets().local_start,
+            accepted: accepted
+                .map(|it| it.damage.holes.clone())
+                .unwrap_or_default(),
+        };
+        let segments = log.segment_holes();
+        for (at, segment) in segments.iter().enumerate().filter(|it| is_damaged(it.1)) {
+            repair.prefer_source_of(segment);
+            if repair.patch(segment).await? || repair.replace(&segments, at).await? {
+                return Ok(true);
+            }
+        }
+        let lacking = segments
+            .iter()
+            .flat_map(|it| &it.holes)
+            .find_map(|it| repair.lacking(it));
+        let Some(lacking) = lacking.filter(|_| has_all_answers) else {
+            log.set_unrepairable(false);
+            return Ok(false);
+        };
+        if log.set_unrepairable(true) {
+            tracing::error!(
+                topic = %partition.topic(), partition = %partition.index(), first_offset = %lacking.start, last_offset = lacking.end.get() - 1,
+                "no replica has an intact copy of these records; `chronik cluster accept-loss` gives them up"
+            );
+        }
+        // So that the other records can be served.
+        replay(partition).await
+    }
+}
+
+async fn replay(partition: &Arc<Partition>) -> Result<bool, RepairError> {
+    let is_needed = partition.log().damage().needs_replay;
+    if is_needed {
+        on_disk(partition, |it| Ok(it.replay_repaired()?)).await?;
+    }
+    Ok(is_needed)
+}
+
+impl Repair<'_> {
+    /// Puts a source first that has all that a segment lacks.
+    fn prefer_source_of(&mut self, segment: &SegmentHoles) {
+        let has_all = |source: &Source| {
+            let source = std::slice::from_ref(source);
+            (segment.holes.iter()).all(|it| first_lacking(source, it.offsets.clone()).is_none())
+        };
+        if let Some(at) = self.sources.iter().position(has_all) {
+            self.sources.swap(0, at);
+        }
+    }
+
+    /// The first offsets of a hole that are needed, and that no source has.
+    fn lacking(&self, hole: &Hole) -> Option<Range<Offset>> {
+        let mut rest = hole.offsets.start.max(self.local_start)..hole.offsets.end;
+        loop {
+            let lacking = first_lacking(&self.sources, rest.clone())?;
+            let mut accepted = self.accepted.iter();
+            if !accepted.any(|it| it.start <= lacking.start && lacking.end <= it.end) {
+                return Some(lacking);
+            }
+            rest.start = lacking.end;
+        }
+    }
+
+    /// Repairs in place the holes for which that is possible. Returns whether there were any.
+    async fn patch(&self, segment: &SegmentHoles) -> Result<bool, RepairError> {
+        let mut has_patched = false;
+        for hole in segment.holes.iter().filter(|_| !segment.is_unlinked) {
+            if hole.bytes.len() > MAX_PATCH_BYTES
+                || first_lacking(&self.sources, hole.offsets.clone()).is_some()
+            {
+                continue;
+            }
+            let (mut pieces, mut bytes, mut next) = (Vec::new(), 0, hole.offsets.start);
+            while next < hole.offsets.end && bytes <= hole.bytes.len() {
+                let (source, end) = source_of(&self.sources, next).expect("none is lacking");
+                let piece = self.copy(source, next..end.min(hole.offsets.end)).await?;
+                (bytes, next) = (bytes + piece.batches.len(), piece.end);
+                pieces.push(piece);
+            }
+            let (base, hole) = (segment.offsets.start, hole.clone());
+            has_patched |= next == hole.offsets.end
+                && on_disk(self.partition, move |it| {
+                    Ok(it.log().patch(base, &hole, &pieces)?)
+                })
+                .await?;
+        }
+        Ok(has_patched)
+    }
+
+    /// Writes the segment at an index anew, and the others that have to go with it. Returns false if
+    /// records are lacking for that.
+    async fn replace(&self, segments: &[SegmentHoles], at: usize) -> Result<bool, RepairError> {
+        let is_complete = |at: usize| {
+            segments[at]
+                .holes
+                .iter()
+                .all(|it| self.lacking(it).is_none())
+        };
+        if !is_complete(at) {
+            return Ok(false);
+        }
+        let source = self.sources.first();
+        let is_compacted = self.partition.log().config().cleanup_policy.compact
+            || self.own.cleaned_end > Offset::FIRST
+            || source.is_some_and(|it| it.summary.log.cleaned_end > Offset::FIRST);
+        let whole = source
+            .filter(|_| is_compacted)
+            .map_or_else(Vec::new, |source| {
+                segments_to_replace(&self.own, &source.summary.log, segments, at)
+            });
+        if whole.is_empty() {
+            self.rewrite(&segments[at], None).await?;
+        }
+        for at in whole.into_iter().filter(|at| is_complete(*at)) {
+            self.rewrite(&segments[at], source).await?;
+        }
+        Ok(true)
+    }
+
+    /// Takes all that `preferred` has from there, and of the rest only the holes from other replicas.
+    async fn rewrite(
+        &self,
+        segment: &SegmentHoles,
+        preferred: Option<&Source>,
+    ) -> Result<(), RepairError> {
+        let base = segment.offsets.start;
+        let mut rewrite = on_disk(self.partition, move |it| {
+            Ok(it.log().begin_rewrite(base)?)
+        })
+        .await?;
+        let mut used: Vec<&Source> = Vec::new();
+        while !rewrite.remaining().is_empty() {
+            let Range { start, end } = rewrite.remaining();
+            let hole = segment.holes.iter().find(|it| it.offsets.contains(&start));
+            let source = preferred
+                .and_then(|it| Some((it, it.intact_until(start)?)))
+                .or_else(|| {
+                    let hole_end = hole?.offsets.end;
+                    source_of(&self.sources, start).map(|(it, end)| (it, end.min(hole_end)))
+                });
+            rewrite = match (source, hole) {
+                (Some((source, until)), _) => {
+                    let piece = self.copy(source, start..until.min(end)).await?;
+                    if !used.iter().any(|it| it.node == source.node) {
+                        used.push(source);
+                    }
+                    self.write(rewrite, move |_, it| Ok(it.add(&piece, false)?))
+                        .await?
+                }
+                (None, Some(hole)) => {
+                    let lacking = first_lacking(&self.sources, start..hole.offsets.end);
+                    let mut until = lacking.map_or(hole.offsets.end, |it| it.end);
+                    if start < self.local_start {
+                        until = until.min(self.local_start);
+                    }
+                    self.write(rewrite, move |_, it| Ok(it.skip_to(until)?))
+                        .await?
+                }
+                (None, None) => {
+                    self.write(rewrite, move |partition, rewrite| {
+                        let mut piece = partition.log().read_piece(start, PIECE_BYTES)?;
+                        if piece.end <= start {
+                            // Compaction has left nothing of the rest.
+                            piece.end = end;
+                        }
+                        Ok(rewrite.add(&piece, true)?)
+                    })
+                    .await?
+                }
+            };
+        }
+        self.check_unchanged(&used, preferred.is_some()).await?;
+        let used: Vec<_> = used.iter().map(|it| it.summary.log.clone()).collect();
+        Ok(on_disk(self.partition, move |_| Ok(rewrite.finish(&used)?)).await?)
+    }
+
+    async fn write(
+        &self,
+        mut rewrite: SegmentRewrite,
+        step: impl FnOnce(&Partition, &mut SegmentRewrite) -> Result<(), PartitionError>
+        + Send
+        + 'static,
+    ) -> Result<SegmentRewrite, PartitionError> {
+        on_disk(self.partition, move |it| {
+            step(it, &mut rewrite).map(|()| rewrite)
+        })
+        .await
+    }
+
+    /// Reads the beginning of these offsets from a source.
+    async fn copy(&self, source: &Source, offsets: Range<Offset>) -> Result<LogPiece, RepairError> {
+        let (peers, node) = (&self.repairs.peers, source.node);
+        let read = peers
+            .read_piece(node, self.partition.id(), offsets.start)
+            .await;
+        let failed = |why: &str| RepairError::Source(format!("reading from node {node}: {why}"));
+        let mut piece = read.map_err(|why| failed(&why))?;
+        if piece.end <= offsets.start
+            || !piece.has_epochs(&source.summary.log.epochs, offsets.clone())
+        {
+            return Err(failed("its log has changed"));
+        }
+        piece.end = piece.end.min(offsets.end);
+        Ok(piece)
+    }
+
+    /// Fails if a source has dropped or purged records since its summary, on which the choice of the
+    /// segments rests. If whole segments were copied, any compaction counts.
+    async fn check_unchanged(
+        &self,
+        sources: &[&Source],
+        is_whole: bool,
+    ) -> Result<(), RepairError> {
+        let id = self.partition.id();
+        let wanted = sources.iter().map(|source| (source.node, vec![id]));
+        let summaries = self.repairs.describe(wanted.collect()).await;
+        for source in sources {
+            let (before, now) = (&source.summary, summaries.get(&(id, source.node)));
+            let is_unchanged = now.is_some_and(|now| {
+                now.broker_epoch == before.broker_epoch
+                    && now.log.purged_end == before.log.purged_end
+                    && (!is_whole || now.log.compactions == before.log.compactions)
+            });
+            if !is_unchanged {
+                let why = format!("the log of node {} has changed meanwhile", source.node);
+                return Err(RepairError::Source(why));
+            }
+        }
+        Ok(())
+    }
+}

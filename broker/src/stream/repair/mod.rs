@@ -1,0 +1,158 @@
+//! Keeps one damaged copy from costing data (rules 21 to 24).
+//!
+//! - `reports` tells the metadata plane which replicas of this node are damaged.
+//! - `leader_check` compares the log of a new leader with the others, if it may lack records.
+//! - `holes` fills holes with the batches of other replicas, and `sources` decides with whose.
+
+mod holes;
+mod leader_check;
+mod reports;
+mod sources;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition};
+use chronik_base::io::blocking;
+use futures::future::{BoxFuture, join_all};
+use tokio::time::timeout;
+
+use super::{Partition, PartitionError, ReplicaManager};
+use crate::log::{LogError, LogPiece, LogSummary};
+use crate::metadata::MetadataPlane;
+
+/// The most partitions of one call to `describe`.
+pub const MAX_DESCRIBED: usize = 1000;
+/// The size of the pieces in which a repair copies.
+const PIECE_BYTES: usize = 1 << 20;
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A replica, as its node describes it to the others.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaSummary {
+    pub broker_epoch: BrokerEpoch,
+    /// The newest that it knows. No earlier leader can change its log any more.
+    pub leader_epoch: LeaderEpoch,
+    pub log: LogSummary,
+}
+
+/// The replicas on other nodes. Each call ends within some seconds, and an error says why it failed.
+pub trait ReplicaPeers: Send + Sync + 'static {
+    /// [`ReplicaManager::describe`] of a node.
+    fn describe(
+        &self,
+        node: NodeId,
+        partitions: Vec<TopicPartition>,
+    ) -> BoxFuture<'_, Result<Vec<Option<ReplicaSummary>>, String>>;
+
+    /// [`ReplicaManager::read_piece`] of a node.
+    fn read_piece(
+        &self,
+        node: NodeId,
+        partition: TopicPartition,
+        from: Offset,
+    ) -> BoxFuture<'_, Result<LogPiece, String>>;
+}
+
+impl ReplicaManager {
+    /// `None` if this node has no open replica of the partition.
+    pub fn describe(&self, id: &TopicPartition) -> Option<ReplicaSummary> {
+        let partition = self.get(id)?;
+        Some(ReplicaSummary {
+            broker_epoch: self.broker_epoch,
+            leader_epoch: partition.epoch_for_peers()?,
+            log: partition.log().summary(),
+        })
+    }
+
+    /// Reads for the repair of another replica.
+    pub async fn read_piece(
+        &self,
+        id: &TopicPartition,
+        from: Offset,
+    ) -> Result<LogPiece, PartitionError> {
+        let partition = self.get(id).filter(|it| it.epoch_for_peers().is_some());
+        let partition = partition.ok_or(PartitionError::NotLeader)?;
+        on_disk(&partition, move |it| {
+            Ok(it.log().read_piece(from, PIECE_BYTES)?)
+        })
+        .await
+    }
+}
+
+/// What the tasks of this module share.
+struct Repairs {
+    manager: Arc<ReplicaManager>,
+    plane: Arc<dyn MetadataPlane>,
+    peers: Arc<dyn ReplicaPeers>,
+}
+
+/// Checks new leaders, and reports and repairs damage. [`ReplicaManager::expect_repairs`] must have
+/// been called before the first image was applied. Runs until it is dropped.
+pub fn repair_replicas(
+    manager: Arc<ReplicaManager>,
+    plane: Arc<dyn MetadataPlane>,
+    peers: Arc<dyn ReplicaPeers>,
+) -> BoxFuture<'static, ()> {
+    let repairs = Repairs {
+        manager,
+        plane,
+        peers,
+    };
+    Box::pin(async move {
+        tokio::join!(
+            biased;
+            repairs.report_damage(),
+            repairs.check_leaders(),
+            repairs.fill_holes()
+        );
+    })
+}
+
+impl Repairs {
+    /// Asks each node for these of its replicas, all at once. One that does not answer is left out.
+    async fn describe(
+        &self,
+        wanted: BTreeMap<NodeId, Vec<TopicPartition>>,
+    ) -> BTreeMap<(TopicPartition, NodeId), ReplicaSummary> {
+        let ask = async |(&node, ids): (&NodeId, &Vec<TopicPartition>)| {
+            let mut found = Vec::new();
+            for ids in ids.chunks(MAX_DESCRIBED) {
+                let answer =
+                    timeout(DESCRIBE_TIMEOUT, self.peers.describe(node, ids.to_vec())).await;
+                match answer.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
+                    Ok(summaries) => {
+                        let summaries = ids.iter().zip(summaries);
+                        found.extend(summaries.filter_map(|(id, it)| Some(((*id, node), it?))));
+                    }
+                    Err(why) => {
+                        tracing::debug!(%node, why, "a node does not describe its replicas");
+                        break;
+                    }
+                }
+            }
+            found
+        };
+        let mut summaries = BTreeMap::new();
+        for found in join_all(wanted.iter().map(ask)).await {
+            summaries.extend(found);
+        }
+        summaries
+    }
+}
+
+/// Does work on a thread that may block. Gives up when the replica's data directory goes offline.
+async fn on_disk<T: Send + 'static>(
+    partition: &Arc<Partition>,
+    work: impl FnOnce(&Partition) -> Result<T, PartitionError> + Send + 'static,
+) -> Result<T, PartitionError> {
+    let (log, partition) = (partition.log(), Arc::clone(partition));
+    tokio::select! {
+        biased;
+        () = log.until_offline() => Err(LogError::DirOffline(log.folder().to_owned()).into()),
+        done = blocking(move || work(&partition)) => done,
+    }
+}

@@ -1,0 +1,87 @@
+//! Decides which replicas a repair copies from, and which segments it has to replace.
+
+use std::ops::Range;
+
+use chronik_base::ids::{NodeId, Offset};
+
+use super::ReplicaSummary;
+use crate::log::{LogSummary, SegmentHoles};
+
+/// Another replica, and what it has of this one's records.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) node: NodeId,
+    pub(super) summary: ReplicaSummary,
+    /// In order.
+    intact: Vec<Range<Offset>>,
+}
+
+impl Source {
+    /// Its records count as far as the leader epochs of both logs agree (rule 18).
+    pub(super) fn new(own: &LogSummary, node: NodeId, summary: ReplicaSummary) -> Self {
+        let log = &summary.log;
+        let end = (own.epochs).common_end(own.offsets.end, log.epochs.entries(), log.offsets.end);
+        let mut from = log.offsets.start.max(log.log_start);
+        let mut intact = Vec::new();
+        for hole in &log.holes {
+            intact.push(from..hole.start.min(end));
+            from = from.max(hole.end);
+        }
+        intact.push(from..end);
+        intact.retain(|range| !range.is_empty());
+        Self {
+            node,
+            summary,
+            intact,
+        }
+    }
+
+    /// How far it is intact from an offset on. `None` if it lacks that one.
+    pub(super) fn intact_until(&self, offset: Offset) -> Option<Offset> {
+        let range = self.intact.iter().find(|range| range.contains(&offset));
+        range.map(|range| range.end)
+    }
+}
+
+/// The first source that has an offset, and how far it is intact from there on.
+pub(super) fn source_of(sources: &[Source], offset: Offset) -> Option<(&Source, Offset)> {
+    sources
+        .iter()
+        .find_map(|it| Some((it, it.intact_until(offset)?)))
+}
+
+/// The first offsets in a range that no source has.
+pub(super) fn first_lacking(sources: &[Source], mut range: Range<Offset>) -> Option<Range<Offset>> {
+    while let Some((_, end)) = source_of(sources, range.start) {
+        range.start = end;
+    }
+    let starts = sources.iter().flat_map(|it| &it.intact).map(|it| it.start);
+    let next = starts.filter(|start| *start > range.start).min();
+    Some(range.start..next.map_or(range.end, |next| next.min(range.end)))
+        .filter(|it| !it.is_empty())
+}
+
+/// The indexes of the segments to take from `source` as a whole, in that order, so that the one at
+/// `damaged` gets repaired. Empty if the batches of its holes are enough.
+///
+/// Replicas compact at different times, and a mix of two logs could bring a deleted key back: with an
+/// old value from the log that is less compacted, and without the tombstone that the other has purged.
+/// The same goes for aborted records and their markers. In this order no step leaves such a mix.
+pub(super) fn segments_to_replace(
+    own: &LogSummary,
+    source: &LogSummary,
+    segments: &[SegmentHoles],
+    damaged: usize,
+) -> Vec<usize> {
+    let Some(hole) = segments[damaged].holes.first().map(|it| it.offsets.start) else {
+        return Vec::new();
+    };
+    let compacted_end = own.cleaned_end.max(own.purged_end);
+    let needs_later = hole < compacted_end && source.cleaned_end < compacted_end;
+    let needs_earlier = source.purged_end > hole.max(own.cleaned_end);
+    let later = (damaged + 1..segments.len()).rev();
+    let later = later.filter(|at| needs_later && segments[*at].offsets.start < compacted_end);
+    let earlier = (0..damaged).filter(|_| needs_earlier);
+    let last = (needs_later || needs_earlier).then_some(damaged);
+    later.chain(earlier).chain(last).collect()
+}
