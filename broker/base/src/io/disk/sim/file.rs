@@ -1,6 +1,7 @@
 //! A simulated file: its contents in the page cache and on the disk, and the unsynced changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -21,6 +22,14 @@ pub(super) struct FileData {
     pub(super) modified_ms: i64,
     /// The sectors that are not in the page cache.
     evicted: BTreeSet<usize>,
+    /// The sectors that count as clean, although their writeback has failed.
+    dropped: BTreeSet<usize>,
+    unreadable: BTreeSet<usize>,
+}
+
+/// The sectors that have some of these bytes.
+fn sectors_of(bytes: Range<u64>) -> Range<usize> {
+    bytes.start as usize / SECTOR..(bytes.end as usize).div_ceil(SECTOR)
 }
 
 impl FileData {
@@ -58,6 +67,62 @@ impl FileData {
         let sectors = 0..end.min(self.len()) as usize / SECTOR;
         let clean = sectors.filter(|sector| !self.unsynced.contains_key(sector));
         self.evicted.extend(clean);
+        let length = self.cache.len();
+        let end_of = |sector: usize| length.min((sector + 1) * SECTOR);
+        let is_evicted = |sector: &usize| end_of(*sector) as u64 <= end;
+        for sector in self.dropped.extract_if(.., is_evicted) {
+            let bytes = length.min(sector * SECTOR)..end_of(sector);
+            let stored = Self::sector(&self.durable, sector);
+            self.cache[bytes.clone()].copy_from_slice(&stored[..bytes.len()]);
+        }
+    }
+
+    /// A sync that writes the file's length, and none of its sectors.
+    pub(super) fn drop_writes(&mut self) {
+        self.dropped
+            .extend(std::mem::take(&mut self.unsynced).into_keys());
+        self.sync();
+    }
+
+    /// Changes bytes in the page cache, on the disk, and on their way there.
+    pub(super) fn alter(&mut self, bytes: Range<u64>, change: impl Fn(u8) -> u8) {
+        for at in bytes.start as usize..bytes.end.min(self.len()) as usize {
+            let versions = self.unsynced.get_mut(&(at / SECTOR)).into_iter().flatten();
+            let unsynced = versions.map(|version| &mut version[at % SECTOR]);
+            let copies = unsynced.chain(self.durable.get_mut(at));
+            for byte in copies.chain([&mut self.cache[at]]) {
+                *byte = change(*byte);
+            }
+        }
+    }
+
+    /// Shortens the file durably, without making anything else durable.
+    pub(super) fn cut(&mut self, length: u64) {
+        self.alter(length..u64::MAX, |_| 0);
+        let length = length as usize;
+        self.cache.truncate(length);
+        self.durable.truncate(length);
+        self.lengths.iter_mut().for_each(|it| *it = length.min(*it));
+    }
+
+    pub(super) fn make_unreadable(&mut self, bytes: Range<u64>) {
+        let end = bytes.end.min(self.len());
+        self.unreadable.extend(sectors_of(bytes.start..end));
+    }
+
+    pub(super) fn is_unreadable(&self, position: u64, len: usize) -> bool {
+        let end = self.len().min(position + len as u64);
+        position < end && self.unreadable.range(sectors_of(position..end)).count() > 0
+    }
+
+    /// Another file with the contents that this one shows, all durable.
+    pub(super) fn copied(&self) -> Self {
+        Self {
+            cache: self.cache.clone(),
+            durable: self.cache.clone(),
+            modified_ms: self.modified_ms,
+            ..Self::default()
+        }
     }
 
     pub(super) fn write(&mut self, bytes: &[u8], position: u64) {
@@ -90,6 +155,8 @@ impl FileData {
         for sector in from / SECTOR..=(end - 1) / SECTOR {
             let version = Self::sector(&self.cache, sector);
             self.evicted.remove(&sector);
+            self.dropped.remove(&sector);
+            self.unreadable.remove(&sector);
             self.unsynced.entry(sector).or_default().push(version);
         }
     }
@@ -118,7 +185,10 @@ impl FileData {
         }
         self.unsynced.clear();
         self.lengths.clear();
-        debug_assert_eq!(self.durable, self.cache, "a sync makes everything durable");
+        debug_assert!(
+            self.durable == self.cache || !self.dropped.is_empty(),
+            "a sync makes everything durable"
+        );
     }
 
     /// The file after a power loss: each unsynced sector has its durable version or any later one,
@@ -152,6 +222,7 @@ impl FileData {
             cache: image.clone(),
             durable: image,
             modified_ms: self.modified_ms,
+            unreadable: self.unreadable.clone(),
             ..Self::default()
         }
     }

@@ -4,8 +4,10 @@
 //! Only synced data is durable. A crash keeps a random subset of the unsynced sectors, file lengths
 //! and names, chosen by a seed, so writes are lost, reordered and torn. Each changing operation has
 //! a fault point before and after it, at which the machine can crash. Errors can be injected, and
-//! the space can be limited. `delays` makes the disk slow, or lets it hang.
+//! the space can be limited. `delays` makes the disk slow, or lets it hang. `damage` changes
+//! what was synced.
 
+mod damage;
 mod delays;
 mod file;
 mod names;
@@ -20,8 +22,10 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use rustix::io::Errno;
 use tokio::sync::watch;
 
+pub use self::damage::{Damage, DiskCopy};
 use self::delays::Block;
 pub use self::delays::{BlockedOperation, Speed};
 use self::file::FileData;
@@ -67,6 +71,8 @@ struct Fault {
     path: String,
     countdown: u64,
     error: i32,
+    /// Whether the sync of a file that fails marks its pages as clean.
+    drops_writes: bool,
 }
 
 /// What happens before the next operation on a file whose path contains `path`.
@@ -263,6 +269,21 @@ impl SimDisk {
             path: path.to_owned(),
             countdown: n,
             error: errno,
+            drops_writes: false,
+        });
+    }
+
+    /// Makes the `n`-th sync of a file whose path contains `path` fail as on Linux: the pages that
+    /// it could not write count as clean. They can be read until they are evicted, and no later sync
+    /// writes them.
+    pub fn fail_writeback(&self, path: &str, n: u64) {
+        assert!(n > 0, "the next operation is number 1");
+        self.state.lock().faults.push(Fault {
+            operation: Operation::Sync,
+            path: path.to_owned(),
+            countdown: n,
+            error: Errno::IO.raw_os_error(),
+            drops_writes: true,
         });
     }
 
@@ -348,22 +369,26 @@ impl State {
     }
 
     fn take_injected_fault(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
-        let path = path.to_string_lossy();
+        let text = path.to_string_lossy();
         let mut hit = None;
         for (index, fault) in self.faults.iter_mut().enumerate() {
-            if fault.operation == operation && path.contains(&fault.path) {
+            if fault.operation == operation && text.contains(&fault.path) {
                 fault.countdown -= 1;
                 if fault.countdown == 0 {
                     hit = Some(index);
                 }
             }
         }
-        match hit {
-            Some(index) => Err(io::Error::from_raw_os_error(
-                self.faults.remove(index).error,
-            )),
-            None => Ok(()),
+        let Some(fault) = hit.map(|index| self.faults.remove(index)) else {
+            return Ok(());
+        };
+        if fault.drops_writes
+            && let Some((inode, _)) = self.names.find(path)?
+            && let Some(file) = self.files.get_mut(&inode)
+        {
+            file.drop_writes();
         }
+        Err(io::Error::from_raw_os_error(fault.error))
     }
 
     fn free(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use rand::rngs::SmallRng;
 
@@ -190,6 +190,23 @@ impl DirectoryTree {
             pending: Vec::new(),
             next: self.next,
         }
+    }
+
+    /// What is at and below `path`, each directory before its entries.
+    pub(super) fn walk(&self, path: &Path) -> Vec<(PathBuf, Inode)> {
+        let Ok(Some((inode, _))) = self.find(path) else {
+            return Vec::new();
+        };
+        let mut nodes = vec![(path.to_owned(), inode)];
+        for name in self
+            .current
+            .get(&inode)
+            .into_iter()
+            .flat_map(BTreeMap::keys)
+        {
+            nodes.extend(self.walk(&path.join(name)));
+        }
+        nodes
     }
 
     /// All files that have a path.

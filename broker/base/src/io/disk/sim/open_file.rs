@@ -4,6 +4,8 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 
+use rustix::io::Errno;
+
 use super::file::FileData;
 use super::names::Inode;
 use super::{Operation, SimDisk, State, crash_error};
@@ -104,6 +106,9 @@ impl ReadAt for SimFile {
         }
         state.take_injected_fault(Operation::Read, &self.path)?;
         let file = state.file(self.inode);
+        if file.is_unreadable(position, buffer.len()) {
+            return Err(Errno::IO.into());
+        }
         file.load(position, buffer.len());
         let count = file.read(buffer, position);
         state.note(Operation::Read, &self.path);
