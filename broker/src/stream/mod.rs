@@ -41,7 +41,7 @@ pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
 pub use partition::{
     Acks, AppendReceipt, AppendRequest, LogRecovery, MirrorPosition, Partition, ReadRequest,
 };
-pub use repair::{MAX_DESCRIBED, ReplicaPeers, ReplicaSummary, repair_replicas};
+pub use repair::{MAX_DESCRIBED, PIECE_BYTES, ReplicaPeers, ReplicaSummary, repair_replicas};
 pub use replica_manager::{
     ReplicaManager, finish_mirror_resets, move_replicas, report_directories,
     resign_offline_replicas, skip_recoveries,

@@ -202,11 +202,11 @@ pub fn only_dir(logs: &Arc<LogManager>) -> Arc<LogDirs> {
     LogDirs::new(vec![dir], crate::log::Assignments::default())
 }
 
-fn wal_dir() -> PathBuf {
+pub(super) fn wal_dir() -> PathBuf {
     PathBuf::from("data/wal/__commit")
 }
 
-fn wal_options() -> WalOptions {
+pub(super) fn wal_options() -> WalOptions {
     WalOptions {
         journal_file_bytes: 4 << 20,
         journal_files: 4,

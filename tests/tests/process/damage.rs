@@ -61,23 +61,39 @@ fn a_damaged_metadata_log_is_refused_and_no_record_is_deleted() {
 }
 
 #[test]
-fn a_partition_folder_without_its_identity_is_moved_aside_with_its_records() {
+fn a_partition_folder_without_its_identity_is_recognized_by_the_checkpoint() {
+    let mut node = stopped_node_with_two_batches();
+    fs::remove_file(partition_dir(&node).join("partition.json")).unwrap();
+    node.start();
+    assert_eq!(node.consume_all("t"), "a\nb\n");
+}
+
+#[test]
+fn a_partition_folder_that_nothing_identifies_is_moved_aside_with_its_records() {
     let mut node = stopped_node_with_two_batches();
     let records = fs::read(partition_dir(&node).join(FIRST_SEGMENT)).unwrap();
     fs::remove_file(partition_dir(&node).join("partition.json")).unwrap();
+    fs::remove_file(node.data_dir().join("log-checkpoint")).unwrap();
     node.start();
     let moved = node.data_dir().join("stray/t/0.unknown");
     assert_eq!(fs::read(moved.join(FIRST_SEGMENT)).unwrap(), records);
 }
 
 #[test]
-fn the_next_start_notices_a_segment_that_was_truncated() {
+fn a_segment_that_was_truncated_keeps_its_offsets() {
     let mut node = stopped_node_with_two_batches();
     truncate(&partition_dir(&node).join(FIRST_SEGMENT), 10);
     node.start();
-    assert_eq!(node.consume_all("t"), "a\n");
     node.produce("t", "c\n");
-    assert_eq!(node.consume_all("t"), "a\nc\n");
+    let consume = ["consume", "t", "--exit-at-end"];
+    let consumed = node.run(&[&consume[..], &["--from-beginning"]].concat());
+    assert_eq!(
+        (consumed.code, &*consumed.stdout),
+        (1, "a\n"),
+        "{consumed:?}"
+    );
+    let after = node.run(&[&consume[..], &["--partition", "0", "--offset", "2"]].concat());
+    assert_eq!(after.expect_success(), "c\n");
 }
 
 #[test]

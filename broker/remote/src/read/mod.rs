@@ -38,6 +38,7 @@ use tokio::time::Instant;
 
 use self::cache::{BlockCache, Priority, ReadCursor};
 use self::indexes::IndexCache;
+use self::timestamps::BlockWaiter;
 pub use self::timestamps::SearchRange;
 use crate::manifest::ObjectError;
 use crate::store::Store;
@@ -204,6 +205,25 @@ impl RemoteReader {
             return Ok(RemoteRead::Batches(read));
         }
         Ok(RemoteRead::Local)
+    }
+
+    /// Like `read`, but waits for the downloads. These end, with an error at the latest.
+    pub async fn read_waiting(
+        &self,
+        request: &RemoteReadRequest,
+    ) -> Result<ReadBatches, RemoteReadError> {
+        let waiter = Arc::new(BlockWaiter::default());
+        loop {
+            match self.read(request)? {
+                RemoteRead::Batches(read) => return Ok(read),
+                RemoteRead::Local => return Ok(ReadBatches::default()),
+                RemoteRead::Downloading(offset) => {
+                    let weak: Weak<BlockWaiter> = Arc::downgrade(&waiter);
+                    self.when_ready(request.partition, offset, weak);
+                    waiter.0.notified().await;
+                }
+            }
+        }
     }
 
     /// Notifies the waiter once, when a read that got [`RemoteRead::Downloading`] is worth repeating;

@@ -360,6 +360,7 @@ impl Planes {
             partitions: &partitions,
             settings: &settings,
             metrics: &link_metrics,
+            store: remote.as_ref().map(|it| it.reader.clone()),
         };
         replication.start(wal_listener, &mut link_tasks);
         let load_buffers = settings.config().pool_sizes().coordinator_load_threads;

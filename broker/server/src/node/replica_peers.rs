@@ -2,16 +2,21 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::{NodeId, Offset, TopicId, TopicPartition};
 use chronik_coordinator::peers::Peers;
 use chronik_core::log::segment::transaction_index::AbortedTransaction;
 use chronik_core::log::{EpochEntry, LeaderEpochCache, LogPiece, LogSummary};
-use chronik_core::stream::{MAX_DESCRIBED, ReplicaManager, ReplicaPeers, ReplicaSummary};
+use chronik_core::stream::{
+    MAX_DESCRIBED, PIECE_BYTES, ReplicaManager, ReplicaPeers, ReplicaSummary,
+};
+use chronik_remote::read::{RemoteReadRequest, RemoteReader};
 use futures::future::BoxFuture;
 use proto::replicas_client::ReplicasClient;
 pub(super) use proto::replicas_server::ReplicasServer;
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 #[allow(clippy::pedantic, unreachable_pub)]
@@ -21,6 +26,8 @@ mod proto {
 
 /// A piece has at least one batch, whose size is a 32-bit number.
 const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
+/// The repairs of other partitions wait meanwhile. The download goes on, for the next attempt.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const INVALID_RESPONSE: &str = "the response is not valid";
 
 /// Answers the other nodes.
@@ -69,14 +76,17 @@ impl proto::replicas_server::Replicas for ReplicaService {
     }
 }
 
-/// Asks the other nodes.
-pub(super) struct GrpcReplicas(pub(super) Arc<Peers>);
+/// Asks the other nodes, and the object store.
+pub(super) struct OtherCopies {
+    pub(super) peers: Arc<Peers>,
+    pub(super) store: Option<Arc<RemoteReader>>,
+}
 
 fn client(channel: tonic::transport::Channel) -> ReplicasClient<tonic::transport::Channel> {
     ReplicasClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
-impl ReplicaPeers for GrpcReplicas {
+impl ReplicaPeers for OtherCopies {
     fn describe(
         &self,
         node: NodeId,
@@ -87,7 +97,7 @@ impl ReplicaPeers for GrpcReplicas {
                 partitions: partitions.into_iter().map(partition_to).collect(),
             };
             let call = |channel| async { client(channel).describe(request).await };
-            let response = self.0.call(node, call).await;
+            let response = self.peers.call(node, call).await;
             let replicas = response.map_err(|it| it.message().to_owned())?.replicas;
             let summary = |it| summary_from(&it).ok_or_else(|| INVALID_RESPONSE.to_owned());
             let summaries = replicas.into_iter();
@@ -109,9 +119,41 @@ impl ReplicaPeers for GrpcReplicas {
                 from: from.get(),
             };
             let call = |channel| async { client(channel).read(request).await };
-            let piece = self.0.call(node, call).await;
+            let piece = self.peers.call(node, call).await;
             let piece = piece.map_err(|it| it.message().to_owned())?;
             piece_from(piece).ok_or_else(|| INVALID_RESPONSE.to_owned())
+        })
+    }
+
+    fn has_store(&self) -> bool {
+        self.store.is_some()
+    }
+
+    fn read_uploaded(
+        &self,
+        partition: TopicPartition,
+        offsets: Range<Offset>,
+    ) -> BoxFuture<'_, Result<LogPiece, String>> {
+        Box::pin(async move {
+            let store = self.store.as_ref().ok_or("this node has no object store")?;
+            let request = RemoteReadRequest {
+                partition,
+                from: offsets.start,
+                upto: offsets.end,
+                local_start: offsets.end,
+                max_bytes: PIECE_BYTES,
+                at_least_one: true,
+                read_committed: false,
+            };
+            let read = timeout(STORE_TIMEOUT, store.read_waiting(&request)).await;
+            let read = read.map_err(|elapsed| elapsed.to_string())?;
+            let read = read.map_err(|error| error.to_string())?;
+            Ok(LogPiece {
+                batches: read.data.concat().into(),
+                end: read.end.unwrap_or(offsets.start),
+                // The log keeps its own entries, or computes them from the batches.
+                aborted: Vec::new(),
+            })
         })
     }
 }

@@ -16,11 +16,12 @@ use chronik_core::stream::links::{
 use chronik_core::stream::{
     ReplicaManager, maintain_isrs, repair_replicas, report_directories, resign_offline_replicas,
 };
+use chronik_remote::read::RemoteReader;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
 use super::Io;
-use super::replica_peers::GrpcReplicas;
+use super::replica_peers::OtherCopies;
 use super::tasks::{TaskGroup, TaskResult};
 
 /// The parts of a node that its replication services use.
@@ -33,6 +34,7 @@ pub(super) struct ReplicationServices<'a> {
     pub(super) partitions: &'a Arc<ReplicaManager>,
     pub(super) settings: &'a Arc<Settings>,
     pub(super) metrics: &'a LinkMetrics,
+    pub(super) store: Option<Arc<RemoteReader>>,
 }
 
 impl ReplicationServices<'_> {
@@ -113,7 +115,10 @@ impl ReplicationServices<'_> {
             stop.run_until_cancelled(reports).await;
             Ok(())
         });
-        let peers = GrpcReplicas(Peers::new(self.io.network.clone(), self.raft.clone()));
+        let peers = OtherCopies {
+            peers: Peers::new(self.io.network.clone(), self.raft.clone()),
+            store: self.store,
+        };
         let repairs = repair_replicas(self.partitions.clone(), self.raft.clone(), Arc::new(peers));
         tasks.spawn("repair damaged replicas", |stop| async move {
             stop.run_until_cancelled(repairs).await;

@@ -29,10 +29,6 @@ fn length(disk: &SimDisk, path: &Path) -> u64 {
         .expect("there")
 }
 
-fn refusal(disk: SimDisk, clean: bool) -> String {
-    Node::try_start(disk, clean).err().expect("refused")
-}
-
 /// Names of the directories that were moved aside.
 fn strays(disk: &SimDisk) -> Vec<String> {
     let names = disk
@@ -77,33 +73,51 @@ fn died_with(values: &[&str], checkpointed: usize) -> SimDisk {
     node.disk.kill()
 }
 
-#[test]
-fn a_read_error_stops_the_start_and_cuts_nothing() {
-    let disk = died_with(&["a", "b", "c"], 1);
-    let before = length(&disk, &segment(0));
-    disk.fail(Operation::Read, ".log", 1, EIO);
-    assert!(refusal(disk.clone(), false).contains("00000000000000000000.log"));
-    assert_eq!(length(&disk, &segment(0)), before);
-    assert_eq!(
-        values(&Node::start(disk.kill()).log(small_segments())),
-        ["a", "b", "c"]
-    );
+/// The offsets that a log cannot read.
+fn holes(log: &Log) -> Vec<(i64, i64)> {
+    let ranges = log.damage().ranges.into_iter();
+    ranges.map(|it| (it.start.get(), it.end.get())).collect()
+}
+
+fn read_value(log: &Log, from: i64) -> Result<String, ReadError> {
+    let read = read(log, offset(from), log.offsets().flushed_end, 1)?;
+    let header = BatchHeader::read_stored(&read.data[0]).expect("a batch");
+    Ok(records_of(&header, &read.data[0])
+        .remove(0)
+        .value
+        .expect("no tombstone"))
 }
 
 #[test]
-fn a_folder_whose_identity_is_damaged_stops_the_start_and_is_not_removed() {
+fn a_read_error_at_the_start_cuts_nothing() {
+    let disk = died_with(&["a", "b", "c"], 1);
+    disk.fail(Operation::Read, ".log", 1, EIO);
+    let log = Node::start(disk).log(small_segments());
+    assert_eq!(values(&log), ["a", "b", "c"]);
+    assert!(!log.is_damaged());
+}
+
+#[test]
+fn a_folder_whose_identity_is_damaged_is_recognized_by_the_checkpoint() {
     let identity = folder().join(METADATA_FILE);
     for damage in [
         &b"{\"version\":9,\"topic_id\":\"01010101-0101-0101-0101-010101010101\"}"[..],
+        b"{\"version\":1,\"topic_id\":\"01010101-0101-0101-0101-010101010103\"}",
         b"garbage!",
+        b"",
     ] {
-        let disk = died_with(&["a"], 0).crash(1);
+        let disk = stopped_with(&["a"]);
         disk.remove_file(&identity).expect("removed");
         write(&disk, &identity, damage, 0);
-        assert!(refusal(disk.clone(), false).contains(METADATA_FILE));
-        assert!(length(&disk, &segment(0)) > 0);
+        let node = Node::try_start(disk, true).expect("starts");
+        assert_eq!(values(&node.manager.get(&id(1, 0)).expect("found")), ["a"]);
     }
-    for torn in [&b""[..], &[0; 60], b"{\"version\":1,\"to"] {
+}
+
+#[test]
+fn a_folder_that_nothing_identifies_is_moved_aside() {
+    let identity = folder().join(METADATA_FILE);
+    for torn in [&b""[..], &[0; 60], b"{\"version\":1,\"to", b"garbage!"] {
         let disk = died_with(&["a"], 0);
         let disk = Node::start(disk).disk.kill();
         disk.remove_file(&identity).expect("removed");
@@ -166,22 +180,22 @@ fn damage_in_a_compacted_segment_never_removes_those_behind_it() {
     node.manager.compact_due().expect("compacted");
     let disk = node.disk.kill();
     let segments = |disk: &SimDisk| {
-        let names = disk
-            .list(folder())
-            .expect("listed")
-            .into_iter()
-            .map(|entry| entry.name);
-        names
-            .filter(|name| files::offset_of(name, ".log").is_some())
-            .count()
+        let mut files = disk.files(folder());
+        files.retain(|(path, length)| *length > 0 && path.extension() == Some("log".as_ref()));
+        files
     };
     let before = segments(&disk);
-    assert!(before > 1);
+    assert!(before.len() > 1);
     let first = length(&disk, &segment(0));
     assert!(first > 0);
     write(&disk, &segment(0), b"\xff\xff\xff", first - 3);
-    assert!(refusal(disk.clone(), false).contains("whole at the last checkpoint"));
-    assert_eq!(segments(&disk), before);
+    let log = Node::start(disk.clone()).log(compacted());
+    assert_eq!(holes(&log).len(), 1);
+    assert_eq!(read_value(&log, 40).expect("intact"), "value 39");
+    assert_eq!(
+        (segments(&disk), length(&disk, &segment(0))),
+        (before, first)
+    );
 }
 
 /// A batch of an idempotent producer, large enough that a few fill a segment.
@@ -313,33 +327,11 @@ fn after_a_crash_producer_snapshots_are_written_in_the_background() {
 }
 
 #[test]
-fn a_log_that_lost_its_end_gets_a_new_checkpoint_before_the_next_append() {
-    let disk = died_with(&["a", "b", "c"], 3);
-    let node = Node::start(disk);
-    node.manager.checkpoint(false).expect("checkpointed");
-    let disk = node.disk.kill();
-    shorten(&disk, &segment(0), 1);
-    let node = Node::start(disk);
-    let log = node.log(small_segments());
-    assert_eq!(values(&log), ["a", "b"]);
-    for value in [
-        "a value as long as it takes to be behind where the checkpoint was",
-        "d",
-    ] {
-        append_flushed(&node, &log, batch(&[value]));
-    }
-    let expected = values(&log);
-    drop(log);
-    assert_eq!(
-        values(&Node::start(node.disk.kill()).log(small_segments())),
-        expected
-    );
-}
-
-#[test]
 fn a_folder_with_records_and_no_identity_is_moved_aside_over_nothing_that_is_there() {
     let disk = stopped_with(&["a", "b"]);
     let bytes = length(&disk, &segment(0));
+    disk.remove_file(Path::new("data/log-checkpoint"))
+        .expect("removed");
     disk.remove_file(&folder().join(METADATA_FILE))
         .expect("removed");
     let node = Node::try_start(disk, true).expect("starts");
@@ -381,25 +373,63 @@ fn a_log_that_nobody_knows_is_moved_aside_with_its_topic_id() {
 }
 
 #[test]
-fn a_newest_segment_that_lost_its_end_ends_with_its_last_whole_batch() {
+fn a_newest_segment_that_lost_its_end_keeps_its_offsets() {
     for clean in [true, false] {
-        for lost in [1, 10, 60] {
+        for lost in [2, 10, 60] {
             let disk = stopped_with(&["a", "b", "c"]);
             shorten(&disk, &segment(0), lost);
-            let node = Node::try_start(disk, clean).expect("starts");
+            let mut node = Node::try_start(disk, clean).expect("starts");
             let log = node.log(small_segments());
-            assert_eq!(values(&log), ["a", "b"]);
-            assert_eq!(log.offsets().log_end, offset(2));
-            append_flushed(&node, &log, batch(&["d"]));
-            let disk = node.disk.kill();
-            let log = Node::start(disk).log(small_segments());
             assert_eq!(
-                values(&log),
-                ["a", "b", "d"],
-                "what is new is never behind a broken tail"
+                (holes(&log), log.offsets().log_end),
+                (vec![(2, 3)], offset(3))
             );
+            append_flushed(&node, &log, batch(&["d"]));
+            for seed in 0..2 {
+                node = node.crash(seed);
+                let log = node.log(small_segments());
+                assert!(read_value(&log, 2).is_err());
+                log.survey_suspects().expect("surveyed");
+                assert_eq!(holes(&log), [(2, 3)]);
+                let values = [0, 1, 3].map(|at| read_value(&log, at).expect("intact"));
+                assert_eq!(values, ["a", "b", "d"]);
+                node.manager.checkpoint(false).expect("checkpointed");
+            }
         }
     }
+}
+
+#[test]
+fn a_truncation_into_a_hole_keeps_the_offsets_before() {
+    let disk = stopped_with(&["a", "b", "c", "d"]);
+    shorten(&disk, &segment(0), 150);
+    let mut node = Node::try_start(disk, true).expect("starts");
+    for (to, expected) in [(3, vec![(1, 3)]), (2, vec![(1, 2)]), (1, vec![])] {
+        node.log(small_segments())
+            .truncate_to(offset(to))
+            .expect("truncated");
+        for _ in 0..2 {
+            let log = node.log(small_segments());
+            assert_eq!(
+                (holes(&log), log.offsets().log_end),
+                (expected.clone(), offset(to))
+            );
+            node = node.crash(1);
+        }
+    }
+}
+
+#[test]
+fn a_torn_tail_is_set_aside() {
+    let disk = stopped_with(&["a"]);
+    write(&disk, &segment(0), b"no batch", length(&disk, &segment(0)));
+    let node = Node::start(disk);
+    assert_eq!(values(&node.log(small_segments())), ["a"]);
+    let kept = node.disk.files(Path::new("data/damaged"));
+    assert!(
+        matches!(&kept[..], [(path, 8)] if path.to_string_lossy().contains(".topic.0.0")),
+        "{kept:?}"
+    );
 }
 
 #[test]
@@ -479,7 +509,7 @@ fn a_segment_that_loses_its_end_under_a_running_node_fails_reads_of_it() {
 }
 
 #[test]
-fn a_producer_can_send_a_lost_batch_again() {
+fn a_producer_can_send_a_lost_batch_again_once_it_is_truncated() {
     let producer = chronik_base::ids::ProducerId::new(7);
     let idempotent_batch = |sequence: i32| {
         BatchBuilder::new(Compression::None)
@@ -499,6 +529,7 @@ fn a_producer_can_send_a_lost_batch_again() {
     let log = Node::try_start(disk, true)
         .expect("starts")
         .log(small_segments());
+    log.truncate_to(offset(2)).expect("truncated");
     assert!(
         append(&log, idempotent_batch(1), 0)
             .expect("known")

@@ -1,6 +1,7 @@
 //! Tests of the replicated state: what each command does, and properties that hold for any log.
 
 mod addresses;
+mod damage;
 mod directories;
 mod large_topics;
 mod mirror;

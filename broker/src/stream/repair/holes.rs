@@ -1,4 +1,5 @@
-//! Rule 22: fills the holes of this node's replicas with the batches of other replicas.
+//! Rule 22: fills the holes of this node's replicas with the batches of other replicas, or of the
+//! object store.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,6 +37,8 @@ struct Repair<'a> {
     partition: &'a Arc<Partition>,
     own: LogSummary,
     sources: Vec<Source>,
+    /// Whether any of the copies may be.
+    is_compacted: bool,
     /// Records below are deleted, or in the object store.
     local_start: Offset,
     /// What may be given up.
@@ -66,7 +69,7 @@ impl Repairs {
                 else {
                     continue;
                 };
-                let repaired = Box::pin(self.repair(&partition)).await;
+                let repaired = Box::pin(self.repair(&partition, retry.is_some())).await;
                 partition.log().update_damage();
                 if let Err(error) = &repaired
                     && let Some(line) = FAILURES.line()
@@ -90,7 +93,11 @@ impl Repairs {
     }
 
     /// Returns whether anything was repaired.
-    async fn repair(&self, partition: &Arc<Partition>) -> Result<bool, RepairError> {
+    async fn repair(
+        &self,
+        partition: &Arc<Partition>,
+        is_retry: bool,
+    ) -> Result<bool, RepairError> {
         let (id, log, node) = (partition.id(), partition.log(), self.manager.node);
         let is_damaged = |segment: &SegmentHoles| segment.is_unlinked || !segment.holes.is_empty();
         if !log.segment_holes().iter().any(is_damaged) {
@@ -111,14 +118,24 @@ impl Repairs {
         let own = on_disk(partition, |it| Ok(it.log().exact_summary())).await?;
         let sources = summaries
             .into_iter()
-            .map(|((_, node), it)| Source::new(&own, node, it));
+            .map(|((_, node), it)| Source::replica(&own, node, it));
+        let mut sources: Vec<_> = sources.collect();
         let accepted = registration
             .damaged_replica(node)
             .filter(|it| it.is_loss_accepted);
+        let is_compacted = log.config().cleanup_policy.compact
+            || own.cleaned_end > Offset::FIRST
+            || sources.iter().any(|it| it.log.cleaned_end > Offset::FIRST);
+        // A store that has lost its copy too must not keep a loss from being accepted.
+        let uses_store =
+            self.peers.has_store() && !is_compacted && !(is_retry && accepted.is_some());
+        let remote = image.remote_log(&id).filter(|_| uses_store);
+        sources.extend(remote.map(|remote| Source::store(&own, remote)));
         let mut repair = Repair {
             repairs: self,
             partition,
-            sources: sources.collect(),
+            sources,
+            is_compacted,
             own,
             local_start: log.offsets().local_start,
             accepted: accepted
@@ -223,13 +240,10 @@ impl Repair<'_> {
             return Ok(false);
         }
         let source = self.sources.first();
-        let is_compacted = self.partition.log().config().cleanup_policy.compact
-            || self.own.cleaned_end > Offset::FIRST
-            || source.is_some_and(|it| it.summary.log.cleaned_end > Offset::FIRST);
         let whole = source
-            .filter(|_| is_compacted)
+            .filter(|_| self.is_compacted)
             .map_or_else(Vec::new, |source| {
-                segments_to_replace(&self.own, &source.summary.log, segments, at)
+                segments_to_replace(&self.own, &source.log, segments, at)
             });
         if whole.is_empty() {
             self.rewrite(&segments[at], None).await?;
@@ -293,7 +307,7 @@ impl Repair<'_> {
             };
         }
         self.check_unchanged(&used, preferred.is_some()).await?;
-        let used: Vec<_> = used.iter().map(|it| it.summary.log.clone()).collect();
+        let used: Vec<_> = used.iter().map(|it| it.log.clone()).collect();
         Ok(on_disk(self.partition, move |_| Ok(rewrite.finish(&used)?)).await?)
     }
 
@@ -312,16 +326,22 @@ impl Repair<'_> {
 
     /// Reads the beginning of these offsets from a source.
     async fn copy(&self, source: &Source, offsets: Range<Offset>) -> Result<LogPiece, RepairError> {
-        let (peers, node) = (&self.repairs.peers, source.node);
-        let read = peers
-            .read_piece(node, self.partition.id(), offsets.start)
-            .await;
-        let failed = |why: &str| RepairError::Source(format!("reading from node {node}: {why}"));
+        let (peers, id) = (&self.repairs.peers, self.partition.id());
+        let (read, name) = match source.node {
+            Some((node, _)) => (
+                peers.read_piece(node, id, offsets.start),
+                format!("node {node}"),
+            ),
+            None => (
+                peers.read_uploaded(id, offsets.clone()),
+                "the object store".to_owned(),
+            ),
+        };
+        let failed = |why: &str| RepairError::Source(format!("reading from {name}: {why}"));
+        let read = read.await;
         let mut piece = read.map_err(|why| failed(&why))?;
-        if piece.end <= offsets.start
-            || !piece.has_epochs(&source.summary.log.epochs, offsets.clone())
-        {
-            return Err(failed("its log has changed"));
+        if piece.end <= offsets.start || !piece.has_epochs(&source.log.epochs, offsets.clone()) {
+            return Err(failed("it has other records"));
         }
         piece.end = piece.end.min(offsets.end);
         Ok(piece)
@@ -335,17 +355,17 @@ impl Repair<'_> {
         is_whole: bool,
     ) -> Result<(), RepairError> {
         let id = self.partition.id();
-        let wanted = sources.iter().map(|source| (source.node, vec![id]));
-        let summaries = self.repairs.describe(wanted.collect()).await;
-        for source in sources {
-            let (before, now) = (&source.summary, summaries.get(&(id, source.node)));
-            let is_unchanged = now.is_some_and(|now| {
-                now.broker_epoch == before.broker_epoch
-                    && now.log.purged_end == before.log.purged_end
-                    && (!is_whole || now.log.compactions == before.log.compactions)
+        let replicas = || sources.iter().filter_map(|it| Some((it.node?, &it.log)));
+        let wanted = replicas().map(|((node, _), _)| (node, vec![id])).collect();
+        let summaries = self.repairs.describe(wanted).await;
+        for ((node, broker_epoch), before) in replicas() {
+            let is_unchanged = summaries.get(&(id, node)).is_some_and(|now| {
+                now.broker_epoch == broker_epoch
+                    && now.log.purged_end == before.purged_end
+                    && (!is_whole || now.log.compactions == before.compactions)
             });
             if !is_unchanged {
-                let why = format!("the log of node {} has changed meanwhile", source.node);
+                let why = format!("the log of node {node} has changed meanwhile");
                 return Err(RepairError::Source(why));
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! - `reports` tells the metadata plane which replicas of this node are damaged.
 //! - `leader_check` compares the log of a new leader with the others, if it may lack records.
-//! - `holes` fills holes with the batches of other replicas, and `sources` decides with whose.
+//! - `holes` fills holes with the batches of other replicas or of the object store, and `sources` decides with whose.
 
 mod holes;
 mod leader_check;
@@ -12,6 +12,7 @@ mod sources;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use crate::metadata::MetadataPlane;
 /// The most partitions of one call to `describe`.
 pub const MAX_DESCRIBED: usize = 1000;
 /// The size of the pieces in which a repair copies.
-const PIECE_BYTES: usize = 1 << 20;
+pub const PIECE_BYTES: usize = 1 << 20;
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A replica, as its node describes it to the others.
@@ -39,7 +40,7 @@ pub struct ReplicaSummary {
     pub log: LogSummary,
 }
 
-/// The replicas on other nodes. Each call ends within some seconds, and an error says why it failed.
+/// The other copies of this node's logs. Each call ends within some seconds, and an error says why it failed.
 pub trait ReplicaPeers: Send + Sync + 'static {
     /// [`ReplicaManager::describe`] of a node.
     fn describe(
@@ -54,6 +55,16 @@ pub trait ReplicaPeers: Send + Sync + 'static {
         node: NodeId,
         partition: TopicPartition,
         from: Offset,
+    ) -> BoxFuture<'_, Result<LogPiece, String>>;
+
+    /// Whether this node can read the object store.
+    fn has_store(&self) -> bool;
+
+    /// Reads the beginning of these offsets from the object store.
+    fn read_uploaded(
+        &self,
+        partition: TopicPartition,
+        offsets: Range<Offset>,
     ) -> BoxFuture<'_, Result<LogPiece, String>>;
 }
 

@@ -2,24 +2,26 @@
 
 use std::ops::Range;
 
-use chronik_base::ids::{NodeId, Offset};
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset};
 
 use super::ReplicaSummary;
 use crate::log::{LogSummary, SegmentHoles};
+use crate::metadata::RemoteLog;
 
-/// Another replica, and what it has of this one's records.
+/// Another copy of a log, and what it has of this one's records.
 #[derive(Debug)]
 pub(super) struct Source {
-    pub(super) node: NodeId,
-    pub(super) summary: ReplicaSummary,
+    /// The node, and its registration. `None` is the object store.
+    pub(super) node: Option<(NodeId, BrokerEpoch)>,
+    pub(super) log: LogSummary,
     /// In order.
     intact: Vec<Range<Offset>>,
 }
 
 impl Source {
     /// Its records count as far as the leader epochs of both logs agree (rule 18).
-    pub(super) fn new(own: &LogSummary, node: NodeId, summary: ReplicaSummary) -> Self {
-        let log = &summary.log;
+    pub(super) fn replica(own: &LogSummary, node: NodeId, summary: ReplicaSummary) -> Self {
+        let log = summary.log;
         let end = (own.epochs).common_end(own.offsets.end, log.epochs.entries(), log.offsets.end);
         let mut from = log.offsets.start.max(log.log_start);
         let mut intact = Vec::new();
@@ -30,9 +32,20 @@ impl Source {
         intact.push(from..end);
         intact.retain(|range| !range.is_empty());
         Self {
-            node,
-            summary,
+            node: Some((node, summary.broker_epoch)),
+            log,
             intact,
+        }
+    }
+
+    /// The uploaded records of a log that was never compacted. Each batch must have the epoch that the
+    /// own log has for it.
+    pub(super) fn store(own: &LogSummary, remote: &RemoteLog) -> Self {
+        let uploaded = remote.log_start..remote.end;
+        Self {
+            node: None,
+            log: own.clone(),
+            intact: Vec::from_iter(Some(uploaded).filter(|it| !it.is_empty())),
         }
     }
 

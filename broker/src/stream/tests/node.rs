@@ -193,6 +193,11 @@ impl Member {
         self.wipes += 1;
     }
 
+    /// Like `wipe`, but the data directory keeps its id.
+    pub(super) fn lose_logs(&mut self) {
+        self.disk = SimDisk::new();
+    }
+
     /// The id of the data directory, which changes with each wipe. `first` is the original one.
     pub(super) fn directory(&self, first: Uuid) -> Uuid {
         Uuid::from_u128(first.as_u128() + (self.wipes << 64))

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use chronik_base::ids::Offset;
+use chronik_base::ids::{NodeId, Offset};
 
 use super::{Cluster, LAG_MAX};
+use crate::metadata::Command;
 use crate::stream::testing::read;
 use crate::stream::{Acks, PartitionError};
 
@@ -487,4 +488,42 @@ fn rule_4_a_replica_begins_anew_where_its_leaders_log_starts_within_a_batch() {
             4 - kept
         );
     }
+}
+
+#[test]
+fn rule_24_followers_keep_committed_records_that_their_leader_has_lost() {
+    let mut cluster = led_by_0(2);
+    cluster.produce(0, Acks::All).expect("it is accepted");
+    cluster.settle();
+    for member in &cluster.members[1..] {
+        member.partitions().expect("it runs").expect_repairs();
+    }
+    cluster.crash(0, None);
+    cluster.members[0].lose_logs();
+    cluster.restart(0, false);
+    let open_sessions = |cluster: &mut Cluster| {
+        cluster.deliver_images();
+        assert_eq!(cluster.leader(), Some(0));
+        for _ in 0..10 {
+            cluster.connect();
+            (0..cluster.links()).for_each(|which| cluster.step_link(which));
+        }
+        let follower = cluster.replica(1).expect("it is open");
+        (follower.offsets().log_end, follower.damage(), follower.id())
+    };
+    let (log_end, damage, id) = open_sessions(&mut cluster);
+    let committed = Offset::FIRST..Offset::new(1);
+    assert_eq!(
+        (log_end, &damage.conflict),
+        (committed.end, &Some(committed))
+    );
+
+    cluster.command(Command::ReportDamage {
+        node: NodeId::new(1),
+        epoch: cluster.epoch_of(1),
+        replicas: vec![(id, damage)],
+    });
+    cluster.command(Command::AcceptLoss(id));
+    let (log_end, damage, _) = open_sessions(&mut cluster);
+    assert_eq!((log_end, damage.conflict), (Offset::FIRST, None));
 }

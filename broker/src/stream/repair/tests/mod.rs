@@ -1,0 +1,330 @@
+//! Damaged replicas, with their repair tasks and a metadata plane.
+
+mod cluster;
+mod random;
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use chronik_base::ids::{NodeId, Offset, ProducerEpoch, ProducerId};
+use chronik_base::io::disk::sim::Damage;
+use chronik_base::record::{BatchBuilder, Compression, EndTransactionMarker, TransactionResult};
+use cluster::{Cluster, FOLDER, Stop};
+
+use crate::log::{CleanupPolicy, EndState, LogConfig, LogError, ReadError};
+use crate::metadata::testing::ids;
+use crate::metadata::{Command, Outcome};
+
+/// The size of the batches of `numbered`, and how many of them a segment has.
+const BATCH_BYTES: u64 = 100;
+const PER_SEGMENT: i64 = 10;
+
+fn plain() -> LogConfig {
+    LogConfig {
+        segment_bytes: BATCH_BYTES as u32 * PER_SEGMENT as u32,
+        index_interval_bytes: 250,
+        file_delete_delay_ms: 0,
+        ..LogConfig::default()
+    }
+}
+
+fn compacted() -> LogConfig {
+    LogConfig {
+        cleanup_policy: CleanupPolicy {
+            delete: false,
+            compact: true,
+        },
+        min_cleanable_dirty_ratio: 0.0,
+        delete_retention_ms: 0,
+        ..plain()
+    }
+}
+
+fn numbered(numbers: std::ops::Range<i64>) -> Vec<Bytes> {
+    let batch = |number| {
+        let value = format!("{number:032}");
+        let batch = BatchBuilder::new(Compression::None).record(1000, None, Some(value.as_bytes()));
+        batch.build()
+    };
+    let batches: Vec<_> = numbers.map(batch).collect();
+    assert!(batches.iter().all(|it| it.len() as u64 == BATCH_BYTES));
+    batches
+}
+
+fn marker(producer: i64, result: TransactionResult) -> Bytes {
+    let marker = EndTransactionMarker {
+        result,
+        coordinator_epoch: 0,
+    };
+    BatchBuilder::transaction_marker(
+        1000,
+        ProducerId::new(producer),
+        ProducerEpoch::FIRST,
+        marker,
+    )
+    .build()
+}
+
+fn segment(base: i64) -> PathBuf {
+    Path::new(FOLDER).join(format!("{base:020}.log"))
+}
+
+/// Flips a bit of this byte of the batch at an offset.
+fn flip(cluster: &Cluster, at: usize, offset: i64, byte: u64, bit: u64) {
+    let position = (offset % PER_SEGMENT) as u64 * BATCH_BYTES + byte;
+    let damage = Damage::FlipBit(position * 8 + bit);
+    cluster.damage(at, &segment(offset - offset % PER_SEGMENT), &damage);
+}
+
+fn offsets(cluster: &Cluster, at: usize, from: i64) -> (Vec<i64>, Option<ReadError>) {
+    let (records, error) = cluster.consume(at, from);
+    (records.iter().map(|it| it.offset).collect(), error)
+}
+
+async fn with_30_records(nodes: usize) -> Cluster {
+    let cluster = Cluster::start(nodes, plain()).await;
+    cluster.append(&numbered(0..30));
+    cluster
+}
+
+/// Waits for the repairs, and checks that each replica has the 30 records.
+async fn assert_heals(cluster: &Cluster) {
+    cluster.until("repair", Cluster::is_intact).await;
+    for at in 0..cluster.disks.len() {
+        let (records, error) = cluster.consume(at, 0);
+        assert!(error.is_none(), "node {at}: {error:?}");
+        let expected = (0..30).map(|it| (it, Some(format!("{it:032}").into_bytes())));
+        assert!(
+            records
+                .into_iter()
+                .map(|it| (it.offset, it.value))
+                .eq(expected),
+            "node {at}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_no_flipped_bit_of_a_batch_is_served_and_each_is_repaired() {
+    let cluster = with_30_records(3).await;
+    let (intact, _) = cluster.consume(1, 0);
+    // The first, a middle and the last batch of a sealed segment, and the last one of the log.
+    for offset in [10, 14, 19, 29] {
+        for byte in (0..62).chain([99]) {
+            flip(&cluster, 0, offset, byte, (byte + offset as u64) % 8);
+            let (records, error) = cluster.consume(0, 0);
+            assert!(error.is_some(), "byte {byte} of batch {offset}");
+            assert_eq!(
+                records,
+                intact[..offset as usize],
+                "byte {byte} of batch {offset}"
+            );
+            assert_heals(&cluster).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_log_keeps_its_offsets_when_files_are_short_or_missing() {
+    let cases = [
+        (segment(20), Damage::CutTo(500)),
+        (segment(20), Damage::CutTo(0)),
+        (segment(10), Damage::CutTo(950)),
+        (segment(0), Damage::Delete),
+        (segment(10), Damage::Delete),
+        (segment(20), Damage::Delete),
+        (FOLDER.into(), Damage::Delete),
+    ];
+    for (path, damage) in cases {
+        let mut cluster = with_30_records(3).await;
+        for at in 0..3 {
+            cluster.stop(at, Stop::Clean);
+        }
+        cluster.damage(0, &path, &damage);
+        cluster.restart(0);
+        let offsets = cluster.log(0).offsets();
+        let range = (offsets.log_start.get(), offsets.log_end.get());
+        assert_eq!(range, (0, 30), "{path:?}: {damage:?}");
+        // Rule 21: it has not served when it leaves the ISR.
+        assert_eq!(cluster.serving(), None);
+        let has_left = |it: &Cluster| it.registration().isr == ids(&[1, 2]);
+        cluster.until("report", has_left).await;
+        assert_eq!(cluster.registration().leader, Some(NodeId::new(1)));
+        cluster.restart(1);
+        cluster.restart(2);
+        assert_heals(&cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_three_replicas_that_are_damaged_in_different_places_become_whole() {
+    let cluster = with_30_records(3).await;
+    cluster.damage(0, &segment(10), &Damage::Zero(0..600));
+    cluster.damage(1, &segment(10), &Damage::Zero(300..1000));
+    cluster.damage(2, &segment(10), &Damage::Zero(0..300));
+    cluster.damage(2, &segment(10), &Damage::Zero(600..1000));
+    for at in 0..3 {
+        cluster.scrub(at);
+    }
+    assert_heals(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_only_the_damaged_segment_is_copied() {
+    let cluster = with_30_records(3).await;
+    flip(&cluster, 2, 19, 80, 1);
+    cluster.scrub(2);
+    assert_heals(&cluster).await;
+    assert_eq!(cluster.copied_bytes(), BATCH_BYTES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_segment_that_is_deleted_while_it_is_open_is_written_again() {
+    let mut cluster = with_30_records(1).await;
+    cluster.damage(0, &segment(20), &Damage::Delete);
+    cluster.scrub(0);
+    assert_heals(&cluster).await;
+    cluster.stop(0, Stop::Clean);
+    cluster.restart(0);
+    assert_heals(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_an_intact_copy_the_other_records_are_served_until_the_loss_is_accepted() {
+    for nodes in [1, 3] {
+        let mut cluster = with_30_records(nodes).await;
+        for at in 0..nodes {
+            flip(&cluster, at, 14, 80, 1);
+            cluster.scrub(at);
+        }
+        let is_known = |it: &Cluster| {
+            let damaged = it.registration().damaged;
+            damaged.len() == nodes && damaged.iter().all(|it| it.damage.is_unrepairable)
+        };
+        cluster.until("report", is_known).await;
+        // The metadata remembers the hole, which a start does not read.
+        cluster.stop(0, Stop::Clean);
+        cluster.restart(0);
+        cluster
+            .until("survey", |it| it.log(0).is_unrepairable() && is_known(it))
+            .await;
+        cluster.until("leader", |it| it.serving().is_some()).await;
+        let hole = Offset::new(14)..Offset::new(15);
+        assert_eq!(
+            cluster.registration().damaged[0].damage.holes,
+            [hole.clone()]
+        );
+        let (before, error) = offsets(&cluster, 0, 0);
+        assert_eq!(before, Vec::from_iter(0..14));
+        assert!(
+            matches!(&error, Some(ReadError::Log(LogError::Damaged { offsets, is_lost: true, .. })) if *offsets == hole),
+            "{error:?}"
+        );
+        assert_eq!(offsets(&cluster, 0, 15).0, Vec::from_iter(15..30));
+
+        assert_eq!(
+            cluster.command(Command::AcceptLoss(cluster.id)),
+            Outcome::Done
+        );
+        cluster.until("repair", Cluster::is_intact).await;
+        for at in 0..nodes {
+            assert_eq!(
+                offsets(&cluster, at, 0).0,
+                Vec::from_iter((0..14).chain(15..30))
+            );
+        }
+        let kept = (0..nodes).flat_map(|at| cluster.disks[at].files(Path::new("data/damaged")));
+        assert_ne!(kept.count(), 0, "the damaged bytes are set aside");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_abort_marker_leaves_its_transaction_aborted() {
+    let cluster = Cluster::start(1, plain()).await;
+    let batch = |sequence| {
+        let batch = BatchBuilder::new(Compression::None);
+        let batch = batch.transactional(ProducerId::new(7), ProducerEpoch::FIRST, sequence);
+        batch.record(1000, None, Some(&[0; 32])).build()
+    };
+    let [abort, commit] =
+        [TransactionResult::Abort, TransactionResult::Commit].map(|it| marker(7, it));
+    cluster.append(&[batch(0), abort, batch(1), commit]);
+    flip(&cluster, 0, 1, 70, 0);
+    cluster.scrub(0);
+    cluster
+        .until("report", |it| !it.registration().damaged.is_empty())
+        .await;
+    cluster.command(Command::AcceptLoss(cluster.id));
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(offsets(&cluster, 0, 0).0, [2]);
+}
+
+/// Node 0 leads, and has lost records 20 to 29 without a trace.
+async fn after_a_silent_loss() -> Cluster {
+    let mut cluster = Cluster::start(3, plain()).await;
+    cluster.append(&numbered(0..20));
+    cluster.append_to(&[1, 2], &numbered(20..30));
+    for at in 0..3 {
+        cluster.stop(at, Stop::Crash);
+    }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_after_a_crash_the_replica_with_more_records_leads() {
+    let mut cluster = after_a_silent_loss().await;
+    cluster.restart(0);
+    assert_eq!(cluster.registration().leader, Some(NodeId::new(0)));
+    cluster.restart(2);
+    cluster.until("leader", |it| it.serving().is_some()).await;
+    assert_eq!(cluster.serving(), Some(2));
+    let registration = cluster.registration();
+    assert_eq!(
+        (registration.isr, registration.elr),
+        (ids(&[1, 2]), ids(&[]))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_a_clean_restart_does_not_verify_the_end() {
+    let mut cluster = after_a_silent_loss().await;
+    cluster.restart(0);
+    cluster.stop(0, Stop::Clean);
+    cluster.restart(0);
+    assert_eq!(cluster.log(0).end_state(), EndState::Unverified);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_after_a_mere_crash_a_replica_leads_also_if_no_other_answers() {
+    let mut cluster = after_a_silent_loss().await;
+    cluster.restart(0);
+    cluster.until("leader", |it| it.serving() == Some(0)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_the_last_eligible_replica_waits_for_all_others_if_it_may_lack_records() {
+    for is_accepted in [false, true] {
+        let mut cluster = Cluster::start(3, plain()).await;
+        cluster.append(&numbered(0..20));
+        cluster.append_to(&[2], &numbered(20..30));
+        for at in [1, 2] {
+            let (node, image) = (NodeId::new(at as i32), cluster.plane_image());
+            let epoch = image.node(node).expect("registered").epoch;
+            cluster.command(Command::FenceNode { node, epoch });
+            cluster.stop(at, Stop::Clean);
+        }
+        cluster.logs(0).distrust_ends().expect("stored");
+        cluster.stop(0, Stop::Crash);
+        cluster.restart(0);
+        cluster.restart(1);
+        assert!(!cluster.run(|it| it.serving().is_some()).await);
+        assert!(cluster.registration().damaged[0].damage.may_lack_end);
+        if is_accepted {
+            cluster.command(Command::AcceptLoss(cluster.id));
+        } else {
+            cluster.restart(2);
+        }
+        cluster.until("leader", |it| it.serving().is_some()).await;
+        assert_eq!(cluster.serving(), Some(if is_accepted { 0 } else { 2 }));
+    }
+}

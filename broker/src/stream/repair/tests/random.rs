@@ -1,0 +1,154 @@
+//! Random logs with random damage. Consumers never get a wrong record, and after the repair each
+//! replica has what an undamaged log gives.
+
+use std::collections::BTreeMap;
+
+use chronik_base::io::rng::Rng;
+use chronik_base::testing::short_or_long;
+
+use super::cluster::Record;
+use super::*;
+
+/// Keyed records, tombstones, and transactions that overlap. None is left open.
+fn random_batches(rng: &Rng, sequences: &mut [i32; 2], counter: &mut u32) -> Vec<Bytes> {
+    let (mut batches, mut is_open) = (Vec::new(), [false; 2]);
+    let result = || [TransactionResult::Abort, TransactionResult::Commit][rng.below(2) as usize];
+    for _ in 0..5 + rng.below(20) {
+        let mut batch = BatchBuilder::new(Compression::None);
+        let (producer, count) = (rng.below(5) as usize, 1 + rng.below(2) as i32);
+        if producer < 2 {
+            if is_open[producer] && rng.below(2) == 0 {
+                is_open[producer] = false;
+                batches.push(marker(producer as i64, result()));
+                continue;
+            }
+            let id = ProducerId::new(producer as i64);
+            batch = batch.transactional(id, ProducerEpoch::FIRST, sequences[producer]);
+            (sequences[producer], is_open[producer]) = (sequences[producer] + count, true);
+        }
+        for _ in 0..count {
+            *counter += 1;
+            let value = (rng.below(4) > 0).then(|| counter.to_string());
+            let key = [rng.below(25) as u8];
+            batch = batch.record(1000, Some(&key), value.as_deref().map(str::as_bytes));
+        }
+        batches.push(batch.build());
+    }
+    let open = (0..2).filter(|producer| is_open[*producer]);
+    batches.extend(open.map(|producer| marker(producer as i64, result())));
+    batches
+}
+
+fn table(records: &[Record]) -> BTreeMap<&[u8], &[u8]> {
+    let mut table = BTreeMap::new();
+    for record in records {
+        match &record.value {
+            Some(value) => table.insert(&record.key[..], &value[..]),
+            None => table.remove(&record.key[..]),
+        };
+    }
+    table
+}
+
+fn damage_any_file(cluster: &Cluster, at: usize, rng: &Rng) -> String {
+    let mut files = cluster.segments(at);
+    if rng.below(3) == 0 {
+        files = cluster.disks[at].files(Path::new(FOLDER));
+        files.extend(cluster.disks[at].files(Path::new("data/log-checkpoint")));
+        files.retain(|(_, length)| *length > 0);
+    }
+    let (path, length) = &files[rng.below(files.len() as u64) as usize];
+    let position = rng.below(*length);
+    let damage = match rng.below(6) {
+        0 | 1 => Damage::FlipBit(position * 8 + rng.below(8)),
+        2 => Damage::Zero(position..position + 1 + rng.below(400)),
+        3 => Damage::CutTo(position),
+        4 => Damage::Delete,
+        _ => Damage::Unreadable(position..position + 1),
+    };
+    cluster.damage(at, path, &damage);
+    format!("{damage:?} of {}", path.display())
+}
+
+async fn run_seed(seed: u64) {
+    let rng = Rng::seeded(seed);
+    let is_compacted = rng.below(2) == 0;
+    let mut cluster = Cluster::start(3, if is_compacted { compacted() } else { plain() }).await;
+    let model = Cluster::start(1, plain()).await;
+    let (mut sequences, mut counter) = ([0; 2], 0);
+    let mut history = Vec::new();
+    for _ in 0..3 {
+        for _ in 0..=rng.below(3) {
+            let batches = random_batches(&rng, &mut sequences, &mut counter);
+            cluster.append(&batches);
+            model.append(&batches);
+            for _ in 0..rng.below(4) {
+                cluster.compact(rng.below(3) as usize);
+            }
+        }
+        let without_epochs = |records: Vec<Record>| {
+            Vec::from_iter(records.into_iter().map(|it| Record { epoch: 0, ..it }))
+        };
+        let expected = without_epochs(model.consume(0, 0).0);
+        let victim = rng.below(3) as usize;
+        let stop = [None, Some(Stop::Clean), Some(Stop::Crash)][rng.below(3) as usize];
+        if let Some(stop) = stop {
+            // Without links, what a crash loses after the checkpoint would not come back.
+            cluster.logs(victim).close().expect("checkpointed");
+            cluster.stop(victim, stop);
+        }
+        history.push((victim, stop, damage_any_file(&cluster, victim, &rng)));
+        if stop.is_some() {
+            cluster.restart(victim);
+        }
+        let context = format!("seed {seed}: {history:?}");
+        if !cluster.log(victim).damage().needs_replay {
+            let served = without_epochs(cluster.consume(victim, 0).0);
+            let wrong = served.iter().find(|it| !expected.contains(it));
+            assert_eq!(wrong, None, "{context}");
+            assert!(is_compacted || expected.starts_with(&served), "{context}");
+        }
+        cluster.scrub(victim);
+        assert!(
+            cluster.run(Cluster::is_intact).await,
+            "{context}: {:?}",
+            cluster.registration()
+        );
+        for step in 0..3 {
+            let (records, error) = cluster.consume(victim, 0);
+            assert!(error.is_none(), "{context}: {error:?}");
+            let records = without_epochs(records);
+            assert_eq!(table(&records), table(&expected), "{context}, step {step}");
+            assert!(
+                records.iter().all(|it| expected.contains(it)),
+                "{context}, step {step}"
+            );
+            assert!(
+                is_compacted || records == expected,
+                "{context}, step {step}"
+            );
+            if step == 0 {
+                cluster.stop(victim, [Stop::Clean, Stop::Crash][rng.below(2) as usize]);
+                cluster.restart(victim);
+                assert!(
+                    !cluster.log(victim).is_damaged(),
+                    "{context}: the repair is durable"
+                );
+                cluster.until("leader", Cluster::is_intact).await;
+            } else {
+                cluster.compact(victim);
+            }
+        }
+        cluster.rejoin_isr();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_any_damage_of_one_replica_is_repaired_in_each_seed() {
+    let first = std::env::var("SEED").map_or(0, |it| it.parse().expect("a number"));
+    let count =
+        std::env::var("SEEDS").map_or(short_or_long(40, 2000), |it| it.parse().expect("a number"));
+    for seed in first..first + count {
+        run_seed(seed).await;
+    }
+}
