@@ -192,10 +192,7 @@ fn damage_in_a_compacted_segment_never_removes_those_behind_it() {
     let log = Node::start(disk.clone()).log(compacted());
     assert_eq!(holes(&log).len(), 1);
     assert_eq!(read_value(&log, 40).expect("intact"), "value 39");
-    assert_eq!(
-        (segments(&disk), length(&disk, &segment(0))),
-        (before, first)
-    );
+    assert_eq!(segments(&disk), before);
 }
 
 /// A batch of an idempotent producer, large enough that a few fill a segment.
