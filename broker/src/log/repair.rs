@@ -76,6 +76,7 @@ impl LogPiece {
 /// A segment, as a repair sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentHoles {
+    /// Up to the next segment: a less compacted copy has batches behind this one's last.
     pub offsets: Range<Offset>,
     pub holes: Vec<Hole>,
     /// Whether its file is gone, so that it must be written anew even without holes.
@@ -149,19 +150,21 @@ impl Log {
         })
     }
 
-    /// The segments that have records, from the one with the local start on.
+    /// The segments that have offsets, from the one with the local start on.
     pub fn segment_holes(&self) -> Vec<SegmentHoles> {
         let state = self.state();
-        let segments = state.segments_from(state.local_start()).iter();
-        let describe = |segment: &Segment| {
+        let segments = state.segments_from(state.local_start());
+        let describe = |(at, segment): (usize, &Segment)| {
+            let end = segments.get(at + 1).map_or(segment.end(), Segment::base);
             let damage = segment.file().damage();
             SegmentHoles {
-                offsets: segment.base()..segment.end(),
+                offsets: segment.base()..end,
                 holes: damage.holes.clone(),
                 is_unlinked: damage.is_unlinked,
             }
         };
-        segments.filter(|it| it.size() > 0).map(describe).collect()
+        let segments = segments.iter().enumerate().map(describe);
+        segments.filter(|it| !it.offsets.is_empty()).collect()
     }
 
     /// Writes the batches of a hole's offsets into it. Returns false if they have another size, or if
@@ -237,10 +240,11 @@ impl Log {
             self.context().wal.sync_all()?;
         }
         let old = self.segment_at(base)?;
-        if old.flushed_size() < old.size() || self.state().active().base() == base {
+        let next = (self.state().segments().iter().map(Segment::base)).find(|it| *it > base);
+        let Some(end) = next.filter(|_| old.flushed_size() == old.size()) else {
             let full = io::ErrorKind::StorageFull.into();
             return Err(LogError::io("sealing", old.file().path())(full));
-        }
+        };
         let checkpoints = self.context().checkpoints.current();
         let recovery_point = checkpoints.get(&self.id()).map(|it| it.recovery_point);
         drop(checkpoints);
@@ -249,8 +253,9 @@ impl Log {
             truncations: old.file().truncations(),
             new: Segment::replacement(std::slice::from_ref(&old)),
             output: CompactedFile::create(self, base, REPAIRED_SUFFIX)?,
-            may_have_gaps: recovery_point.is_some_and(|point| old.end() <= point),
+            may_have_gaps: recovery_point.is_some_and(|point| end <= point),
             next: base,
+            end,
             copied_bytes: 0,
             first_lost: None,
             old,
@@ -311,6 +316,8 @@ pub struct SegmentRewrite {
     may_have_gaps: bool,
     /// Everything below is written.
     next: Offset,
+    /// Where the next segment begins.
+    end: Offset,
     copied_bytes: usize,
     first_lost: Option<Offset>,
 }
@@ -318,12 +325,12 @@ pub struct SegmentRewrite {
 impl SegmentRewrite {
     /// The offsets that are still to be written.
     pub fn remaining(&self) -> Range<Offset> {
-        self.next..self.old.end()
+        self.next..self.end
     }
 
     /// Adds a piece that begins at the remaining offsets. `is_own` says that it is from this log.
     pub fn add(&mut self, piece: &LogPiece, is_own: bool) -> Result<(), LogError> {
-        let end = piece.end.min(self.old.end());
+        let end = piece.end.min(self.end);
         for (header, batch) in self.log.batches_within(piece, self.new.end()..end)? {
             if !is_own {
                 self.copied_bytes += batch.len();
@@ -340,7 +347,7 @@ impl SegmentRewrite {
     /// Gives up the records below `end`. Aborted transactions keep their markers, or their other
     /// records would count as committed.
     pub fn skip_to(&mut self, end: Offset) -> Result<(), LogError> {
-        let lost = self.next..end.min(self.old.end());
+        let lost = self.next..end.min(self.end);
         let mut aborted = self.old.aborted().read(<[_]>::to_vec);
         aborted.retain(|it| lost.contains(&it.last));
         for aborted in aborted {
@@ -406,7 +413,7 @@ impl SegmentRewrite {
         let span = state
             .epochs()
             .span_at(first.map_or(offset, |it| it.start.max(offset)));
-        span.map_or((LeaderEpoch::FIRST, self.old.end()), |it| (it.0, it.1.end))
+        span.map_or((LeaderEpoch::FIRST, self.end), |it| (it.0, it.1.end))
     }
 
     /// Replaces the old segment. `sources` are the logs that pieces were copied from.
@@ -415,7 +422,7 @@ impl SegmentRewrite {
         self.fill_gap(self.old.end())?;
         self.output.finish(&self.new)?;
         let (log, file) = (&*self.log, self.old.file());
-        let (base, end) = (self.old.base(), self.old.end());
+        let (base, end) = (self.old.base(), self.end);
         let mut maintenance = log.lock_maintenance_urgently();
         if file.truncations() != self.truncations || !log.state().has_file(file) {
             return Err(LogError::Replaced(file.path().to_owned()));

@@ -26,7 +26,7 @@ const MAINTENANCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// What the scrubber reads at a time. A write may have to wait for that.
 const SCRUB_STEP_BYTES: u64 = 256 << 10;
 /// How often the position of a running pass is saved.
-const SCRUB_SAVE_INTERVAL: Duration = Duration::from_secs(60);
+const SCRUB_SAVE_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Starts the tasks. Changes of the dynamic settings apply at once.
 pub(super) fn spawn(

@@ -212,15 +212,15 @@ async fn without_an_intact_copy_the_other_records_are_served_until_the_loss_is_a
         let hole = Offset::new(14)..Offset::new(15);
         assert_eq!(
             cluster.registration().damaged[0].damage.holes,
-            [hole.clone()]
+            std::slice::from_ref(&hole)
         );
         let (before, error) = offsets(&cluster, 0, 0);
-        assert_eq!(before, Vec::from_iter(0..14));
+        assert_eq!(before, (0..14).collect::<Vec<_>>());
         assert!(
             matches!(&error, Some(ReadError::Log(LogError::Damaged { offsets, is_lost: true, .. })) if *offsets == hole),
             "{error:?}"
         );
-        assert_eq!(offsets(&cluster, 0, 15).0, Vec::from_iter(15..30));
+        assert_eq!(offsets(&cluster, 0, 15).0, (15..30).collect::<Vec<_>>());
 
         assert_eq!(
             cluster.command(Command::AcceptLoss(cluster.id)),
@@ -230,7 +230,7 @@ async fn without_an_intact_copy_the_other_records_are_served_until_the_loss_is_a
         for at in 0..nodes {
             assert_eq!(
                 offsets(&cluster, at, 0).0,
-                Vec::from_iter((0..14).chain(15..30))
+                (0..14).chain(15..30).collect::<Vec<_>>()
             );
         }
         let kept = (0..nodes).flat_map(|at| cluster.disks[at].files(Path::new("data/damaged")));

@@ -87,7 +87,8 @@ async fn run_seed(seed: u64) {
             }
         }
         let without_epochs = |records: Vec<Record>| {
-            Vec::from_iter(records.into_iter().map(|it| Record { epoch: 0, ..it }))
+            let records = records.into_iter().map(|it| Record { epoch: 0, ..it });
+            records.collect::<Vec<_>>()
         };
         let expected = without_epochs(model.consume(0, 0).0);
         let victim = rng.below(3) as usize;
