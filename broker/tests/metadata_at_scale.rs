@@ -82,7 +82,7 @@ impl Stopwatch {
 
     fn elapsed(&self) -> Duration {
         match self.cpu_time.zip(thread_cpu_time()) {
-            Some((start, now)) => now - start,
+            Some((start, now)) => now.saturating_sub(start),
             None => self.clock.elapsed(),
         }
     }
