@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::broker_topic_stats::BrokerTopicStats;
 use super::config::RemotePolicy;
+use super::digest::DigestQueue;
 use super::health::DamagedLogs;
 
 /// What all data directories of a node share.
@@ -17,6 +18,7 @@ pub struct NodeLogState {
     pub(super) topic_stats: Arc<BrokerTopicStats>,
     pub(super) remote_policy: Arc<Mutex<RemotePolicy>>,
     pub(super) damaged_logs: Arc<DamagedLogs>,
+    pub(super) digests: Arc<DigestQueue>,
     /// Sent when a directory changes its state, or a move may begin.
     pub(super) changes: watch::Sender<()>,
 }
@@ -108,6 +110,8 @@ pub struct LogCounters {
     pub appends_refused: AtomicU64,
     /// Damaged parts of segments.
     pub holes_found: AtomicU64,
+    /// Scrubbed ranges whose records no other replica has confirmed, and at least one has contradicted.
+    pub replica_mismatches: AtomicU64,
     /// Bytes that repairs have copied from other replicas.
     pub repair_bytes: AtomicU64,
     pub scrubbed_bytes: AtomicU64,

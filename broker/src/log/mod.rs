@@ -32,6 +32,7 @@ mod codec;
 mod compaction;
 mod config;
 mod context;
+mod digest;
 mod dir_status;
 mod dirs;
 mod empty_batch;
@@ -59,6 +60,7 @@ pub use broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter, Topi
 pub use config::{
     CleanupPolicy, LogConfig, LogManagerOptions, RemotePolicy, TieringConfig, TopicCompression,
 };
+pub use digest::{DigestQueue, RangeDigest};
 pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
 pub use dirs::{
     Assignments, CopyStep, DiskSpace, FutureReplica, LogCopy, LogDir, LogDirs, MoveError,

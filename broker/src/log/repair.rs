@@ -431,7 +431,7 @@ impl SegmentRewrite {
             let holes = self.old.holes();
             let hole = holes.iter().find(|hole| hole.offsets.end > lost);
             let from = hole.map_or(0, |hole| hole.bytes.start);
-            set_aside::keep_copy(log.context(), file.path(), from.into());
+            set_aside::keep_copy(log.context(), file.path(), from.into()..u64::MAX);
             set_aside::enforce_limits(log.context());
         }
         if sources.iter().any(|it| it.cleaned_end < end) && maintenance.cleaned_end > base {

@@ -2,6 +2,7 @@
 //! interrupted, but recovery can't always tell those from damage.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use chronik_base::io::disk::{OpenMode, create_dir_durably, remove_if_there};
@@ -18,11 +19,11 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Leaves room for the rest of a file name.
 const MAX_TOPIC_BYTES: usize = 150;
 
-/// Copies a segment from the position `from` on, unless it has only zeros there. A failure is only
+/// Copies these bytes of a segment, unless it has only zeros there. A failure is only
 /// logged, because a node with a full disk must start all the same.
-pub(super) fn keep_copy(context: &LogContext, segment: &Path, from: u64) {
-    let path = segment.display();
-    match copy(context, segment, from) {
+pub(super) fn keep_copy(context: &LogContext, segment: &Path, bytes: Range<u64>) {
+    let (path, from) = (segment.display(), bytes.start);
+    match copy(context, segment, bytes) {
         Ok(None) => {}
         Ok(Some(copy)) => {
             tracing::warn!(%path, from, copy = %copy.display(), "bytes that do not continue their log were set aside");
@@ -33,10 +34,10 @@ pub(super) fn keep_copy(context: &LogContext, segment: &Path, from: u64) {
     }
 }
 
-fn copy(context: &LogContext, segment: &Path, from: u64) -> io::Result<Option<PathBuf>> {
+fn copy(context: &LogContext, segment: &Path, bytes: Range<u64>) -> io::Result<Option<PathBuf>> {
     let disk = &*context.disk;
     let source = disk.open(segment, OpenMode::Read)?;
-    let length = source.len()?;
+    let (from, length) = (bytes.start, source.len()?.min(bytes.end));
     let path = context.damaged_dir.join(copy_name(context, segment, from));
     let mut buffer = vec![0; CHUNK_BYTES];
     let mut target = None;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_base::ids::{NodeId, Offset, TopicId, TopicPartition};
 use chronik_coordinator::peers::Peers;
 use chronik_core::log::segment::transaction_index::AbortedTransaction;
-use chronik_core::log::{EpochEntry, LeaderEpochCache, LogPiece, LogSummary};
+use chronik_core::log::{EpochEntry, LeaderEpochCache, LogPiece, LogSummary, RangeDigest};
 use chronik_core::stream::{
     MAX_DESCRIBED, PIECE_BYTES, ReplicaManager, ReplicaPeers, ReplicaSummary,
 };
@@ -74,6 +74,27 @@ impl proto::replicas_server::Replicas for ReplicaService {
             end: piece.end.get(),
         }))
     }
+
+    async fn checksum(
+        &self,
+        request: Request<proto::ChecksumRequest>,
+    ) -> Result<Response<proto::ChecksumResponse>, Status> {
+        let request = request.into_inner();
+        let id = request.partition.as_ref().and_then(partition_from);
+        let Some((id, offsets)) = id.zip(request.offsets.as_ref().and_then(range_from)) else {
+            return Err(Status::invalid_argument(
+                "the partition or the offsets are not valid",
+            ));
+        };
+        let digest = Box::pin(self.0.digest(&id, offsets)).await;
+        let digest = digest.map_err(|error| Status::unavailable(error.to_string()))?;
+        let response = digest.map(|digest| proto::ChecksumResponse {
+            offsets: Some(range_to(&digest.offsets)),
+            last_epoch: digest.last_epoch,
+            checksum: digest.checksum,
+        });
+        Ok(Response::new(response.unwrap_or_default()))
+    }
 }
 
 /// Asks the other nodes, and the object store.
@@ -125,6 +146,29 @@ impl ReplicaPeers for OtherCopies {
         })
     }
 
+    fn digest(
+        &self,
+        node: NodeId,
+        partition: TopicPartition,
+        offsets: Range<Offset>,
+    ) -> BoxFuture<'_, Result<Option<RangeDigest>, String>> {
+        Box::pin(async move {
+            let request = proto::ChecksumRequest {
+                partition: Some(partition_to(partition)),
+                offsets: Some(range_to(&offsets)),
+            };
+            let call = |channel| async { client(channel).checksum(request).await };
+            let response = self.peers.call(node, call).await;
+            let response = response.map_err(|it| it.message().to_owned())?;
+            let offsets = response.offsets.as_ref().and_then(range_from);
+            Ok(offsets.map(|offsets| RangeDigest {
+                offsets,
+                last_epoch: response.last_epoch,
+                checksum: response.checksum,
+            }))
+        })
+    }
+
     fn has_store(&self) -> bool {
         self.store.is_some()
     }
@@ -172,12 +216,19 @@ fn partition_from(partition: &proto::Partition) -> Option<TopicPartition> {
     })
 }
 
-fn summary_to(summary: &ReplicaSummary) -> proto::Summary {
-    let log = &summary.log;
-    let range_to = |range: &Range<Offset>| proto::OffsetRange {
+fn range_to(range: &Range<Offset>) -> proto::OffsetRange {
+    proto::OffsetRange {
         start: range.start.get(),
         end: range.end.get(),
-    };
+    }
+}
+
+fn range_from(range: &proto::OffsetRange) -> Option<Range<Offset>> {
+    Some(range.start.try_into().ok()?..range.end.try_into().ok()?)
+}
+
+fn summary_to(summary: &ReplicaSummary) -> proto::Summary {
+    let log = &summary.log;
     let epochs = log.epochs.entries().iter().map(|entry| proto::Epoch {
         epoch: entry.epoch.get(),
         start: entry.start.get(),
@@ -198,7 +249,6 @@ fn summary_to(summary: &ReplicaSummary) -> proto::Summary {
 
 fn summary_from(summary: &proto::Summary) -> Option<ReplicaSummary> {
     let offset = |offset: i64| Offset::try_from(offset).ok();
-    let range_from = |range: &proto::OffsetRange| Some(offset(range.start)?..offset(range.end)?);
     let epochs = summary.epochs.iter().map(|entry| {
         Some(EpochEntry {
             epoch: entry.epoch.try_into().ok()?,

@@ -231,6 +231,10 @@ impl LogDirs {
         &self.node().damaged_logs
     }
 
+    pub fn digests(&self) -> &super::DigestQueue {
+        &self.node().digests
+    }
+
     /// Chooses directories for those of these replicas that are new or lost.
     pub fn place(&self, ids: &[TopicPartition]) {
         let mut state = self.state.lock();

@@ -1,14 +1,22 @@
 //! Reads a log's files only to check them, so that damage is found while other copies are intact.
 
+use std::ops::Range;
+
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::{ReadAt as _, create_dir_durably};
 
 use super::Log;
+use crate::log::context::LogCounters;
+use crate::log::digest::{DigestBuilder, RangeDigest};
 use crate::log::error::{LogError, is_lost_content};
-use crate::log::files;
 use crate::log::producer_state::load_snapshot;
 use crate::log::segment::transaction_index::TransactionIndex;
-use crate::log::segment::{ReadSource, Segment, index};
+use crate::log::segment::{BatchVerifier, Boundary, Hole, ReadSource, Segment, index};
+use crate::log::{files, set_aside};
+
+/// What another replica's request may read.
+const MAX_DIGEST_BYTES: u64 = 16 << 20;
+const MAX_DIGEST_SEGMENTS: usize = 1000;
 
 impl Log {
     /// Checks about `max_bytes` of batches from an offset on. Returns the offset at which to go on, and
@@ -50,25 +58,123 @@ impl Log {
         from: Offset,
         max_bytes: u64,
     ) -> Result<(Option<Offset>, u64), LogError> {
-        let (file, size) = (segment.file(), u64::from(segment.flushed_size()));
-        let (first, limit) = self.intact_part(segment, ReadSource::Disk, from)?;
+        let mut digest = DigestBuilder::new(from..self.offsets().high_watermark);
+        let wanted = from..Offset::new(i64::MAX);
+        let (at, bytes) = self.read_to_check(segment, wanted, max_bytes, &mut digest)?;
+        if let Some(digest) = digest.finish() {
+            self.context.status.node.digests.push(self.id, digest);
+        }
+        if at.position < segment.flushed_size().into() {
+            return Ok((Some(at.offset.max(from)), bytes));
+        }
+        self.scrub_files_of(segment)?;
+        Ok((None, bytes))
+    }
+
+    /// Verifies about `max_bytes` of a segment's batches with these offsets, up to the next hole.
+    /// Returns where it has ended, and the number of bytes.
+    fn read_to_check(
+        &self,
+        segment: &Segment,
+        offsets: Range<Offset>,
+        max_bytes: u64,
+        digest: &mut DigestBuilder,
+    ) -> Result<(Boundary, u64), LogError> {
+        let file = segment.file();
+        let (first, limit) = self.intact_part(segment, ReadSource::Disk, offsets.start)?;
         let was_cached = file.wal_file().read_cached_at(&mut [0], first.position);
+        let end = Boundary {
+            position: segment.flushed_size().into(),
+            offset: segment.end(),
+        };
+        let epochs = |offset| self.epoch_span_at(offset);
+        let mut verifier = BatchVerifier::new(&**file.wal_file(), ReadSource::Disk, end, &epochs);
         let mut at = first;
-        while at.offset <= from && at.position < limit {
-            let until = limit.min(at.position + max_bytes);
-            self.verify(segment, ReadSource::Disk, (&[], 0), &mut at, until)?;
+        while at.offset <= offsets.start && at.position < limit {
+            let until = Boundary {
+                position: limit.min(at.position + max_bytes),
+                offset: offsets.end,
+            };
+            let verified = verifier.visit(&mut at, until, |position, it| digest.add(position, it));
+            verified.map_err(|error| file.scan_error(error))?;
         }
         if was_cached.is_err() {
             // Otherwise a pass would push out of the page cache what consumers need.
             let evicted = file.handle()?.evict_before(at.position);
             evicted.map_err(LogError::io("evicting", file.path()))?;
         }
-        let bytes = at.position - first.position;
-        if at.position < size {
-            return Ok((Some(at.offset.max(from)), bytes));
+        Ok((at, at.position - first.position))
+    }
+
+    /// The digest of the beginning of these offsets, for another replica's scrubber. Blocks.
+    pub fn digest(&self, offsets: Range<Offset>) -> Result<Option<RangeDigest>, LogError> {
+        Ok(self.build_digest(offsets)?.finish())
+    }
+
+    fn build_digest(&self, offsets: Range<Offset>) -> Result<DigestBuilder, LogError> {
+        let (segments, end) = {
+            let state = self.state.lock();
+            let end = offsets.end.min(state.high_watermark());
+            let segments = state.segments_from(offsets.start).iter();
+            let segments = segments.take_while(|it| it.base() < end);
+            (
+                segments
+                    .take(MAX_DIGEST_SEGMENTS)
+                    .cloned()
+                    .collect::<Vec<_>>(),
+                end,
+            )
+        };
+        let (mut digest, mut left) = (DigestBuilder::new(offsets.start..end), MAX_DIGEST_BYTES);
+        for segment in &segments {
+            let wanted = offsets.start.max(segment.base())..end.min(segment.end());
+            if left > 0 && !wanted.is_empty() {
+                let read = self.read_to_check(segment, wanted, left, &mut digest);
+                let read = self.unless_replaced(segment, read);
+                left = left.saturating_sub(read.inspect_err(|it| self.note_failure(it))?.1);
+            }
         }
-        self.scrub_files_of(segment)?;
-        Ok((None, bytes))
+        Ok(digest)
+    }
+
+    pub fn count_mismatch(&self) {
+        LogCounters::add(&self.context.counters.replica_mismatches, 1);
+    }
+
+    /// Makes a hole of scrubbed batches, unless they have changed since. They are set aside. Blocks.
+    pub fn discard(&self, scrubbed: &RangeDigest) -> Result<(), LogError> {
+        let _maintenance = self.lock_maintenance_urgently();
+        let offsets = scrubbed.offsets.clone();
+        let digest = self.build_digest(offsets.clone())?;
+        let segment = self
+            .state
+            .lock()
+            .segments_from(offsets.start)
+            .first()
+            .cloned();
+        let is_unchanged = digest.finish().as_ref() == Some(scrubbed);
+        let segment = segment.filter(|it| is_unchanged && offsets.end <= it.end());
+        let Some((segment, bytes)) = segment.zip(digest.bytes) else {
+            return Ok(());
+        };
+        let file = segment.file();
+        set_aside::keep_copy(&self.context, file.path(), bytes.clone());
+        set_aside::enforce_limits(&self.context);
+        let hole = Hole {
+            bytes: bytes.start as u32..bytes.end as u32,
+            offsets,
+        };
+        LogCounters::add(&self.context.counters.holes_found, 1);
+        file.log_hole(&hole);
+        {
+            let holes = &mut file.damage().holes;
+            holes.insert(
+                holes.partition_point(|it| it.bytes.start < hole.bytes.start),
+                hole,
+            );
+        }
+        self.update_damage();
+        Ok(())
     }
 
     /// Checks that a segment's file is the right one, and writes its indexes again if they are damaged.

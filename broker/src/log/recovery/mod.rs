@@ -161,7 +161,11 @@ impl Recovery<'_> {
             if is_intact {
                 is_intact = self.open_segment(*base, bases.get(at + 1).copied())?;
             } else {
-                keep_copy(self.context, &files::segment_path(self.folder, *base), 0);
+                keep_copy(
+                    self.context,
+                    &files::segment_path(self.folder, *base),
+                    0..u64::MAX,
+                );
                 unneeded.push(*base);
             }
         }
@@ -287,7 +291,11 @@ impl Recovery<'_> {
     fn open_segment(&mut self, base: Offset, next: Option<Offset>) -> Result<bool, LogError> {
         let expected = self.end.unwrap_or(base);
         if !self.may_follow(expected, base) || self.has_lost_beginning(base) {
-            keep_copy(self.context, &files::segment_path(self.folder, base), 0);
+            keep_copy(
+                self.context,
+                &files::segment_path(self.folder, base),
+                0..u64::MAX,
+            );
             self.remove_segments(&[base])?;
             return Ok(false);
         }

@@ -62,7 +62,7 @@ impl Recovery<'_> {
         let is_torn = segment.size() < length;
         if is_torn {
             tracing::warn!(path = %path.display(), from = size, to = length, "the incomplete end of a segment is truncated");
-            keep_copy(self.context, path, size.into());
+            keep_copy(self.context, path, size.into()..u64::MAX);
             file.set_len(size.into())
                 .map_err(LogError::io("truncating", path))?;
             segment_file.truncate_index(disk, size)?;

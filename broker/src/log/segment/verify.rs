@@ -77,9 +77,24 @@ impl<'a> BatchVerifier<'a> {
 
     /// Moves `at` past the intact batches that begin below `until`, and fails at any other.
     pub(crate) fn advance(&mut self, at: &mut Boundary, until: u64) -> Result<(), ScanError> {
-        self.needed_until = until;
-        while at.position < until {
+        let until = Boundary {
+            position: until,
+            offset: Offset::new(i64::MAX),
+        };
+        self.visit(at, until, |_, _| {})
+    }
+
+    /// Like `advance`, but also ends at the offset of `until`, and shows each batch with its position.
+    pub(crate) fn visit(
+        &mut self,
+        at: &mut Boundary,
+        until: Boundary,
+        mut visit: impl FnMut(u64, &BatchHeader),
+    ) -> Result<(), ScanError> {
+        self.needed_until = until.position;
+        while at.position < until.position && at.offset < until.offset {
             let header = self.batch_at(*at)?;
+            visit(at.position, &header);
             at.position += header.size() as u64;
             at.offset = header.end();
         }

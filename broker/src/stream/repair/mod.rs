@@ -1,9 +1,11 @@
-//! Keeps one damaged copy from costing data (rules 21 to 24).
+//! Keeps one damaged copy from costing data (rules 21 to 25).
 //!
 //! - `reports` tells the metadata plane which replicas of this node are damaged.
 //! - `leader_check` compares the log of a new leader with the others, if it may lack records.
+//! - `compare` compares what the scrubber has read with the other replicas.
 //! - `holes` fills holes with the batches of other replicas or of the object store, and `sources` decides with whose.
 
+mod compare;
 mod holes;
 mod leader_check;
 mod reports;
@@ -22,7 +24,7 @@ use futures::future::{BoxFuture, join_all};
 use tokio::time::timeout;
 
 use super::{Partition, PartitionError, ReplicaManager};
-use crate::log::{LogError, LogPiece, LogSummary};
+use crate::log::{LogError, LogPiece, LogSummary, RangeDigest};
 use crate::metadata::MetadataPlane;
 
 /// The most partitions of one call to `describe`.
@@ -56,6 +58,14 @@ pub trait ReplicaPeers: Send + Sync + 'static {
         partition: TopicPartition,
         from: Offset,
     ) -> BoxFuture<'_, Result<LogPiece, String>>;
+
+    /// [`ReplicaManager::digest`] of a node.
+    fn digest(
+        &self,
+        node: NodeId,
+        partition: TopicPartition,
+        offsets: Range<Offset>,
+    ) -> BoxFuture<'_, Result<Option<RangeDigest>, String>>;
 
     /// Whether this node can read the object store.
     fn has_store(&self) -> bool;
@@ -92,6 +102,16 @@ impl ReplicaManager {
         })
         .await
     }
+
+    /// Reads for the scrubber of another replica.
+    pub async fn digest(
+        &self,
+        id: &TopicPartition,
+        offsets: Range<Offset>,
+    ) -> Result<Option<RangeDigest>, PartitionError> {
+        let partition = self.get(id).ok_or(PartitionError::NotLeader)?;
+        on_disk(&partition, move |it| Ok(it.log().digest(offsets)?)).await
+    }
 }
 
 /// What the tasks of this module share.
@@ -118,7 +138,8 @@ pub fn repair_replicas(
             biased;
             repairs.report_damage(),
             repairs.check_leaders(),
-            repairs.fill_holes()
+            repairs.fill_holes(),
+            repairs.compare_replicas()
         );
     })
 }

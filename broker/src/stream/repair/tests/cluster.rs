@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use crate::log::{
     FetchIsolation, Log, LogConfig, LogManager, LogManagerOptions, LogPiece, LogReadRequest,
-    ReadError, Scrubber,
+    RangeDigest, ReadError, Scrubber,
 };
 use crate::metadata::testing::{Cluster as Metadata, InMemoryMetadata, node};
 use crate::metadata::{
@@ -76,6 +76,19 @@ impl ReplicaPeers for Network {
             let piece = piece.map_err(|error| error.to_string())?;
             (self.copied_bytes).fetch_add(piece.batches.len() as u64, Ordering::Relaxed);
             Ok(piece)
+        })
+    }
+
+    fn digest(
+        &self,
+        node: NodeId,
+        partition: TopicPartition,
+        offsets: std::ops::Range<Offset>,
+    ) -> BoxFuture<'_, Result<Option<RangeDigest>, String>> {
+        let node = self.nodes.lock().get(&node).cloned().ok_or("it is down");
+        Box::pin(async move {
+            let digest = node?.digest(&partition, offsets).await;
+            digest.map_err(|error| error.to_string())
         })
     }
 
@@ -254,6 +267,11 @@ impl Cluster {
         let epoch = Some(self.registration().leader_epoch);
         (0..self.disks.len())
             .find(|at| self.running[*at].is_some() && self.replica(*at).led_epoch() == epoch)
+    }
+
+    pub(super) fn mismatches(&self, at: usize) -> u64 {
+        let counters = self.logs(at).counters();
+        counters.replica_mismatches.load(Ordering::Relaxed)
     }
 
     pub(super) fn copied_bytes(&self) -> u64 {

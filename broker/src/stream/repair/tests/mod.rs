@@ -328,3 +328,36 @@ async fn rule_23_the_last_eligible_replica_waits_for_all_others_if_it_may_lack_r
         assert_eq!(cluster.serving(), Some(if is_accepted { 0 } else { 2 }));
     }
 }
+
+/// Gives one replica a valid batch with other records at offset 14.
+async fn with_a_wrong_batch(nodes: usize, wrong: usize) -> Cluster {
+    let cluster = Cluster::start(nodes, plain()).await;
+    cluster.append(&numbered(0..14));
+    for at in 0..nodes {
+        cluster.append_to(&[at], &numbered(if at == wrong { 99..100 } else { 14..15 }));
+    }
+    cluster.append(&numbered(15..30));
+    (0..nodes).for_each(|at| cluster.scrub(at));
+    let found = |it: &Cluster| it.mismatches(wrong) > 0;
+    cluster.until("mismatch", found).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_a_replica_that_differs_from_two_others_takes_their_records() {
+    for wrong in 0..3 {
+        let cluster = with_a_wrong_batch(3, wrong).await;
+        assert_heals(&cluster).await;
+        assert!((0..3).all(|at| cluster.mismatches(at) == u64::from(at == wrong)));
+        let set_aside = cluster.disks[wrong].files(Path::new("data/damaged/logs"));
+        assert_eq!(set_aside.len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_two_replicas_that_differ_both_keep_their_records() {
+    let cluster = with_a_wrong_batch(2, 0).await;
+    assert!(!cluster.run(|it| !it.is_intact()).await);
+    assert_eq!(cluster.mismatches(1), 1);
+    assert_ne!(cluster.consume(0, 0).0, cluster.consume(1, 0).0);
+}

@@ -141,6 +141,9 @@ async fn run_seed(seed: u64) {
             }
         }
         cluster.rejoin_isr();
+        (0..3).for_each(|at| cluster.scrub(at));
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        assert!((0..3).all(|at| cluster.mismatches(at) == 0), "{context}");
     }
 }
 
