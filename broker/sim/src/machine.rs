@@ -553,6 +553,7 @@ impl NodeProcess {
                 open_files: 32,
                 durability: Durability::Fsync,
                 inline_commit_time: Duration::ZERO,
+                was_clean_shutdown: false,
             },
             raft: if machine.env.scenario.small_raft_limits {
                 SMALL_RAFT_LIMITS

@@ -218,6 +218,7 @@ fn wal_options() -> WalOptions {
         open_files: 100,
         durability: Durability::Fsync,
         inline_commit_time: std::time::Duration::ZERO,
+        was_clean_shutdown: false,
     }
 }
 

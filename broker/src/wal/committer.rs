@@ -2,8 +2,8 @@
 //! syncs. It does one step per call, and leaves the waiting for the disk to tasks. So tests and
 //! simulations can run it without threads, and end its tasks in any order.
 //!
-//! Rounds overlap, but are reported in the order in which they began, because recovery reads the
-//! journal only up to the first round that is missing.
+//! Rounds overlap, but are reported in the order in which they began, because recovery replays the
+//! journal only up to the first round that a crash has torn.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -367,7 +367,7 @@ impl Committer {
         let commit = synced.file().commit.lock();
         let harmful = match &synced {
             SyncedFile::Appended(appends) if appends.is_refused() => None,
-            // The replay of a file's first bytes cuts it to the length that the journal knows.
+            // The replay of a file's first bytes takes the journal for the whole file, and may cut it.
             SyncedFile::Appended(_) => commit.record_of_start,
             SyncedFile::Retired { .. } => commit.last_record,
         };
@@ -423,7 +423,11 @@ impl Committer {
             self.ring.advance_spent(self.ring.end());
             self.commit_empty_round(true)?;
         }
-        Ok(())
+        self.note_spent_before(self.ring.end().generation + 1)
+    }
+
+    fn note_spent_before(&self, generation: u64) -> Result<(), WalError> {
+        self.context.progress.update(|it| it.spent = generation)
     }
 
     /// Returns the time that it took.
@@ -431,6 +435,12 @@ impl Committer {
         assert!(self.rounds.is_empty(), "an empty round overlaps no other");
         let mut round = CommitRound::default();
         let place = self.ring.reserve(round.encoder.round_bytes(), clean);
+        // A power loss may tear the first round of a reused file. That must not look like damage to
+        // a live one.
+        let spent = place.header.spent.generation;
+        if self.ring.needs_empty_round() && spent > self.ring.durably_spent().generation {
+            self.note_spent_before(spent)?;
+        }
         round.place = Some(place.clone());
         round.commit(&self.context)?;
         self.ring.committed(&place);

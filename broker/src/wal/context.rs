@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use chronik_base::io::disk::{Disk, DiskFile};
 
 use super::handle_cache::HandleCache;
+use super::journal::progress::ProgressFile;
 use super::queue::{AdmissionControl, OperationQueue};
 use super::reserve_file::ReserveFile;
 use super::shared_sync::SharedSync;
@@ -30,6 +31,7 @@ pub(super) struct WalContext {
     pub(super) admission_control: AdmissionControl,
     pub(super) cache: Arc<HandleCache>,
     pub(super) reserve_file: Arc<ReserveFile>,
+    pub(super) progress: ProgressFile,
     /// Only one journal file is written at a time, so all share this.
     pub(super) journal_sync: SharedSync,
     pub(super) counters: WalCounters,
@@ -45,6 +47,7 @@ impl WalContext {
         journal_dir: PathBuf,
         syncfs_handle: Arc<dyn DiskFile>,
         reserve_file: ReserveFile,
+        progress: ProgressFile,
         options: WalOptions,
     ) -> Result<Self, WalError> {
         let keep_unsynced = options.durability == super::Durability::Fsync;
@@ -62,6 +65,7 @@ impl WalContext {
             root,
             journal_dir,
             syncfs_handle,
+            progress,
             options,
         };
         context.check_free_space()?;

@@ -23,9 +23,11 @@ pub(super) fn open(
     disk: Arc<dyn Disk>,
     dir: &Path,
     options: WalOptions,
+    skipped_rounds: u64,
 ) -> Result<(Arc<WalContext>, Committer), WalError> {
     let root = dir.parent().unwrap_or(dir).to_owned();
-    let recovered = recovery::recover(disk.as_ref(), dir, &root, options.open_files)?;
+    let mut recovered = recovery::recover(disk.as_ref(), dir, &root, &options)?;
+    recovered.existing.next_round += skipped_rounds;
     let (file_bytes, files) = (options.journal_file_bytes, options.journal_files.max(1));
     let ring = JournalRing::open(
         disk.as_ref(),
@@ -51,6 +53,7 @@ pub(super) fn open(
         dir.to_owned(),
         syncfs_handle,
         reserve_file,
+        recovered.progress,
         options,
     )?);
     let mut committer = Committer::new(context.clone(), ring, recovered.last_id);

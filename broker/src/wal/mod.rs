@@ -16,10 +16,10 @@
 //! - `disk_load`: the measurements that choose between them
 //! - `file`, `deferred_writes`, `writeback_state` and `shared_sync`: a file, its unwritten end, its
 //!   cached pages and its syncs
-//! - `journal` and `journal::ring`: the journal's format, and its files
+//! - `journal`, `journal::ring` and `journal::progress`: the journal's format, and its files
 //! - `job_schedule`, `background` and `writeback`: syncing journalled files
 //! - `reserve_file`: disk space for deferred writes
-//! - `recovery`: replay
+//! - `recovery`: replay, and damage to the journal
 //! - `threads`, `io_threads` and `driver`: what runs the committer
 //! - `event_loops` and `inline_commit`: threads of callers that run it themselves for small rounds
 
@@ -60,6 +60,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::io::disk::Disk;
+use chronik_base::io::rng::Rng;
 use tokio::runtime::Runtime;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -71,8 +72,13 @@ pub(crate) use self::file::MAX_FILES_SYNCED_SINGLY;
 pub use self::file::WalFile;
 use self::messages::{Completion, Operation};
 pub use self::pinned_file::PinnedFile;
+pub use self::recovery::check_journal;
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
 use self::threads::WalThreads;
+
+/// A start skips a random count of round numbers, below this one. Recovery searches the remains of
+/// old appends for rounds, and a producer that knew the numbers could put one into its records.
+const MAX_SKIPPED_ROUNDS: u64 = 1 << 36;
 
 /// When an append counts as flushed (`chronik.durability`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,6 +118,9 @@ pub struct WalOptions {
     /// other tasks wait that long. Rounds that take longer are written by other threads, and overlap.
     /// Zero disables inline commits.
     pub inline_commit_time: Duration,
+    /// Whether the caller has recorded that the last run ended with [`GroupCommitWal::shutdown`].
+    /// Then no damage to the journal has cost an append.
+    pub was_clean_shutdown: bool,
 }
 
 /// Why an append was refused. The file's length is the same as before the append.
@@ -132,13 +141,6 @@ pub enum WalError {
         action: &'static str,
         path: PathBuf,
         source: io::Error,
-    },
-    /// The journal is damaged: a round is missing, or two files have the same generation.
-    #[error("the commit journal {path} is corrupt: {what}")]
-    Corrupt {
-        path: PathBuf,
-        /// The damage, and how to go on.
-        what: String,
     },
     /// A change of a log's files was interrupted; the next start completes it.
     #[error(
@@ -249,7 +251,8 @@ fn end_process(error: &WalError) {
 
 impl GroupCommitWal {
     /// Opens the journal in `dir`, replays its appends to their files, and starts the threads. On
-    /// return, every append that was ever reported as flushed is in its file and synced.
+    /// return, every append that was ever reported as flushed is in its file and synced, unless
+    /// [`Self::may_have_lost_appends`].
     ///
     /// If a write or sync fails later, the process ends: after such an error, the page cache may
     /// differ from the disk.
@@ -276,7 +279,11 @@ impl GroupCommitWal {
         run_mode: WalRunMode,
         on_fatal: OnFatal,
     ) -> Result<Arc<Self>, WalError> {
-        let (context, committer) = driver::open(disk, &dir, options)?;
+        let skipped_rounds = match run_mode {
+            WalRunMode::Threads => Rng::from_os().below(MAX_SKIPPED_ROUNDS),
+            WalRunMode::Task(_) => 0,
+        };
+        let (context, committer) = driver::open(disk, &dir, options, skipped_rounds)?;
         let worker = match run_mode {
             WalRunMode::Threads => {
                 Worker::Threads(WalThreads::start(context.clone(), committer, on_fatal)?)
@@ -299,7 +306,7 @@ impl GroupCommitWal {
         dir: PathBuf,
         options: WalOptions,
     ) -> Result<(Arc<Self>, Stepper), WalError> {
-        let (context, committer) = driver::open(disk, &dir, options)?;
+        let (context, committer) = driver::open(disk, &dir, options, 0)?;
         let stepper = Stepper::new(context.clone(), committer);
         Ok((Self::new(context, Worker::Stepped), stepper))
     }
@@ -310,6 +317,23 @@ impl GroupCommitWal {
             worker,
             weak_self: weak_self.clone(),
         })
+    }
+
+    /// Whether damage to the journal may have cost appends that were reported as flushed. Files may
+    /// then lack their ends, or have zeros in the place of an append. Stays true across restarts,
+    /// until [`Self::forget_lost_appends`]. Does not block.
+    ///
+    /// A crash never makes it true. Damage that looks like a crash doesn't either: that to the last
+    /// four rounds, or an older copy of the newest journal file.
+    pub fn may_have_lost_appends(&self) -> bool {
+        self.context.progress.may_have_lost_appends()
+    }
+
+    /// Resets [`Self::may_have_lost_appends`], once the caller has made the loss durable in its own
+    /// way. Blocks.
+    pub fn forget_lost_appends(&self) -> Result<(), WalError> {
+        let progress = &self.context.progress;
+        progress.update(|it| it.may_have_lost_appends = false)
     }
 
     /// Registers a file. If it does not exist, the first append creates it, and its directory entry

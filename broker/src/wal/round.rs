@@ -53,6 +53,15 @@ impl CommitRound {
             .context("write and sync journal", &place.path)?;
         self.took = start.elapsed();
         add(&context.counters.journalled_bytes, place.bytes);
+        if place.position == 0 {
+            let file_bytes = place
+                .handle
+                .len()
+                .context("read the length of", &place.path)?;
+            let begun = place.header.generation;
+            let progress = &context.progress;
+            progress.update(|it| (it.begun, it.file_bytes) = (begun, file_bytes))?;
+        }
         Ok(())
     }
 }

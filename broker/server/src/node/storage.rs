@@ -41,6 +41,7 @@ pub fn wal_options(config: &NodeConfig, open_files: usize) -> WalOptions {
         open_files,
         durability: config.durability,
         inline_commit_time: Duration::from_millis(1),
+        was_clean_shutdown: false,
     }
 }
 
@@ -186,6 +187,10 @@ impl StorageOptions {
         let (id, path) = (dir.identity().directory, dir.path().to_owned());
         let journal_dir = dir.wal_dir().join(JOURNAL_DIR);
         let was_clean_shutdown = dir.clean_shutdown().is_some();
+        let wal = WalOptions {
+            was_clean_shutdown,
+            ..wal
+        };
         move || {
             let wal = match on_fatal {
                 None => GroupCommitWal::open(disk.clone(), journal_dir, wal),

@@ -62,6 +62,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
             open_files: 32,
             durability: Durability::Fsync,
             inline_commit_time: std::time::Duration::ZERO,
+            was_clean_shutdown: false,
         },
         raft: RaftLimits {
             reserve_bytes: 0,

@@ -99,6 +99,7 @@ pub(super) fn wal_options() -> WalOptions {
         open_files: 16,
         durability: Durability::Fsync,
         inline_commit_time: Duration::ZERO,
+        was_clean_shutdown: false,
     }
 }
 

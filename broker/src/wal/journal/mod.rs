@@ -18,6 +18,7 @@
 //! An entry is a kind (u8), a file id (u64) and: 1 registered: path length u16, path; 2 appended:
 //! position u64, length u64; 3 synced directly: position u64, length u64; 4 retired: nothing.
 
+pub(super) mod progress;
 pub(super) mod ring;
 
 use std::ffi::OsStr;
@@ -65,10 +66,14 @@ pub struct Position {
 
 impl Position {
     /// The position before all rounds.
-    pub const START: Self = Self {
-        generation: 0,
-        byte: 0,
-    };
+    pub const START: Self = Self::start_of(0);
+
+    pub(super) const fn start_of(generation: u64) -> Self {
+        Self {
+            generation,
+            byte: 0,
+        }
+    }
 }
 
 /// An entry of a round, about one file.
@@ -95,6 +100,17 @@ pub enum Entry<'a> {
     },
     /// The file was retired: it is synced, and its earlier entries must never be replayed.
     Retired { file: FileId },
+}
+
+impl Entry<'_> {
+    pub(super) fn file(&self) -> FileId {
+        match *self {
+            Self::Registered { file, .. }
+            | Self::Appended { file, .. }
+            | Self::Synced { file, .. }
+            | Self::Retired { file } => file,
+        }
+    }
 }
 
 /// A commit round that was read from a journal file, with a valid checksum.
@@ -197,11 +213,37 @@ impl<'a> Iterator for Entries<'a> {
 /// Reads the rounds of a journal file, given all its bytes. Accepts any bytes, and stops at the
 /// first round that is incomplete, corrupt, of another generation or out of sequence.
 pub fn read(bytes: &[u8]) -> Rounds<'_> {
+    read_from(bytes, 0)
+}
+
+/// Like [`read`], from the round at the byte `at` on.
+pub(super) fn read_from(bytes: &[u8], at: u64) -> Rounds<'_> {
     Rounds {
         bytes,
-        at: 0,
+        at,
         expected_next: None,
     }
+}
+
+/// What some bytes say if they are a round's header. No checksum has confirmed it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Claim {
+    pub(super) generation: u64,
+    pub(super) number: u64,
+    /// Size without padding.
+    pub(super) bytes: u64,
+}
+
+/// `None` if the file ends before the header's fields do.
+pub(super) fn claim(bytes: &[u8], at: u64) -> Option<Claim> {
+    let mut header = bytes.get(usize::try_from(at).ok()?..)?;
+    // The upper half of the first eight bytes is the length.
+    let body = take_u64(&mut header)? >> 32;
+    Some(Claim {
+        generation: take_u64(&mut header)?,
+        number: take_u64(&mut header)?,
+        bytes: HEADER_BYTES as u64 + body,
+    })
 }
 
 /// Iterator over the rounds of a journal file; see [`read`].

@@ -7,11 +7,11 @@
 //!
 //! Replaying only some of a file's old rounds would not be harmless, because a later round may
 //! contain a retirement. So the first write to a reused file is a single block with an empty round.
-//! Whatever a power loss leaves of this write, either all old rounds are readable or none.
+//! Whatever a power loss leaves of this write, either all old rounds are readable or their
+//! first one is not, and then none of them is replayed.
 //!
 //! Several rounds of one file may be written at once. If a crash keeps a later one and loses an
-//! earlier one, the later one is never read: reading ends at the gap, and the next process begins a
-//! new generation.
+//! earlier one, the later one is never replayed, and the next process begins a new generation.
 
 use std::collections::VecDeque;
 use std::io;
@@ -27,7 +27,7 @@ use super::{ALIGNMENT, HEADER_BYTES, MAX_PATH_BYTES, Position, RoundHeader};
 
 /// Size of the first journal file of a new node. It is small so that the first acknowledgement does
 /// not wait until a large file is filled with zeros.
-const FIRST_FILE_BYTES: u64 = 2 << 20;
+pub(crate) const FIRST_FILE_BYTES: u64 = 2 << 20;
 
 /// Minimum space for a round: header, one entry with the longest path, and a page of data.
 const MIN_ROUND_BYTES: u64 = 3 * ALIGNMENT;

@@ -14,8 +14,8 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::wal::WalError;
 use crate::wal::journal::{self, ring::file_number};
+use crate::wal::{WalError, check_journal};
 
 const FILES: usize = 4;
 
@@ -388,6 +388,8 @@ fn is_clean(disk: &SimDisk) -> bool {
 fn reopen(disk: &mut SimDisk, options: &WalOptions, random: &mut SmallRng) -> Opened {
     loop {
         let was_clean = is_clean(disk);
+        let findings = check_journal(disk, Path::new(DIR), false).expect("checked");
+        assert_eq!(findings, [""; 0], "a crash is no damage");
         if random.random_range(0..3) == 0 {
             disk.crash_at(random.random_range(1..60));
         }
@@ -397,6 +399,7 @@ fn reopen(disk: &mut SimDisk, options: &WalOptions, random: &mut SmallRng) -> Op
             options.clone(),
         ) {
             Ok((wal, stepper)) if !disk.has_crashed() => {
+                assert!(!wal.may_have_lost_appends(), "a crash is no damage");
                 return Opened {
                     wal,
                     stepper,

@@ -91,10 +91,8 @@ fn where_no_descriptor_can_be_freed_the_journal_and_the_reserve_file_are_created
             }
             let files = disk.list(Path::new(DIR)).expect("listed");
             let has_reserve_file = files.iter().any(|file| file.name == "ballast");
-            (
-                files.len() - usize::from(has_reserve_file),
-                has_reserve_file,
-            )
+            let journal = files.iter().filter(|file| file.name.ends_with(".journal"));
+            (journal.count(), has_reserve_file)
         };
         assert_eq!(created_after(0..8), expected, "{operation:?} {path}");
         assert_eq!(created_after(8..100), (2, true), "{operation:?} {path}");

@@ -280,7 +280,8 @@ fn fill_the_journal(f: &mut Fixture, tokens: std::ops::Range<u64>) {
 }
 
 fn journal_files(disk: &SimDisk) -> usize {
-    disk.list(Path::new(DIR)).expect("listed").len()
+    let files = disk.list(Path::new(DIR)).expect("listed");
+    files.iter().filter(|it| it.name != "progress").count()
 }
 
 #[test]
@@ -591,17 +592,15 @@ fn a_missing_round_of_the_live_journal_is_reported_not_skipped() {
             f.stepper.run_job().expect("prepared another file");
         }
     }
-    let journal = disk.list(Path::new(DIR)).expect("listed");
-    assert_eq!(journal.len(), 2, "{journal:?}");
+    assert_eq!(journal_files(&disk), 2);
     let first = disk
         .open(&Path::new(DIR).join("00000001.journal"), OpenMode::Write)
         .expect("there");
     first
         .write_all_at(&[std::io::IoSlice::new(&[0xff; 8])], 5 * 4096)
         .expect("spoilt");
-    let after = disk.kill();
-    let opened = GroupCommitWal::open_stepped(Arc::new(after), PathBuf::from(DIR), options());
-    assert!(matches!(opened, Err(WalError::Corrupt { .. })));
+    let f = Fixture::open(&disk.kill(), options());
+    assert!(f.wal.may_have_lost_appends());
 }
 
 #[test]

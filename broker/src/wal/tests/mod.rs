@@ -2,6 +2,7 @@
 
 mod blocked;
 mod crash;
+mod damage;
 mod deferred;
 mod descriptors;
 // Only Linux has direct I/O, and counts what a thread writes.
@@ -42,6 +43,7 @@ fn options() -> WalOptions {
         open_files: 16,
         durability: Durability::Fsync,
         inline_commit_time: std::time::Duration::ZERO,
+        was_clean_shutdown: false,
     }
 }
 

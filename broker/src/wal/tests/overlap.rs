@@ -133,7 +133,7 @@ fn while_bandwidth_is_short_a_group_waits_for_the_producers_of_the_last_one() {
 #[test]
 fn a_retirement_is_never_reported_after_a_sync_before_it_has_failed() {
     let (context, mut committer) =
-        driver::open(Arc::new(SimDisk::new()), Path::new(DIR), options()).expect("opened");
+        driver::open(Arc::new(SimDisk::new()), Path::new(DIR), options(), 0).expect("opened");
     let wal = GroupCommitWal::new(context.clone(), Worker::Stepped);
     let file = wal.file(FILE.into(), Weak::<RecordingListener>::new());
     append(&wal, &file, 0, &vec![7; BULK], 0);
