@@ -116,10 +116,10 @@ impl ProducerSnapshots {
             return Ok(());
         }
         let disk = &*context.disk;
-        write_snapshot(context, folder, at, producers)?;
+        // After a truncation, `at` may have an older snapshot: even the only one, at the local start.
+        self.store_at_base(context, folder, at, producers)?;
         // The snapshot before is removed by a later call. The checkpoint on disk still names it.
         let previous = self.latest.replace(at);
-        self.insert(at);
         let segment_of = |offset: Offset| segment_bases.partition_point(|base| *base < offset);
         let offsets = std::mem::take(&mut self.offsets);
         for (index, offset) in offsets.iter().enumerate() {
@@ -136,7 +136,8 @@ impl ProducerSnapshots {
         Ok(())
     }
 
-    /// Writes the producer state at the base of a segment, which is committed. It is not synced.
+    /// Writes the producer state at an offset, such as the base of a segment, unless an intact file
+    /// has it. It is not synced.
     pub(in crate::log) fn store_at_base(
         &mut self,
         context: &LogContext,

@@ -28,6 +28,11 @@ impl Recovery<'_> {
                 format!("it has {length} bytes, but {known_size} in the checkpoint"),
             ));
         }
+        if length > u64::from(known_size) {
+            // After a failed sync, Linux keeps pages as clean that the disk does not have.
+            let evicted = file.evict_before(length);
+            evicted.map_err(LogError::io("evicting", path))?;
+        }
         segment_file.load_index(disk, known_size, DEFAULT_INDEX_INTERVAL_BYTES)?;
         let mut scanner =
             segment_file.scanner(known_size, u32::try_from(length).unwrap_or(u32::MAX))?;

@@ -27,6 +27,7 @@ mod retries;
 mod takeover;
 mod transaction_model;
 mod transactions;
+mod unsynced;
 mod uploads;
 mod validation;
 
