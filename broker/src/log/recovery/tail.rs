@@ -26,6 +26,11 @@ impl Recovery<'_> {
         let length = file.len().map_err(LogError::io("reading", path))?;
         let length = u32::try_from(length).unwrap_or(u32::MAX);
         let known_size = segment.size();
+        if length > known_size {
+            // After a failed sync, Linux keeps pages as clean that the disk does not have.
+            let evicted = file.evict_before(length.into());
+            evicted.map_err(LogError::io("evicting", path))?;
+        }
         segment_file.load_index(disk, known_size, DEFAULT_INDEX_INTERVAL_BYTES)?;
         self.survey_tail(segment, length, next)?;
         let parts = segment_file.damage().split(known_size..length);

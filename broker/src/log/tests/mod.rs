@@ -27,6 +27,7 @@ mod retries;
 mod takeover;
 mod transaction_model;
 mod transactions;
+mod unsynced;
 mod uploads;
 mod validation;
 
@@ -99,6 +100,7 @@ pub(super) fn wal_options() -> WalOptions {
         open_files: 16,
         durability: Durability::Fsync,
         inline_commit_time: Duration::ZERO,
+        was_clean_shutdown: false,
     }
 }
 
