@@ -321,6 +321,7 @@ fn options(local: LocalNode, folder: &Path) -> RaftOptions {
         rng: Rng::seeded(local.directory.as_u128() as u64),
         local,
         dir: folder.join("__meta"),
+        data_dir: folder.to_owned(),
         disk: Arc::new(RealDisk),
         clock: Arc::new(SystemClock::start()),
         network: Arc::new(RealNetwork),

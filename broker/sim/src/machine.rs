@@ -1,10 +1,12 @@
 //! A machine of the simulation: a disk, clocks, and the node that runs on it from time to time.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::io::disk::create_dir_durably;
 use chronik_base::io::disk::sim::{SimDisk, Speed};
 use chronik_base::io::rng::Rng;
 use chronik_config::{HostPort, NodeConfig, Settings, load};
@@ -330,6 +332,7 @@ impl Machine {
         self.kill(true);
         let state = &mut *self.state.lock();
         state.disk = SimDisk::new().with_clock(Some(self.clock.clone()));
+        create_dir_durably(&state.disk, Path::new(DATA_DIR)).expect("a new disk works");
         state.further.on_wipe(&mut state.rng);
         note!(self.env.trace, "node {} gets an empty disk", self.id);
     }

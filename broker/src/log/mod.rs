@@ -56,7 +56,8 @@ pub use config::{
 };
 pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
 pub use dirs::{
-    Assignments, CopyStep, DiskSpace, FutureReplica, LogCopy, LogDir, LogDirs, MoveError,
+    Assignments, CheckedJson, CopyStep, DiskSpace, FutureReplica, JsonContents, LogCopy, LogDir,
+    LogDirs, MoveError,
 };
 pub use empty_batch::trim_empty_batch;
 pub use error::{AppendError, LogError, ReadError};

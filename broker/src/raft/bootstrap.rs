@@ -1,5 +1,5 @@
 //! How a node becomes part of a cluster: [`decide`] for a node without metadata, [`rejoin`] for one
-//! that was a member before.
+//! that was a member before, and [`recover`] for a member whose metadata is damaged.
 //!
 //! Only the initial voter that is listed first may form a group, and only after all other initial
 //! voters have answered that they have no metadata either. All other nodes look for the leader and
@@ -16,7 +16,7 @@ use chronik_base::io::rng::Rng;
 use futures::future::{join, join_all};
 use tokio::time::Instant;
 
-use super::discovery::{DiscoveryClient, JoinAnswer, ProbeAnswer, RequestFailure};
+use super::discovery::{DiscoveryClient, JoinAnswer, ProbeAnswer, Readmission, RequestFailure};
 use super::node::RaftNode;
 use super::peers::{LocalNode, MemberId};
 use crate::metadata::{
@@ -31,6 +31,9 @@ const ID_IN_USE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a member waits for its leader before it doubts that it is still a member. A leader
 /// tries to connect to a missing member about once a second.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause before a leader of an earlier release is asked again to replace lost metadata. Each
+/// request costs it an entry.
+const OLD_LEADER_PAUSE: Duration = Duration::from_secs(5);
 /// How often a node logs again what it is waiting for.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -60,6 +63,10 @@ impl BootstrapPeers {
         self.initial_voters
             .iter()
             .filter(move |(voter, _)| *voter != local)
+    }
+
+    fn has_others(&self, local: NodeId) -> bool {
+        self.other_voters(local).next().is_some() || self.other_seeds().next().is_some()
     }
 
     /// The seeds that are not initial voters.
@@ -108,6 +115,8 @@ pub enum BootstrapError {
         "node {0} is not in `initial_voters` and no `seeds` are set: it cannot find its cluster"
     )]
     NoPeers(NodeId),
+    #[error("no other voter is known that has the metadata")]
+    OnlyVoter,
     /// This node's own Raft driver has stopped.
     #[error("the metadata plane has ended")]
     Ended,
@@ -182,9 +191,7 @@ pub async fn decide(
         .initial_voters
         .first()
         .is_some_and(|(node, _)| *node == local.node);
-    let has_peers =
-        peers.other_voters(local.node).next().is_some() || peers.other_seeds().next().is_some();
-    if !has_peers && !is_first {
+    if !peers.has_others(local.node) && !is_first {
         return Err(BootstrapError::NoPeers(local.node));
     }
     let client = DiscoveryClient { local, network };
@@ -301,6 +308,66 @@ pub async fn rejoin(
         }
         pause(rng).await;
     }
+}
+
+/// Asks the leader to take this node back, whose metadata is damaged. Changes nothing here, and never
+/// forms a group. Waits until the other voters have a majority without this node. Meanwhile this node
+/// must answer its peers' probes, and say that it has metadata.
+pub async fn recover(
+    local: &LocalNode,
+    peers: &BootstrapPeers,
+    network: &Arc<dyn Network>,
+    rng: &Rng,
+) -> Result<Readmission, BootstrapError> {
+    const NEEDS_MAJORITY: &str = "this node's metadata is damaged, and only a majority of the voters without it can replace that";
+    if !peers.has_others(local.node) {
+        return Err(BootstrapError::OnlyVoter);
+    }
+    let client = DiscoveryClient { local, network };
+    let mut vote = peers.is_initial_voter(local.node);
+    let mut log = WaitLog::new(local.node);
+    loop {
+        let (next_step, answers) = probe_all(&client, peers, WAITING_FOR_MAJORITY).await;
+        match next_step {
+            NextStep::Form => return Err(BootstrapError::OnlyVoter),
+            NextStep::Wait(_) if is_only_voter(local.node, peers, &answers) => {
+                return Err(BootstrapError::OnlyVoter);
+            }
+            NextStep::Wait(what) | NextStep::Refused(what) => {
+                log.warn(&format!("{NEEDS_MAJORITY}: {what}"));
+            }
+            NextStep::AskLeader(address) => match client.join_without_log(&address, vote).await {
+                Ok(JoinAnswer::Readmitted(readmission)) => return Ok(readmission),
+                Ok(JoinAnswer::Admitted(_)) => {
+                    log.warn(&format!(
+                        "this node's metadata is damaged, and the leader at {address} runs a release that can't replace \
+                         it: upgrade that node, or start this one with an empty data directory"
+                    ));
+                    tokio::time::sleep(OLD_LEADER_PAUSE).await;
+                }
+                Ok(JoinAnswer::NodeIdInUse { address, .. }) => log.warn(&format!(
+                    "another process, with another data directory, takes part as node {} at {address}: stop that one",
+                    local.node
+                )),
+                other => log_retry(&mut log, other, &mut vote),
+            },
+        }
+        pause(rng).await;
+    }
+}
+
+/// Whether the newest answer says that no other node votes. One with another initial voter among the
+/// members may be from before that node's promotion.
+fn is_only_voter(local: NodeId, peers: &BootstrapPeers, answers: &[ProbeAnswer]) -> bool {
+    let lists = answers
+        .iter()
+        .filter_map(|answer| Some((answer.members.as_ref()?, &answer.voters)));
+    lists
+        .max_by_key(|(list, _)| list.index)
+        .is_some_and(|(list, voters)| {
+            let mut others = peers.other_voters(local);
+            *voters == [local.get()] && !others.any(|(node, _)| list.members.contains_key(node))
+        })
 }
 
 /// The newest cluster version that this node and all that have answered understand.
@@ -429,6 +496,7 @@ mod tests {
             is_empty,
             leader: leader.map(|leader| format!("node{leader}:9391")),
             members: None,
+            voters: Vec::new(),
             newest_version: ClusterVersion::NEWEST,
         }
     }

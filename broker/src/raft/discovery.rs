@@ -18,6 +18,7 @@ use super::peers::{
     JoinRequest, LocalNode, MemberId, Peer, PeerRefusal, ProbeRequest, join_response,
     newest_version_from,
 };
+use super::storage::CatchUp;
 use crate::metadata::{ClusterVersion, Member, TargetRole};
 
 /// A waiting node probes all addresses several times a second.
@@ -43,14 +44,26 @@ pub(super) struct ProbeAnswer {
     pub(super) leader: Option<String>,
     /// The members that it knows.
     pub(super) members: Option<MemberList>,
+    /// Those of them that vote. Empty from an earlier release.
+    pub(super) voters: Vec<i32>,
     /// The newest cluster version that it understands.
     pub(super) newest_version: ClusterVersion,
+}
+
+/// What a leader gives a node that has lost its log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Readmission {
+    /// All members.
+    pub(super) members: Vec<Member>,
+    pub(super) catch_up: CatchUp,
 }
 
 /// A leader's answer to a request to join.
 pub(super) enum JoinAnswer {
     /// This node is a member now. These are all members.
     Admitted(Vec<Member>),
+    /// The same for a node that has lost its log. A leader of an earlier release answers `Admitted`.
+    Readmitted(Readmission),
     /// Another process takes part in the cluster with this node's id.
     NodeIdInUse { heard_ms_ago: u64, address: String },
     /// The member that had this node's id is being removed. This node should ask again, and should
@@ -172,6 +185,7 @@ impl DiscoveryClient<'_> {
             is_empty: answer.empty,
             leader: answer.leader.map(|leader| leader.address),
             members: answer.roster.and_then(decode_member_list),
+            voters: answer.voters,
             newest_version: newest_version_from(answer.newest_version),
         })
     }
@@ -188,7 +202,25 @@ impl DiscoveryClient<'_> {
         address: &str,
         vote: bool,
     ) -> Result<JoinAnswer, RequestFailure> {
-        tokio::time::timeout(JOIN_TIMEOUT, self.try_join(address, vote))
+        self.ask_to_join(address, vote, false).await
+    }
+
+    /// Like `join`, for a node that has lost its log.
+    pub(super) async fn join_without_log(
+        &self,
+        address: &str,
+        vote: bool,
+    ) -> Result<JoinAnswer, RequestFailure> {
+        self.ask_to_join(address, vote, true).await
+    }
+
+    async fn ask_to_join(
+        &self,
+        address: &str,
+        vote: bool,
+        lost_metadata: bool,
+    ) -> Result<JoinAnswer, RequestFailure> {
+        tokio::time::timeout(JOIN_TIMEOUT, self.try_join(address, vote, lost_metadata))
             .await
             .unwrap_or(Err(RequestError::TimedOut))
             .map_err(|source| RequestFailure {
@@ -197,13 +229,19 @@ impl DiscoveryClient<'_> {
             })
     }
 
-    async fn try_join(&self, address: &str, vote: bool) -> Result<JoinAnswer, RequestError> {
+    async fn try_join(
+        &self,
+        address: &str,
+        vote: bool,
+        lost_metadata: bool,
+    ) -> Result<JoinAnswer, RequestError> {
         let channel = self.dial(address).await?.channel;
         let request = JoinRequest {
             envelope: Some(self.local.envelope(None)),
             address: self.local.address.clone(),
             wants_vote: vote,
             newest_version: ClusterVersion::NEWEST.get(),
+            lost_metadata,
         };
         let answer = PeersClient::new(channel).join(request).await?.into_inner();
         Ok(match answer.result.ok_or(RequestError::UnknownAnswer)? {
@@ -214,6 +252,14 @@ impl DiscoveryClient<'_> {
                     .map(decode_member)
                     .collect::<Option<_>>();
                 JoinAnswer::Admitted(members.ok_or(RequestError::InvalidMembers)?)
+            }
+            join_response::Result::Readmitted(peers::Readmitted { roster, term }) => {
+                let list = roster.and_then(decode_member_list);
+                let MemberList { index, members } = list.ok_or(RequestError::InvalidMembers)?;
+                JoinAnswer::Readmitted(Readmission {
+                    members: members.into_values().collect(),
+                    catch_up: CatchUp { term, index },
+                })
             }
             join_response::Result::InUse(in_use) => JoinAnswer::NodeIdInUse {
                 heard_ms_ago: in_use.heard_ms_ago,

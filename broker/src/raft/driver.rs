@@ -66,6 +66,8 @@ pub(super) struct Driver {
     pub(super) run_mode: RaftRunMode,
     /// Callers that wait for a ReadIndex request, by its number.
     pub(super) readers: BTreeMap<u64, oneshot::Sender<()>>,
+    /// Callers that have found damaged files in this round.
+    pub(super) rewrites: Vec<oneshot::Sender<bool>>,
 }
 
 impl Driver {
@@ -116,6 +118,10 @@ impl Driver {
                 self.transport.send(message);
             })?;
             self.carry_out(output, ticked)?;
+            for answer in std::mem::take(&mut self.rewrites) {
+                // The caller may have gone.
+                let _ = answer.send(self.core.rewrite_files()?);
+            }
         }
     }
 
@@ -165,6 +171,12 @@ impl Driver {
             DriverInput::PeerDied(node) => core.on_peer_death(node),
             DriverInput::TransferLeadership(to) => core.transfer_leadership(to),
             DriverInput::SilenceOf { node, answer } => drop(answer.send(core.silence_of(node))),
+            DriverInput::ForgetProgress { node, answer } => {
+                // The request may have been cancelled.
+                let _ = answer.send(core.forget_progress(node));
+            }
+            DriverInput::ListFiles(answer) => drop(answer.send(core.file_list())),
+            DriverInput::RewriteFiles(answer) => self.rewrites.push(answer),
             DriverInput::SnapshotEnded(written) => core.snapshot_ended(written?)?,
             DriverInput::Stop => return Ok(false),
         }

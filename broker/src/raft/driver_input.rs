@@ -11,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::core::SnapshotWritten;
 use super::error::RaftError;
 use super::proposals::ProposalId;
+use super::storage::FileList;
 use crate::metadata::{Outcome, ProposeError};
 
 /// The channel itself is unbounded. Inputs that can be numerous hold permits of a bounded budget.
@@ -64,6 +65,14 @@ pub(super) enum DriverInput {
         node: NodeId,
         answer: oneshot::Sender<Option<Duration>>,
     },
+    /// A member has lost its log. The answer is the term in which this node leads, if it does.
+    ForgetProgress {
+        node: NodeId,
+        answer: oneshot::Sender<Option<u64>>,
+    },
+    ListFiles(oneshot::Sender<FileList>),
+    /// The files are damaged. The answer is whether they were written again.
+    RewriteFiles(oneshot::Sender<bool>),
     /// A snapshot of this node's own state was written, was postponed, or could not be written.
     SnapshotEnded(Result<Option<SnapshotWritten>, RaftError>),
     Stop,

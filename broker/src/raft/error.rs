@@ -2,10 +2,12 @@
 //! process or prevents its start.
 
 use std::error::Error;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::disk::{is_full_error, is_out_of_descriptors};
+use rustix::io::Errno;
 
 use super::message_check::InvalidMessage;
 use crate::metadata::codec::DecodeError;
@@ -32,10 +34,7 @@ pub enum RaftError {
     Empty(PathBuf),
     /// A data directory, this node's or those of a majority, was restored from an old copy. Votes and
     /// acknowledgements given since the copy was made are forgotten, so Raft is no longer safe.
-    #[error(
-        "{path} does not match the cluster: {source}. One of the two is an old copy. To continue with the cluster as it is, \
-         start this node with an empty data directory: it gets its replicas back from the other nodes"
-    )]
+    #[error("{path} does not match the cluster: {source}. {}", old_copy_remedy(*.source))]
     OldCopy {
         path: PathBuf,
         source: InvalidMessage,
@@ -53,7 +52,34 @@ pub enum RaftError {
     Raft(#[from] raft::Error),
 }
 
+fn old_copy_remedy(proof: InvalidMessage) -> &'static str {
+    if proof == InvalidMessage::MissingAcknowledgedEntries {
+        "It is an old copy. At its next start the node sets it aside, and gets the metadata from the other nodes"
+    } else {
+        "One of the two is an old copy. To continue with the cluster as it is, start this node with an empty data \
+         directory: it gets its replicas back from the other nodes"
+    }
+}
+
 impl RaftError {
+    /// Whether a file is missing, unreadable, or not what was written. Missing permissions and a lack
+    /// of resources are no damage.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } | Self::Empty(_) => true,
+            Self::Io { source, .. } => {
+                matches!(
+                    source.kind(),
+                    ErrorKind::NotFound | ErrorKind::UnexpectedEof
+                ) || matches!(
+                    Errno::from_io_error(source),
+                    Some(Errno::IO | Errno::BADMSG)
+                )
+            }
+            _ => false,
+        }
+    }
+
     /// For `map_err` on a file operation.
     pub(super) fn io<'a>(
         action: &'static str,

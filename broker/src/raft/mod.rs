@@ -61,8 +61,10 @@ mod tests;
 mod transport;
 
 pub use bootstrap::{BootstrapAction, BootstrapError, BootstrapPeers};
+pub use discovery::Readmission;
 pub use driver::{FatalHandler, RaftRunMode};
 pub use error::RaftError;
+pub use node::files::FileCheck;
 pub use node::{RaftNode, RaftOptions};
 pub use observer::{AppliedEntry, ApplyObserver};
 pub use peers::LocalNode;

@@ -12,6 +12,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::discovery::Readmission;
 use super::node::RaftNode;
 use super::node::admission::JoinDecision;
 use super::node::proposing::MAX_REQUEST_BYTES;
@@ -19,8 +20,8 @@ use super::peers::peers_server::{Peers, PeersServer};
 use super::peers::{
     Accepted, Envelope, HeartbeatRequest, HeartbeatResponse, JoinRequest, JoinResponse, Leaving,
     LocalNode, MemberId, MessageAssembler, NoLeader, NodeIdInUse, NotLeader, Peer, PeerRefusal,
-    ProbeRequest, ProbeResponse, ProposeRequest, ProposeResponse, RaftClosed, RaftFrame, Roster,
-    join_response, newest_version_from, propose_response,
+    ProbeRequest, ProbeResponse, ProposeRequest, ProposeResponse, RaftClosed, RaftFrame,
+    Readmitted, Roster, join_response, newest_version_from, propose_response,
 };
 use super::proposals::ProposalId;
 use super::raft_id::RaftId;
@@ -117,18 +118,18 @@ impl Peers for PeersService {
         )?;
         let node = self.node.get();
         let leader = node.and_then(|node| Some(Peer::from(node.image().member(node.leader()?)?)));
+        let image = node.map(|node| node.image());
+        let voters = image.iter().flat_map(|image| image.members().voters);
         Ok(Response::new(ProbeResponse {
             cluster_id: self.local.cluster_id.clone(),
             node: Some(self.local.member_id().into()),
             empty: self.was_empty && node.is_none(),
             leader,
             newest_version: ClusterVersion::NEWEST.get(),
-            roster: node.map(|node| {
-                let image = node.image();
-                Roster {
-                    members: image.all_members().map(Peer::from).collect(),
-                    index: image.index(),
-                }
+            voters: voters.map(|voter| voter.node.get()).collect(),
+            roster: image.as_ref().map(|image| Roster {
+                members: image.all_members().map(Peer::from).collect(),
+                index: image.index(),
             }),
         }))
     }
@@ -140,6 +141,7 @@ impl Peers for PeersService {
             address,
             wants_vote,
             newest_version,
+            lost_metadata,
         } = request.into_inner();
         let from = self
             .local
@@ -152,7 +154,11 @@ impl Peers for PeersService {
             });
         }
         self.check_version(from.node, newest_version_from(newest_version))?;
-        let decision = self.node()?.admit(from, address, wants_vote).await;
+        let decision = if lost_metadata {
+            self.node()?.readmit(from, address, wants_vote).await
+        } else {
+            self.node()?.admit(from, address, wants_vote).await
+        };
         respond_to_join(decision.map_err(|why| Status::unavailable(why.to_string()))?)
     }
 
@@ -263,6 +269,15 @@ fn respond_to_join(decision: JoinDecision) -> Result<Response<JoinResponse>, Sta
             members: members.iter().map(Peer::from).collect(),
             index: 0,
         }),
+        JoinDecision::Readmitted(Readmission { members, catch_up }) => {
+            Answer::Readmitted(Readmitted {
+                roster: Some(Roster {
+                    members: members.iter().map(Peer::from).collect(),
+                    index: catch_up.index,
+                }),
+                term: catch_up.term,
+            })
+        }
         JoinDecision::NotLeader(Some(leader)) => Answer::Leader(Peer::from(&leader)),
         JoinDecision::NotLeader(None) => Answer::NoLeader(NoLeader {}),
         JoinDecision::NodeIdInUse { heard_ago, address } => Answer::InUse(NodeIdInUse {

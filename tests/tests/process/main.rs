@@ -15,6 +15,7 @@ mod consume;
 mod consumer_groups;
 mod containers;
 mod damage;
+mod damaged_metadata;
 mod data_dirs;
 mod deletion;
 mod dev;

@@ -101,6 +101,8 @@ fn a_folder_that_is_in_use_or_of_a_newer_version_or_of_another_node_is_refused()
     let identity = std::fs::read_to_string(&path).unwrap();
     let mut newer: serde_json::Value = serde_json::from_str(&identity).unwrap();
     newer["format_version"] = 1_000.into();
+    // With the checksum of the old contents the file would be damaged.
+    newer.as_object_mut().unwrap().remove("checksum");
     std::fs::write(&path, newer.to_string()).unwrap();
     assert_refused(&start_in(&data_dir, &[]), "newer version");
     std::fs::write(&path, identity).unwrap();

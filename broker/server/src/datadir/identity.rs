@@ -1,4 +1,4 @@
-//! `node.json`: the identity of a data directory.
+//! `node.json`: the identity of a data directory. It has a checksum and a copy ([`CheckedJson`]).
 
 use std::path::Path;
 
@@ -6,16 +6,20 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_base::ids::NodeId;
 use chronik_base::io::disk::Disk;
+use chronik_core::log::{CheckedJson, JsonContents};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::files::{is_empty, read, replace};
-use super::{DataDirError, WAL_DIR};
+use super::files::is_empty;
+use super::{DataDirError, WAL_DIR, io_error};
 
 /// The format of a directory until its cluster has version 2. Every release can read it.
 const FIRST_FORMAT: u32 = 1;
 /// The first format that has further data directories.
 const FURTHER_DIR_FORMAT: u32 = 4;
+/// The first format that only releases open which keep the copies of `node.json` and
+/// `replica-dirs.json` up to date.
+pub(super) const COPIES_FORMAT: u32 = 5;
 /// The newest format that this binary can read. A directory has the format with the number of its
 /// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
 pub const FORMAT_VERSION: u32 = 5;
@@ -134,9 +138,30 @@ pub(super) fn read_identity(
     }))
 }
 
+/// The format of a directory, if it has an identity.
+pub(super) fn read_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, DataDirError> {
+    Ok(read_file(disk, dir)?.map(|file| file.format_version))
+}
+
+pub(super) fn read_both(disk: &dyn Disk, dir: &Path) -> Result<CheckedJson, DataDirError> {
+    let path = dir.join(IDENTITY_FILE);
+    CheckedJson::read(disk, &path).map_err(io_error("read", &path))
+}
+
+/// Uses the copy if the file is damaged or missing. An earlier release may have left the copy behind.
+/// Then it has a lower format, which is raised again, or names metadata that was replaced, and the
+/// directory gets a new id.
 fn read_file(disk: &dyn Disk, dir: &Path) -> Result<Option<IdentityFile>, DataDirError> {
-    let Some(bytes) = read(disk, &dir.join(IDENTITY_FILE))? else {
-        return Ok(None);
+    let found = read_both(disk, dir)?;
+    let bytes = match (found.file, found.copy) {
+        // A directory without logs may have been emptied for a new node.
+        (JsonContents::Missing, JsonContents::Intact(_)) if is_empty(disk, &dir.join(WAL_DIR))? => {
+            return Ok(None);
+        }
+        (JsonContents::Intact(bytes) | JsonContents::Unchecked(bytes), _)
+        | (_, JsonContents::Intact(bytes)) => bytes,
+        (JsonContents::Damaged(why), _) => return Err(damaged(dir, why)),
+        (JsonContents::Missing, _) => return Ok(None),
     };
     let format: FormatOnly = serde_json::from_slice(&bytes).map_err(|error| damaged(dir, error))?;
     if format.format_version > FORMAT_VERSION {
@@ -187,8 +212,20 @@ pub fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), Data
     write_file(disk, dir, &file)
 }
 
+/// Writes `node.json` or its copy again if it is damaged, missing or outdated.
+pub(super) fn repair_identity(disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
+    let file = read_file(disk, dir)?.ok_or_else(|| DataDirError::NoIdentity(dir.to_owned()))?;
+    let repaired = read_both(disk, dir)?.repair(disk, &encode(&file));
+    repaired.map_err(io_error("write", &dir.join(IDENTITY_FILE)))
+}
+
 fn write_file(disk: &dyn Disk, dir: &Path, file: &IdentityFile) -> Result<(), DataDirError> {
-    let mut text = serde_json::to_vec_pretty(file).expect("strings and numbers are always JSON");
-    text.push(b'\n');
-    replace(disk, dir, IDENTITY_FILE, &text)
+    let path = dir.join(IDENTITY_FILE);
+    CheckedJson::write(disk, &path, &encode(file)).map_err(io_error("write", &path))
+}
+
+fn encode(file: &IdentityFile) -> Vec<u8> {
+    CheckedJson::seal(
+        &serde_json::to_vec_pretty(file).expect("strings and numbers are always JSON"),
+    )
 }

@@ -3,6 +3,7 @@
 //! Directories are known by their ids, so their order and their paths may change. Only a node without
 //! metadata depends on the order: it puts it into the first.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use chronik_core::log::Assignments;
 use futures::future::join_all;
 use uuid::Uuid;
 
-use super::identity::{StoredIdentity, read_identity};
+use super::identity::{COPIES_FORMAT, StoredIdentity, read_format, read_identity};
 use super::{DataDir, DataDirError, io_error};
 
 /// Arguments of [`DataDirs::open`].
@@ -53,6 +54,8 @@ struct Probe {
     /// The path without symbolic links.
     resolved: PathBuf,
     exists: bool,
+    /// Whether its parent is the root of a mounted file system.
+    is_on_mount_point: bool,
     stored: Option<StoredIdentity>,
 }
 
@@ -78,7 +81,8 @@ impl DataDirs {
             (options.node, options.cluster_id.clone(), new_uuid.clone());
         let (metadata, assignments) = blocking(move || {
             let dir = DataDir::open(disk.clone(), &path, node, cluster_id.as_deref(), uuids)?;
-            Ok::<_, DataDirError>((dir, Assignments::load(&*disk, &path)?))
+            let trusts_copy = read_format(&*disk, &path)? >= Some(COPIES_FORMAT);
+            Ok::<_, DataDirError>((dir, Assignments::load_with(&*disk, &path, trusts_copy)?))
         })
         .await?;
         let found: Vec<Uuid> = probes
@@ -120,6 +124,9 @@ impl DataDirs {
                 }
             }
         }
+        let (disk, path) = (metadata.disk().clone(), metadata.path().to_owned());
+        let repair = move || assignments.repair(&*disk, &path).map(|()| assignments);
+        let assignments = blocking(repair).await?;
         Ok(Self {
             metadata,
             further,
@@ -161,10 +168,18 @@ fn probe(disk: &dyn Disk, path: &Path) -> Result<Probe, DataDirError> {
         )
     });
     Ok(Probe {
+        is_on_mount_point: absolute.parent().is_some_and(is_mount_point),
         resolved: resolved.unwrap_or(absolute),
         exists: disk.exists(path).map_err(io_error("look for", path))?,
         stored: read_identity(disk, path)?,
     })
+}
+
+/// False if that is unknown, and for `/`.
+fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
+    let devices = device(path).zip(device(&path.join("..")));
+    devices.is_some_and(|(own, above)| own != above)
 }
 
 fn stored(probe: &Result<Probe, DataDirError>) -> Option<&StoredIdentity> {
@@ -213,6 +228,14 @@ fn find_metadata(
     }
     match probes.iter().position(|probe| stored(probe).is_some()) {
         Some(at) if at == 0 || !options.can_rejoin => Err(DataDirError::OnlyPartitions(path(at))),
+        // On a new disk that is mounted, the directory may be missing too. That is how Kubernetes
+        // replaces a volume.
+        Some(at) if matches!(&probes[0], Ok(it) if !it.exists && !it.is_on_mount_point) => {
+            Err(DataDirError::MissingFirst {
+                first: path(0),
+                further: path(at),
+            })
+        }
         _ => Ok(0),
     }
 }
@@ -313,10 +336,69 @@ mod tests {
         let b = SimDisk::new();
         let before = used_by(1, &[("/a", &SimDisk::new()), ("/b", &b)]).await;
         let replaced = SimDisk::new();
+        replaced.create_dir_all(Path::new("/a")).expect("created");
         let dirs = [("/a", &replaced), ("/b", &b)];
         let after = used_by(1, &dirs).await;
         assert_ne!(after, before);
         assert_eq!(used_by(1, &dirs).await, after);
+    }
+
+    #[tokio::test]
+    async fn a_start_without_the_first_disk_is_refused_and_changes_nothing() {
+        let [a, b, unmounted] = [(); 3].map(|()| SimDisk::new());
+        let id = used_by(1, &[("/a", &a), ("/b", &b)]).await;
+        let before = [b.fault_points(), unmounted.fault_points()];
+        let refused = open_as(1, true, &[("/a", &unmounted), ("/b", &b)]).await;
+        let refusal = refused.err().expect("refused").to_string();
+        assert!(
+            refusal.contains("/a does not exist, and /b belongs"),
+            "{refusal}"
+        );
+        assert_eq!([b.fault_points(), unmounted.fault_points()], before);
+        assert_eq!(used_by(1, &[("/a", &a), ("/b", &b)]).await, id);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_mounted_disk_is_told_from_an_ordinary_directory() {
+        assert!(is_mount_point(Path::new("/proc")));
+        for other in ["/", env!("CARGO_MANIFEST_DIR"), "/proc/missing"] {
+            assert!(!is_mount_point(Path::new(other)), "{other}");
+        }
+    }
+
+    #[tokio::test]
+    async fn directories_that_two_nodes_have_swapped_are_refused_and_not_written() {
+        let [a, b, c, d, empty] = [(); 5].map(|()| SimDisk::new());
+        used_by(1, &[("/a", &a), ("/b", &b)]).await;
+        used_by(2, &[("/c", &c), ("/d", &d)]).await;
+        empty.create_dir_all(Path::new("/e")).expect("created");
+        let identities = || {
+            [
+                ("/a", &a),
+                ("/b", &b),
+                ("/c", &c),
+                ("/d", &d),
+                ("/e", &empty),
+            ]
+            .map(|(dir, disk)| {
+                let path = Path::new(dir).join("node.json");
+                crate::datadir::files::read(disk, &path).expect("no faults")
+            })
+        };
+        let before = identities();
+        let cases: [(Dirs<'_>, &str); 4] = [
+            (&[("/c", &c)], "/c"),
+            (&[("/c", &c), ("/b", &b)], "/c"),
+            (&[("/a", &a), ("/d", &d)], "/d"),
+            (&[("/e", &empty), ("/d", &d)], "/d"),
+        ];
+        for (dirs, foreign) in cases {
+            let refusal = open_as(1, true, dirs).await.err().expect("refused");
+            let expected = format!("the data directory {foreign} belongs to node 2, not to node 1");
+            assert_eq!(refusal.to_string(), expected);
+            assert_eq!(identities(), before);
+        }
     }
 
     #[tokio::test]

@@ -8,6 +8,7 @@
 //! A node may have several data directories (`list`). One has the metadata. The *further* ones have
 //! only logs, and their `node.json` names that one.
 
+mod clean_shutdown;
 mod files;
 mod identity;
 mod list;
@@ -20,18 +21,21 @@ use std::sync::Arc;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::disk::{Disk, create_dir_durably};
+use chronik_core::log::Assignments;
 use chronik_core::wal::Durability;
+use rustix::io::Errno;
 use uuid::Uuid;
 
-use self::files::{is_empty, read, replace};
+use self::clean_shutdown::CLEAN_SHUTDOWN_FILE;
+use self::files::{is_empty, replace};
 pub use self::identity::{DataDirIdentity, FORMAT_VERSION, raise_format};
 use self::identity::{
-    IDENTITY_FILE, StoredIdentity, check_identity, new_identity, read_identity, write_identity,
+    IDENTITY_FILE, StoredIdentity, check_identity, new_identity, read_both, read_identity,
+    repair_identity, write_identity,
 };
 pub use self::list::{DataDirs, DataDirsOptions, FurtherDir};
 
 const LOCK_FILE: &str = ".lock";
-const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
 /// This file exists while acknowledged records may not be on disk.
 const UNFLUSHED_FILE: &str = "unflushed";
 /// This file exists if the node found its cluster by the quorum variables of Kafka's images.
@@ -73,7 +77,7 @@ pub enum DataDirError {
          directory in log.dirs, or with --data-dir"
     )]
     OfKafka(PathBuf),
-    /// The node was part of a cluster, but the directory contains no metadata.
+    /// The node was part of a cluster, but the directory contains neither metadata nor logs.
     #[error(
         "the data directory {0} holds no metadata, but its node was part of a cluster: the data was lost or is not mounted"
     )]
@@ -99,6 +103,11 @@ pub enum DataDirError {
         "the data directory {0} does not exist: its disk is not mounted, or was replaced and needs an empty directory"
     )]
     Missing(PathBuf),
+    #[error(
+        "the data directory {first} does not exist, and {further} belongs to a node that had its metadata elsewhere: mount \
+         that disk; only if it is lost, create the empty directory {first}"
+    )]
+    MissingFirst { first: PathBuf, further: PathBuf },
     #[error("the data directory {0} does not answer within chronik.disk.stall.timeout.ms")]
     Stalled(PathBuf),
     /// The file that says which directory has which replica can't be read.
@@ -113,6 +122,16 @@ pub enum DataDirError {
         path: PathBuf,
         source: io::Error,
     },
+}
+
+impl DataDirError {
+    /// Whether a file is not what was written, or the disk can't read it.
+    fn is_damage(&self) -> bool {
+        match self {
+            Self::Io { source, .. } => Errno::from_io_error(source) == Some(Errno::IO),
+            other => matches!(other, Self::Damaged { .. }),
+        }
+    }
 }
 
 fn io_error<'a>(
@@ -146,6 +165,45 @@ pub fn find_node(disk: &dyn Disk, path: &Path) -> Result<Option<FoundNode>, Data
         has_quorum_mark: has(QUORUM_MARK_FILE)?,
     };
     Ok((found.has_data || has(IDENTITY_FILE)?).then_some(found))
+}
+
+/// The result of [`verify_small_files`].
+#[derive(Debug, Default)]
+pub struct SmallFiles {
+    /// One line for each file that is damaged, missing or unreadable.
+    pub findings: Vec<String>,
+    /// The directory of the metadata log, if there must be one.
+    pub meta_dir: Option<PathBuf>,
+    pub was_clean_shutdown: bool,
+}
+
+/// Checks `node.json`, `clean-shutdown` and `replica-dirs.json` in a directory of a stopped node.
+/// Changes nothing.
+pub fn verify_small_files(disk: &dyn Disk, path: &Path) -> SmallFiles {
+    let meta_dir = path.join(WAL_DIR).join(META);
+    let copies = read_both(disk, path).map(|found| found.finding());
+    let stored = read_identity(disk, path)
+        .and_then(|stored| stored.ok_or_else(|| DataDirError::NoIdentity(path.to_owned())));
+    let has_metadata = match &stored {
+        Ok(stored) => stored.formed && stored.metadata_directory.is_none(),
+        // If this fails, the directory can't be read, and the findings say so.
+        Err(_) => disk.exists(&meta_dir).unwrap_or(false),
+    };
+    let epoch = clean_shutdown::read_epoch(disk, path);
+    let was_clean_shutdown = matches!(epoch, Ok(Some(_)));
+    let results = [
+        stored.and(copies),
+        epoch.map(|_| None),
+        Assignments::finding(disk, path).map_err(DataDirError::from),
+    ];
+    let findings = results
+        .into_iter()
+        .filter_map(|result| result.unwrap_or_else(|error| Some(error.to_string())));
+    SmallFiles {
+        findings: findings.collect(),
+        meta_dir: has_metadata.then_some(meta_dir),
+        was_clean_shutdown,
+    }
 }
 
 /// An open data directory. It is locked against other processes until this is dropped.
@@ -230,7 +288,8 @@ impl DataDir {
             metadata_directory: None,
         };
         let dir = Self::locked(disk, path, stored, identity_state, lock)?;
-        if formed && is_empty(dir.disk.as_ref(), &dir.meta_dir())? {
+        // If only the metadata is gone, the other nodes may be able to replace it.
+        if formed && is_empty(dir.disk.as_ref(), &dir.wal_dir())? {
             return Err(DataDirError::NoMetadata(dir.path.clone()));
         }
         Ok(dir)
@@ -297,7 +356,13 @@ impl DataDir {
             unflushed,
             _lock: lock,
         };
-        dir.clean_shutdown = dir.read_clean_shutdown()?;
+        match clean_shutdown::read_epoch(dir.disk.as_ref(), path) {
+            Ok(epoch) => dir.clean_shutdown = epoch,
+            Err(error) if error.is_damage() => {
+                tracing::warn!(%error, "the last shutdown does not count as clean");
+            }
+            Err(error) => return Err(error),
+        }
         Ok(dir)
     }
 
@@ -311,10 +376,12 @@ impl DataDir {
     }
 
     /// Must be called before anything else is written to the directory. Writes the identity of a new
-    /// directory, and whether this run acknowledges unflushed records. Removes the mark of a clean
+    /// directory or repairs that of an old one, and writes whether this run acknowledges unflushed records. Removes the mark of a clean
     /// shutdown, which is valid for one start only.
     pub fn begin_use(&mut self, durability: Durability) -> Result<(), DataDirError> {
-        if self.identity_state != IdentityState::Written {
+        if self.identity_state == IdentityState::Written {
+            repair_identity(self.disk.as_ref(), &self.path)?;
+        } else {
             self.write_identity()?;
             self.identity_state = IdentityState::Written;
         }
@@ -326,7 +393,9 @@ impl DataDir {
                 b"acknowledged before it was flushed\n",
             )?;
         }
-        if self.clean_shutdown.is_none() {
+        // Also a damaged one: it may be readable at the next start.
+        let has_mark = self.disk.exists(&self.path.join(CLEAN_SHUTDOWN_FILE));
+        if !has_mark.map_err(io_error("look in", &self.path))? {
             return Ok(());
         }
         self.remove(CLEAN_SHUTDOWN_FILE)
@@ -383,7 +452,7 @@ impl DataDir {
     }
 
     /// The broker epoch of the last run, if it ended with a clean shutdown. `None` at the first
-    /// start and after a crash.
+    /// start, after a crash, and if the file is damaged.
     pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
         self.clean_shutdown
     }
@@ -411,7 +480,7 @@ impl DataDir {
             self.disk.as_ref(),
             &self.path,
             CLEAN_SHUTDOWN_FILE,
-            format!("{epoch}\n").as_bytes(),
+            clean_shutdown::encode(epoch).as_bytes(),
         )
     }
 
@@ -450,22 +519,6 @@ impl DataDir {
         self.disk
             .sync_dir(&self.path)
             .map_err(io_error("sync", &self.path))
-    }
-
-    fn read_clean_shutdown(&self) -> Result<Option<BrokerEpoch>, DataDirError> {
-        let path = self.path.join(CLEAN_SHUTDOWN_FILE);
-        let Some(text) = read(self.disk.as_ref(), &path)? else {
-            return Ok(None);
-        };
-        let number: Option<i64> = std::str::from_utf8(&text)
-            .ok()
-            .and_then(|text| text.trim().parse().ok());
-        let epoch = number.and_then(|number| BrokerEpoch::try_from(number).ok());
-        let damaged = || DataDirError::Damaged {
-            path,
-            what: "it contains no broker epoch".to_owned(),
-        };
-        epoch.ok_or_else(damaged).map(Some)
     }
 }
 

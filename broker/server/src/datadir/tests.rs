@@ -1,10 +1,12 @@
 //! Opening data directories: new, used, foreign and of other formats.
 
-use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::disk::sim::{Operation, SimDisk};
 
+use super::files::read;
 use super::*;
 
 const NODE: NodeId = NodeId::new(3);
+const COPY: &str = "node.json.copy";
 
 fn path() -> &'static Path {
     Path::new("/srv/data")
@@ -109,10 +111,10 @@ fn a_newer_format_is_refused_whatever_else_it_holds() {
         &disk,
         path(),
         IDENTITY_FILE,
-        br#"{"format_version": 5, "anything": []}"#,
+        br#"{"format_version": 6, "anything": []}"#,
     )
     .expect("no faults");
-    let text = "the data directory /srv/data has format 5, written by a newer version; this one reads up to 4";
+    let text = "the data directory /srv/data has format 6, written by a newer version; this one reads up to 5";
     assert_eq!(refusal(open(&disk)), text);
 }
 
@@ -165,8 +167,9 @@ fn a_formed_node_without_metadata_refuses_to_start() {
 fn data_without_an_identity_is_refused() {
     let disk = SimDisk::new();
     drop(form(&disk));
-    disk.remove_file(&path().join(IDENTITY_FILE))
-        .expect("no faults");
+    for name in [IDENTITY_FILE, COPY] {
+        disk.remove_file(&path().join(name)).expect("no faults");
+    }
     assert!(matches!(open(&disk), Err(DataDirError::NoIdentity(_))));
     replace(&disk, path(), IDENTITY_FILE, b"{").expect("no faults");
     assert!(matches!(open(&disk), Err(DataDirError::Damaged { .. })));
@@ -286,4 +289,95 @@ fn a_refused_start_removes_nothing_of_the_folder_that_another_uses() {
     let _used = open(&disk).expect("a new directory");
     assert!(matches!(open(&disk), Err(DataDirError::InUse(_))));
     assert!(disk.exists(&path().join(LOCK_FILE)).expect("no faults"));
+}
+
+fn contents(disk: &SimDisk, name: &str) -> Vec<u8> {
+    let found = read(disk, &path().join(name)).expect("no faults");
+    found.expect("it exists")
+}
+
+/// The bytes with each bit flipped in turn, cut at each length, and zeroed.
+fn damaged_versions(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let flipped = (0..bytes.len() * 8).map(|bit| {
+        let mut flipped = bytes.to_vec();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        flipped
+    });
+    let cut = (0..bytes.len()).map(|length| bytes[..length].to_vec());
+    flipped.chain(cut).chain([vec![0; bytes.len()]])
+}
+
+#[test]
+fn a_damaged_identity_is_replaced_by_its_copy() {
+    let disk = SimDisk::new();
+    let identity = form(&disk).identity().clone();
+    raise_format(&disk, path(), FORMAT_VERSION).expect("no faults");
+    let intact = contents(&disk, IDENTITY_FILE);
+    for name in [IDENTITY_FILE, COPY] {
+        for damaged in damaged_versions(&intact).map(Some).chain([None]) {
+            match &damaged {
+                Some(bytes) => replace(&disk, path(), name, bytes).expect("no faults"),
+                None => disk.remove_file(&path().join(name)).expect("no faults"),
+            }
+            let dir = used(&disk).expect("one of the two is intact");
+            assert_eq!((dir.identity(), dir.is_formed()), (&identity, true));
+            assert_eq!(contents(&disk, name), intact, "{damaged:?}");
+        }
+    }
+    disk.fail(Operation::Read, IDENTITY_FILE, 1, 5);
+    assert_eq!(*used(&disk).expect("the copy is read").identity(), identity);
+}
+
+#[test]
+fn an_identity_that_an_earlier_release_has_written_replaces_the_copy() {
+    let disk = SimDisk::new();
+    drop(form(&disk));
+    let mut json: serde_json::Map<_, _> =
+        serde_json::from_slice(&contents(&disk, IDENTITY_FILE)).expect("JSON");
+    json.remove("checksum").expect("it has one");
+    json["format_version"] = 3.into();
+    let rewritten = serde_json::to_vec(&json).expect("JSON");
+    replace(&disk, path(), IDENTITY_FILE, &rewritten).expect("no faults");
+    assert_eq!(verify_small_files(&disk, path()).findings, [""; 0]);
+    drop(used(&disk).expect("its own"));
+    disk.remove_file(&path().join(IDENTITY_FILE))
+        .expect("no faults");
+    assert_eq!(
+        identity::read_format(&disk, path()).expect("the copy"),
+        Some(3)
+    );
+}
+
+#[test]
+fn the_copy_does_not_give_an_emptied_folder_its_old_id() {
+    let disk = SimDisk::new();
+    let old = form(&disk).identity().directory;
+    disk.remove_dir_all(&path().join(WAL_DIR))
+        .expect("no faults");
+    disk.remove_file(&path().join(IDENTITY_FILE))
+        .expect("no faults");
+    let dir = DataDir::open(Arc::new(disk), path(), NODE, None, Uuid::new_v4).expect("empty");
+    assert!(!dir.is_formed() && dir.identity().directory != old);
+}
+
+#[test]
+fn a_damaged_mark_counts_as_a_crash_and_never_as_another_epoch() {
+    let disk = SimDisk::new();
+    let epoch = BrokerEpoch::new(170);
+    let written = form(&disk).set_clean_shutdown(epoch);
+    written.expect("no faults");
+    let intact = contents(&disk, CLEAN_SHUTDOWN_FILE);
+    let text = String::from_utf8(intact.clone()).expect("text");
+    assert_eq!(text.trim(), "170", "as earlier releases read it");
+    for damaged in damaged_versions(&intact) {
+        replace(&disk, path(), CLEAN_SHUTDOWN_FILE, &damaged).expect("no faults");
+        let expected = (damaged == b"170\n").then_some(epoch);
+        let findings = verify_small_files(&disk, path()).findings;
+        assert_eq!(findings.is_empty(), expected.is_some(), "{damaged:?}");
+        assert_eq!(used(&disk).expect("its own").clean_shutdown(), expected);
+    }
+    replace(&disk, path(), CLEAN_SHUTDOWN_FILE, &intact).expect("no faults");
+    disk.fail(Operation::Read, CLEAN_SHUTDOWN_FILE, 1, 5);
+    assert_eq!(used(&disk).expect("its own").clean_shutdown(), None);
+    assert_eq!(open(&disk).expect("its own").clean_shutdown(), None);
 }

@@ -53,18 +53,18 @@ impl MetadataServices {
             address: addresses.grpc.to_string(),
         };
         let options = raft_group::raft_options(io, limits, dir, &local_node, fatal_errors);
-        let has_metadata = raft_group::open_data_dir(&options, dir, config.durability)?;
+        let found = raft_group::open_data_dir(&options, dir, config.durability)?;
         let mut tasks = TaskGroup::new();
         let grpc_server = GrpcServer::serve(
             grpc_listener,
             local_node.clone(),
-            !has_metadata,
+            matches!(found, raft_group::FoundMetadata::None),
             config.console.is_some(),
             &mut tasks,
         );
         let raft = tokio::select! {
             biased;
-            raft = raft_group::join(options, dir, config, store, grpc_server.peers_service()) => raft?,
+            raft = raft_group::join(options, dir, config, store, grpc_server.peers_service(), found) => raft?,
             reason = tasks.failure() => return Err(failed(reason)),
         };
         let controller =

@@ -81,6 +81,7 @@ use grpc::ConsoleRoute;
 use metadata_services::{MetadataServices, controller_options};
 use mirror::MirrorForwarder;
 pub use mirror::MirrorSetup;
+pub use raft_group::verify_metadata_files;
 pub use remote::RemoteStore;
 use storage::Storage;
 pub use storage::{JOURNAL_DIR, wal_options};

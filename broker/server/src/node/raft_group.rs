@@ -1,15 +1,18 @@
 //! Makes a node a member of its cluster's Raft group, and brings its metadata up to date.
 
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::blocking;
+use chronik_base::io::disk::Disk;
 use chronik_config::{ClusterConfig, NodeConfig};
 use chronik_core::metadata::{
     ClusterVersion, Image, Membership as _, MembershipError, MetadataPlane as _, TargetRole,
     VotingRole,
 };
+use chronik_core::raft::storage::RaftWalStorage;
 use chronik_core::raft::{
     BootstrapAction, BootstrapError, BootstrapPeers, LocalNode, PeersService, RaftError,
     RaftLimits, RaftNode, RaftOptions, bootstrap,
@@ -19,10 +22,11 @@ use chronik_remote::store::Store;
 use tokio::sync::mpsc;
 
 use super::{Io, METADATA_PLANE_ENDED, NodeError, failed, refused, restore};
-use crate::datadir::DataDir;
+use crate::datadir::{DataDir, verify_small_files};
 
-/// Converts an error from opening the metadata. If metadata is damaged, missing or too new, an
-/// administrator must repair the node: it must not start with less metadata than it had.
+/// Converts an error from opening the metadata. If metadata is too new, or is damaged or missing and
+/// no other node can replace it, an administrator must repair the node: it must not start with less
+/// metadata than it had.
 fn metadata_error(error: RaftError) -> NodeError {
     match error {
         RaftError::Corrupt { .. } | RaftError::Empty(_) | RaftError::Undecodable { .. } => {
@@ -44,6 +48,7 @@ pub(super) fn raft_options(
     RaftOptions {
         local: local_node.clone(),
         dir: dir.meta_dir(),
+        data_dir: dir.path().to_owned(),
         limits,
         disk: io.disk.clone(),
         clock: io.clock.clone(),
@@ -55,20 +60,79 @@ pub(super) fn raft_options(
     }
 }
 
-/// Marks the data directory as in use, and returns whether it contains metadata. Fails if the last
-/// shutdown was clean but metadata is missing. Blocks briefly on the disk.
+/// What a start finds in the directory of the metadata.
+pub(super) enum FoundMetadata {
+    /// The node was never part of a cluster.
+    None,
+    Intact,
+    Damaged(RaftError),
+}
+
+/// Checks the metadata, and marks the data directory as in use unless it is damaged. Blocks briefly on
+/// the disk.
 pub(super) fn open_data_dir(
     options: &RaftOptions,
     dir: &mut DataDir,
     durability: Durability,
-) -> Result<bool, NodeError> {
-    if dir.clean_shutdown().is_some() && dir.is_formed() {
-        RaftNode::check_clean_shutdown(options).map_err(metadata_error)?;
+) -> Result<FoundMetadata, NodeError> {
+    let mut found = FoundMetadata::None;
+    if dir.is_formed() || RaftNode::is_formed(options).map_err(metadata_error)? {
+        match RaftNode::check(options, dir.is_formed() && dir.clean_shutdown().is_some()) {
+            Ok(()) => found = FoundMetadata::Intact,
+            Err(error) if error.is_damage() => return Ok(FoundMetadata::Damaged(error)),
+            Err(error) => return Err(metadata_error(error)),
+        }
     }
     // This removes the mark of the clean shutdown. It must come after the check, so that the check
     // fails again at the next start.
     dir.begin_use(durability).map_err(failed)?;
-    RaftNode::is_formed(options).map_err(metadata_error)
+    Ok(found)
+}
+
+/// Replaces damaged metadata by an empty log that the leader fills, and marks the data directory as in
+/// use. Changes nothing until a leader has agreed.
+async fn replace_damaged(
+    options: &RaftOptions,
+    dir: &mut DataDir,
+    config: &NodeConfig,
+    damage: RaftError,
+) -> Result<(), NodeError> {
+    let peers = bootstrap_peers(&config.cluster);
+    if !config.cluster.is_standalone() {
+        tracing::error!(error = %damage, "the metadata is damaged: asking the other nodes for it");
+    }
+    let recovery = bootstrap::recover(&options.local, &peers, &options.network, &options.rng);
+    let readmission = recovery.await.map_err(|why| {
+        let text = format!(
+            "{damage}; nothing was changed, and {why}: restore the directory from a backup"
+        );
+        match metadata_error(damage) {
+            NodeError::Refused(_) => refused(text),
+            NodeError::Failed(_) => failed(text),
+        }
+    })?;
+    if !dir.is_formed() {
+        // Otherwise the node would pass for a new one after a crash in the next step.
+        dir.set_formed().map_err(failed)?;
+    }
+    RaftNode::start_over(options, readmission).map_err(failed)?;
+    dir.begin_use(config.durability).map_err(failed)
+}
+
+/// Checks the metadata and the small files in a data directory of a stopped node. Returns a line for
+/// each finding; of the metadata log only the first. Changes nothing, and takes no lock. Blocks.
+pub fn verify_metadata_files(disk: &dyn Disk, data_dir: &Path) -> Vec<String> {
+    let small = verify_small_files(disk, data_dir);
+    let mut findings = small.findings;
+    if let Some(dir) = small.meta_dir {
+        let log = RaftWalStorage::check(disk, &dir, data_dir, small.was_clean_shutdown);
+        let errors = [
+            log.err(),
+            RaftWalStorage::check_end_mark(disk, data_dir).err(),
+        ];
+        findings.extend(errors.iter().flatten().map(ToString::to_string));
+    }
+    findings
 }
 
 /// Starts the node's member of the Raft group. If the data directory does not belong to a group yet,
@@ -79,8 +143,12 @@ pub(super) async fn join(
     config: &NodeConfig,
     store: Option<&Store>,
     peers_service: Arc<PeersService>,
+    found: FoundMetadata,
 ) -> Result<Arc<RaftNode>, NodeError> {
     let (local_node, cluster) = (options.local.clone(), &config.cluster);
+    if let FoundMetadata::Damaged(damage) = found {
+        replace_damaged(&options, dir, config, damage).await?;
+    }
     let mut bootstrap_action = None;
     if !dir.is_formed() {
         // The last start may have ended after it wrote the metadata, and before `set_formed`.

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use chronik_base::io::clock::SystemClock;
+use chronik_base::io::disk::OpenMode;
 use chronik_base::io::disk::sim::{Operation, SimDisk};
 use chronik_base::io::net::real::RealNetwork;
 use chronik_config::load;
@@ -100,4 +101,32 @@ async fn a_start_that_fails_names_the_disk_error_whenever_it_happens() {
         failed_starts > 3,
         "the metadata is formed, a leader is elected, and the node registers"
     );
+}
+
+#[tokio::test]
+async fn the_check_of_a_stopped_node_names_each_damaged_file_and_changes_nothing() {
+    let disk = SimDisk::new();
+    let planes = start(&disk).await.expect("no faults");
+    drop(planes.stop().await.expect("no faults"));
+    let data_dir = Path::new(DATA_DIR);
+    assert_eq!(verify_metadata_files(&disk, data_dir), [""; 0]);
+    let names = [
+        "node.json",
+        "clean-shutdown",
+        "wal/__meta/00000000000000000000.log",
+        "metadata-end",
+    ];
+    for name in names {
+        let file = disk.open(&data_dir.join(name), OpenMode::Write);
+        file.and_then(|file| file.set_len(1)).expect("no faults");
+    }
+    let changes = disk.fault_points();
+    let findings = verify_metadata_files(&disk, data_dir);
+    assert_eq!(
+        (findings.len(), disk.fault_points()),
+        (names.len(), changes)
+    );
+    for (finding, name) in findings.iter().zip(names) {
+        assert!(finding.contains(name), "{finding}");
+    }
 }

@@ -3,6 +3,7 @@
 //!
 //! - `dir`: one directory
 //! - `assignments`: the file that says which directory has a replica
+//! - `checked_json`: its checksum and its copy
 //! - `reconcile`: compares that file with the logs that a start finds
 //! - `placement`: the directory for a new replica
 //! - `copy` and `moves`: moving a replica to another directory
@@ -11,6 +12,7 @@
 //! no longer among the node's. Neither gets a log in another directory by itself.
 
 mod assignments;
+mod checked_json;
 mod copy;
 mod dir;
 mod moves;
@@ -26,6 +28,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 pub use self::assignments::Assignments;
+pub use self::checked_json::{CheckedJson, JsonContents};
 pub use self::copy::{CopyStep, LogCopy};
 pub use self::dir::{DiskSpace, LogDir};
 pub use self::moves::{FutureReplica, MoveError};

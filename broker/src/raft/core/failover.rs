@@ -98,7 +98,7 @@ impl<W> RaftCore<W> {
         let Some(mut campaigns) = self.campaigns.take() else {
             return;
         };
-        if self.leader().is_some() {
+        if self.leader().is_some() || self.is_catching_up() {
             return;
         }
         // `None` after the last campaign: from then on only the election timeout counts.

@@ -10,7 +10,7 @@ use raft::{ProgressState, StateRole};
 
 use super::conf_change::{self, MemberProgress, MembershipChange};
 use super::election::ELECTION_TICKS;
-use super::{MemberContact, RaftCore, TICK};
+use super::{MAX_APPENDS_IN_FLIGHT, MemberContact, RaftCore, TICK};
 use crate::metadata::{PeerStatus, RaftRole, RaftStatus};
 use crate::raft::raft_id::RaftId;
 
@@ -109,6 +109,17 @@ impl<W> RaftCore<W> {
                 contact.last_caught_up = contact.last_heard;
             }
         }
+    }
+
+    /// Forgets which entries another member has acknowledged, because it has lost them. Returns the
+    /// term in which this node leads.
+    pub fn forget_progress(&mut self, node: NodeId) -> Option<u64> {
+        let term = self.leading_term().filter(|_| node != self.node)?;
+        let next = self.raw.raft.raft_log.last_index() + 1;
+        if let Some(progress) = self.raw.raft.mut_prs().get_mut(RaftId::of(node).0) {
+            *progress = raft::Progress::new(next, MAX_APPENDS_IN_FLIGHT);
+        }
+        Some(term)
     }
 
     /// How long `node` has been silent, but at most how long this node has been the leader. `None`

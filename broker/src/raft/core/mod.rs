@@ -6,7 +6,7 @@
 //!
 //! `election` decides when the node stands for election, `snapshots` when a snapshot is taken, and
 //! `conf_change` how the members change. `leader` has what only a leader does, and `failover` what
-//! the others do when it is dead.
+//! the others do when it is dead. `old_copy` says when a node that has just started does not vote.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,13 +21,13 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{Config, RawNode, SnapshotStatus, StateRole, Storage as _};
 
 use super::error::RaftError;
-use super::message_check::{check_committed_entries, check_message};
+use super::message_check::{InvalidMessage, check_committed_entries, check_message};
 use super::observer::ObserverSlot;
 use super::proposals::{PendingProposals, ProposalId};
 use super::raft_id::{RaftId, voting_roles};
 use super::stats::RaftStats;
 use super::storage::reserve_file::ReserveFile;
-use super::storage::{RaftLimits, RaftWalStorage};
+use super::storage::{FileList, RaftLimits, RaftWalStorage};
 use crate::metadata::{Image, State, snapshot};
 
 mod conf_change;
@@ -35,6 +35,7 @@ mod election;
 mod failover;
 mod leader;
 mod logger;
+mod old_copy;
 mod output;
 mod ready;
 mod snapshots;
@@ -53,6 +54,8 @@ const MAX_APPENDS_IN_FLIGHT: usize = 64;
 const MAX_APPLY_BYTES: u64 = 16 << 20;
 /// A leader's entries that are not committed yet. While there are more, it refuses proposals.
 const MAX_UNCOMMITTED_BYTES: u64 = 128 << 20;
+/// For this long after the start, messages may arrive that were sent before it: 5 s.
+const LATE_MESSAGE_TICKS: u64 = 100;
 
 /// When a leader last heard of a member, in the leader's ticks.
 #[derive(Debug, Clone, Copy, Default)]
@@ -82,6 +85,8 @@ pub struct RaftCore<W> {
     /// The last pre-vote request of each member that came while this node had a leader, and its tick.
     early_pre_votes: BTreeMap<u64, (u64, Message)>,
     ticks: u64,
+    /// The tick from which this node votes even if it may be an old copy. 0 once it has had a leader.
+    abstains_until: u64,
     /// The tick in which this node became the leader.
     leader_since: u64,
     contacts: BTreeMap<NodeId, MemberContact>,
@@ -126,7 +131,7 @@ impl<W> RaftCore<W> {
         let mut state = State::new(image);
         state.set_voting_roles(voting_roles(&members));
         let mut raw = RawNode::new(&config, storage, &logger::logger())?;
-        if members.voters == [id] {
+        if members.voters == [id] && !raw.store().is_catching_up() {
             raw.campaign()?;
         }
         let mut core = Self {
@@ -142,6 +147,7 @@ impl<W> RaftCore<W> {
             campaigns: None,
             early_pre_votes: BTreeMap::new(),
             ticks: 0,
+            abstains_until: old_copy::ABSTENTION_TICKS,
             leader_since: 0,
             contacts: BTreeMap::new(),
             stats: Arc::default(),
@@ -198,10 +204,24 @@ impl<W> RaftCore<W> {
         self.raw.store().reserve_file()
     }
 
+    /// See [`RaftWalStorage::track_end`].
+    pub fn track_end(&mut self, data_dir: &Path) -> Result<(), RaftError> {
+        self.raw.mut_store().track_end(data_dir)
+    }
+
+    pub fn file_list(&self) -> FileList {
+        self.raw.store().file_list()
+    }
+
     /// To be called every [`TICK`].
     pub fn tick(&mut self) {
         self.ticks += 1;
-        self.raw.tick();
+        if self.is_catching_up() {
+            // raft-rs would stand for election.
+            self.raw.raft.election_elapsed += 1;
+        } else {
+            self.raw.tick();
+        }
         self.tick_failover();
         self.set_election_timeout();
     }
@@ -219,7 +239,16 @@ impl<W> RaftCore<W> {
         });
         match checked {
             Ok(()) => {}
+            Err(InvalidMessage::MissingAcknowledgedEntries)
+                if self.may_be_for_lost_log(&message) =>
+            {
+                return Ok(());
+            }
             Err(source) if source.proves_data_loss() => {
+                // Otherwise it is the leader that lacks entries, and this may be their last copy.
+                if source == InvalidMessage::MissingAcknowledgedEntries {
+                    self.raw.store().mark_as_old_copy()?;
+                }
                 return Err(RaftError::OldCopy {
                     path: self.raw.store().dir().to_owned(),
                     source,
@@ -229,6 +258,15 @@ impl<W> RaftCore<W> {
                 tracing::error!(from = ?RaftId(message.from).node(), kind = ?message.get_msg_type(), %why, "dropped an invalid Raft message");
                 return Ok(());
             }
+        }
+        let is_of_election = matches!(
+            message.get_msg_type(),
+            MessageType::MsgRequestPreVote
+                | MessageType::MsgRequestVote
+                | MessageType::MsgTimeoutNow
+        );
+        if (is_of_election && self.is_catching_up()) || self.abstains_as_old_copy(&message) {
+            return Ok(());
         }
         let is_for_leader = matches!(
             message.get_msg_type(),
@@ -254,6 +292,16 @@ impl<W> RaftCore<W> {
         }
         self.set_election_timeout();
         Ok(())
+    }
+
+    fn is_catching_up(&self) -> bool {
+        self.raw.store().is_catching_up()
+    }
+
+    /// Whether a leader may have sent the message before it knew that this node has lost its log.
+    fn may_be_for_lost_log(&self, message: &Message) -> bool {
+        self.is_catching_up()
+            && (message.term < self.raw.raft.term || self.ticks < LATE_MESSAGE_TICKS)
     }
 
     fn step_checked(&mut self, message: Message) {

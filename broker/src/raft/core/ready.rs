@@ -46,6 +46,9 @@ impl<W> RaftCore<W> {
                 .extract_if(.., |(_, index)| *index <= applied)
                 .map(|(number, _)| number),
         );
+        if self.leader().is_some() {
+            self.abstains_until = 0;
+        }
         self.note_caught_up_members();
         self.stats.set_position(self.raw.raft.term, applied);
         Ok(output)
@@ -68,6 +71,7 @@ impl<W> RaftCore<W> {
         ready
             .take_persisted_messages()
             .into_iter()
+            .map(|message| self.with_registration_index(message))
             .for_each(&mut *send);
         self.apply_all(ready.take_committed_entries(), now, output)?;
         let mut light = self.raw.advance_append(ready);

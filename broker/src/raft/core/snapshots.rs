@@ -89,17 +89,40 @@ impl<W> RaftCore<W> {
         {
             return Ok(None);
         }
-        let job = SnapshotJob {
+        let job = self.snapshot_job()?;
+        self.is_snapshot_running = true;
+        self.log_bytes = 0;
+        Ok(Some(job))
+    }
+
+    fn snapshot_job(&self) -> Result<SnapshotJob, RaftError> {
+        let storage = self.raw.store();
+        Ok(SnapshotJob {
             disk: Arc::clone(&self.disk),
             dir: storage.dir().to_owned(),
             image: self.state.image(),
             term: storage.term(self.state.index())?,
             members: self.raw.raft.prs().conf().to_conf_state(),
             min_free_bytes: self.limits.reserve_bytes / FREE_PART_OF_RESERVE,
+        })
+    }
+
+    /// Writes a new snapshot and a new log from memory, and removes the old files. Returns false if
+    /// that must wait for another snapshot, or for space. To be called right after `process`. Blocks.
+    pub fn rewrite_files(&mut self) -> Result<bool, RaftError> {
+        if self.is_snapshot_running {
+            return Ok(false);
+        }
+        self.raw.store().recreate_dir()?;
+        let Some(written) = self.snapshot_job()?.run()? else {
+            return Ok(false);
         };
-        self.is_snapshot_running = true;
-        self.log_bytes = 0;
-        Ok(Some(job))
+        self.snapshot_bytes = written.bytes;
+        self.stats.snapshot_written();
+        let storage = self.raw.mut_store();
+        storage.rewrite_log(written.index, written.members)?;
+        self.log_bytes = storage.bytes_since_snapshot();
+        Ok(true)
     }
 
     /// To be called with the result of a [`SnapshotJob`]. Compacts the log, unless the snapshot was

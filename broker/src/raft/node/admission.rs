@@ -5,6 +5,9 @@
 //! them by whether it still hears the member: as long as it does, the other process is refused. A
 //! wiped voter must be removed before it can join again, because the entries and votes in its old
 //! directory are lost.
+//!
+//! A node that has lost only its log comes with the same directory, and stays a member. The leader
+//! commits an entry without it, which the node must have before it votes again ([`CatchUp`]).
 
 use std::time::Duration;
 
@@ -16,8 +19,10 @@ use super::RaftNode;
 use crate::metadata::{
     Command, Member, MetadataPlane as _, Outcome, ProposeError, Refused, TargetRole,
 };
+use crate::raft::discovery::Readmission;
 use crate::raft::driver_input::DriverInput;
 use crate::raft::peers::MemberId;
+use crate::raft::storage::CatchUp;
 
 static DUPLICATE_IDS: RateLimitedLog = RateLimitedLog::new("node ids that are in use");
 
@@ -29,6 +34,8 @@ const GONE_AFTER: Duration = Duration::from_secs(2);
 pub(in crate::raft) enum JoinDecision {
     /// The node is a member now. These are all members.
     Admitted(Vec<Member>),
+    /// The same for a node that has lost its log.
+    Readmitted(Readmission),
     /// This node does not lead. The leader that it knows, if any.
     NotLeader(Option<Member>),
     /// Another process with this node id is running.
@@ -85,6 +92,38 @@ impl RaftNode {
         Ok(JoinDecision::Admitted(
             self.image().all_members().cloned().collect(),
         ))
+    }
+
+    /// Like `admit`, for a node that has lost its log, and sends no Raft messages until it has the
+    /// answer.
+    pub(in crate::raft) async fn readmit(
+        &self,
+        id: MemberId,
+        address: String,
+        vote: bool,
+    ) -> Result<JoinDecision, ProposeError> {
+        let (answer, answered) = oneshot::channel();
+        let node = id.node;
+        self.inputs
+            .send(DriverInput::ForgetProgress { node, answer })
+            .map_err(|_stopped| ProposeError::Stopping)?;
+        let Some(term) = answered.await.map_err(|_stopped| ProposeError::Stopping)? else {
+            return Ok(JoinDecision::NotLeader(None));
+        };
+        Ok(match self.admit(id, address, vote).await? {
+            JoinDecision::Admitted(members) if *self.leadership.borrow() == Some(term) => {
+                tracing::warn!(
+                    node = node.get(),
+                    "a node has lost its metadata, and gets it again"
+                );
+                let index = self.image().index();
+                let catch_up = CatchUp { term, index };
+                JoinDecision::Readmitted(Readmission { members, catch_up })
+            }
+            // Another leader may have committed the entry, and still counts on the lost log.
+            JoinDecision::Admitted(_) => JoinDecision::NotLeader(None),
+            other => other,
+        })
     }
 
     /// Removes a member whose id now comes with another data directory, unless its process is still

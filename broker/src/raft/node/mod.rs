@@ -1,8 +1,8 @@
 //! [`RaftNode`]: this node's member of the metadata plane, as the rest of the broker uses it.
 //!
 //! This file starts and stops it. `proposing` proposes commands, `membership` has the requests
-//! about leadership and heartbeats, `admission` lets other nodes join, and `known_members` decides
-//! whose messages are accepted.
+//! about leadership and heartbeats, `admission` lets other nodes join, `known_members` decides
+//! whose messages are accepted, and `files` deals with damage.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -40,6 +40,7 @@ use crate::metadata::{
 };
 
 pub(super) mod admission;
+pub(super) mod files;
 mod known_members;
 mod membership;
 pub(super) mod proposing;
@@ -56,6 +57,8 @@ pub struct RaftOptions {
     pub local: LocalNode,
     /// `data/wal/__meta`.
     pub dir: PathBuf,
+    /// `data`. It gets the file with the end of the log, and logs that are set aside.
+    pub data_dir: PathBuf,
     pub limits: RaftLimits,
     pub disk: Arc<dyn Disk>,
     pub clock: Arc<dyn Clock>,
@@ -71,6 +74,7 @@ pub struct RaftNode {
     pub(super) local: LocalNode,
     /// A random number that identifies this process in proposals.
     process: u64,
+    disk: Arc<dyn Disk>,
     next_proposal: AtomicU64,
     inputs: DriverInputSender,
     proposal_budget: Arc<Semaphore>,
@@ -139,12 +143,6 @@ impl RaftNode {
         RaftWalStorage::join(options.disk.as_ref(), &options.dir, state)
     }
 
-    /// Refuses metadata that a clean shutdown cannot have left. To be called after a clean
-    /// shutdown, before `start`. Reads only.
-    pub fn check_clean_shutdown(options: &RaftOptions) -> Result<(), RaftError> {
-        RaftWalStorage::check_clean_shutdown(options.disk.as_ref(), &options.dir)
-    }
-
     /// Opens the directory and starts the driver. Must be called in a Tokio runtime, which then also
     /// runs the connections. Blocks on files.
     ///
@@ -160,6 +158,7 @@ impl RaftNode {
             &options.dir,
             options.limits,
         )?;
+        core.track_end(&options.data_dir)?;
         let (input_sender, inputs) = mpsc::unbounded_channel();
         let transport = Arc::new(Transport::new(
             options.local.clone(),
@@ -181,6 +180,7 @@ impl RaftNode {
         let node = Arc::new(Self {
             local: options.local,
             process,
+            disk: options.disk,
             next_proposal: AtomicU64::new(0),
             inputs: input_sender.clone(),
             proposal_budget: Arc::new(Semaphore::new(MAX_PROPOSAL_UNITS)),
@@ -212,6 +212,7 @@ impl RaftNode {
             fatal: options.fatal.clone(),
             run_mode: options.run_mode,
             readers: BTreeMap::new(),
+            rewrites: Vec::new(),
         };
         driver.carry_out(output, true)?;
         node.known_members

@@ -6,8 +6,8 @@
 //!
 //! Reading order: `limits`, [`record`] (one checksummed record), [`reserve_file`] (space for a full
 //! disk), [`segments`] (the files that records are appended to), [`snapshot_file`],
-//! `first_snapshot`, `replay` (snapshot and records after a restart), this file (raft-rs's view of
-//! all of it).
+//! `first_snapshot`, `replay` (snapshot and records after a restart), `marks` (how much the log must
+//! have), this file (raft-rs's view of all of it), `damage`.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -17,6 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::io::disk::Disk;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
+use marks::EndMark;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use replay::{EntryId, ReplayedLog, encode_entry};
@@ -26,8 +27,10 @@ use snapshot_file::SnapshotFile;
 
 use super::error::RaftError;
 
+mod damage;
 mod first_snapshot;
 mod limits;
+mod marks;
 mod proto;
 pub mod record;
 mod replay;
@@ -37,7 +40,9 @@ pub mod snapshot_file;
 #[cfg(test)]
 mod tests;
 
+pub use damage::FileList;
 pub use limits::RaftLimits;
+pub use marks::CatchUp;
 
 static UNREADABLE_SNAPSHOTS: RateLimitedLog = RateLimitedLog::new("unreadable metadata snapshots");
 
@@ -48,6 +53,9 @@ pub struct RaftWalStorage {
     limits: RaftLimits,
     reserve_file: Arc<ReserveFile>,
     segments: LogSegments,
+    end_mark: Option<EndMark>,
+    /// Present until a node that has lost its log has got that entry.
+    catch_up: Option<CatchUp>,
     hard_state: HardState,
     /// The last entry that the newest snapshot covers.
     snapshot: EntryId,
@@ -67,8 +75,8 @@ pub struct RaftWalStorage {
 
 impl RaftWalStorage {
     /// Returns an error if the log does not end with a whole record. After a clean shutdown this
-    /// means that data was lost. To be called before `open`. Reads only.
-    pub fn check_clean_shutdown(disk: &dyn Disk, dir: &Path) -> Result<(), RaftError> {
+    /// means that data was lost. Reads only.
+    fn check_clean_shutdown(disk: &dyn Disk, dir: &Path) -> Result<(), RaftError> {
         LogSegments::check_clean_shutdown(disk, dir)
     }
 
@@ -95,14 +103,22 @@ impl RaftWalStorage {
             index: file.index,
             term: file.term,
         };
-        let replayed =
+        let mut replayed =
             ReplayedLog::new(snapshot, records).map_err(|why| RaftError::corrupt(dir, why))?;
-        let storage = Self {
+        let catch_up = CatchUp::read(disk.as_ref(), dir)?;
+        if let Some(CatchUp { term, .. }) = catch_up
+            && replayed.hard_state.term < term
+        {
+            (replayed.hard_state.term, replayed.hard_state.vote) = (term, 0);
+        }
+        let mut storage = Self {
             disk,
             dir: dir.to_owned(),
             limits,
             reserve_file,
             segments,
+            end_mark: None,
+            catch_up,
             hard_state: replayed.hard_state,
             snapshot,
             members: file.members,
@@ -112,6 +128,7 @@ impl RaftWalStorage {
             snapshot_wanted: Cell::new(false),
             snapshot_unreadable: Cell::new(false),
         };
+        storage.end_catch_up_if_reached()?;
         Ok((storage, file.state))
     }
 
@@ -125,15 +142,9 @@ impl RaftWalStorage {
         if let Some(hard_state) = hard_state {
             self.hard_state = hard_state.clone();
         }
-        let record = proto::LogRecord {
-            hard_state: Some(proto::HardState {
-                term: self.hard_state.term,
-                vote: self.hard_state.vote,
-                commit: self.hard_state.commit,
-            }),
-            entries: entries.iter().map(encode_entry).collect(),
-        };
-        self.segments.append(&record)?;
+        let record = self.record(entries.iter());
+        self.segments.append(record)?;
+        self.note_end()?;
         if let Some(first) = entries.first() {
             let keep = first
                 .index
@@ -147,7 +158,40 @@ impl RaftWalStorage {
             self.entries.truncate(keep as usize);
             self.entries.extend(entries);
         }
-        Ok(())
+        self.end_catch_up_if_reached()
+    }
+
+    /// A record with the current hard state.
+    fn record<'a>(&self, entries: impl Iterator<Item = &'a Entry>) -> proto::LogRecord {
+        proto::LogRecord {
+            hard_state: Some(proto::HardState {
+                term: self.hard_state.term,
+                vote: self.hard_state.vote,
+                commit: self.hard_state.commit,
+            }),
+            entries: entries.map(encode_entry).collect(),
+            previous_segment_bytes: 0,
+        }
+    }
+
+    fn note_end(&self) -> Result<(), RaftError> {
+        let mark = self.end_mark.as_ref();
+        mark.map_or(Ok(()), |mark| mark.set(self.segments.end()))
+    }
+
+    /// Whether the log lacks entries that this node may have acknowledged before it lost an earlier
+    /// log. Then the node must neither vote nor stand for election.
+    pub fn is_catching_up(&self) -> bool {
+        self.catch_up.is_some()
+    }
+
+    fn end_catch_up_if_reached(&mut self) -> Result<(), RaftError> {
+        let last = self.last().index;
+        if self.catch_up.take_if(|it| it.index <= last).is_none() {
+            return Ok(());
+        }
+        tracing::info!(index = last, "got the lost metadata back");
+        CatchUp::remove(self.disk.as_ref(), &self.dir)
     }
 
     /// Remembers up to which index entries are committed. This becomes durable with the next record

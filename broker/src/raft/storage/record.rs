@@ -84,7 +84,7 @@ fn has_later_record(segment: u64, bytes: &[u8], position: usize) -> bool {
 /// then either completely written, or zeros, or missing.
 fn is_one_torn_write(segment: u64, bytes: &[u8], position: usize) -> bool {
     if let Some(payload) = payload_at(segment, bytes, position) {
-        return payload.end == bytes.len();
+        return payload.end == bytes.len() && has_unwritten_sector(bytes, &payload);
     }
     let Some(header) = bytes[position..].get(..HEADER_BYTES) else {
         return true;
@@ -92,6 +92,17 @@ fn is_one_torn_write(segment: u64, bytes: &[u8], position: usize) -> bool {
     let in_one_sector = position / SECTOR_BYTES == (position + HEADER_BYTES - 1) / SECTOR_BYTES;
     let intact = u32_at(header, 8) == header_crc(segment, position as u64, &header[..8]);
     !in_one_sector || intact || header.iter().all(|byte| *byte == 0)
+}
+
+/// Whether the part of a payload that lies in one of its sectors is all zeros.
+fn has_unwritten_sector(bytes: &[u8], payload: &Range<usize>) -> bool {
+    let first_end = payload
+        .start
+        .next_multiple_of(SECTOR_BYTES)
+        .min(payload.end);
+    // The sector in which the header ends was written, because the header is valid.
+    let mut sectors = bytes[first_end..payload.end].chunks(SECTOR_BYTES);
+    sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
 }
 
 /// The payload of the record at `position`, if its header is valid and the payload ends within
@@ -169,8 +180,10 @@ mod tests {
             let scan = scan(7, &bytes);
             match broken {
                 _ if broken < last => prop_assert_eq!(scan.log_end, LogEnd::Corrupt),
-                _ if broken < last + HEADER_BYTES => prop_assert_ne!(scan.log_end, LogEnd::Clean),
-                _ => prop_assert_eq!(scan.log_end, LogEnd::Torn),
+                _ if broken < last + HEADER_BYTES || bytes.len() > SECTOR_BYTES => {
+                    prop_assert_ne!(scan.log_end, LogEnd::Clean);
+                }
+                _ => prop_assert_eq!(scan.log_end, LogEnd::Corrupt),
             }
             prop_assert!(scan.end <= broken);
         }
@@ -201,9 +214,12 @@ mod tests {
 
     #[test]
     fn what_no_single_write_leaves_is_corrupt_not_torn() {
-        let whole = segment(&[vec![1; 20]]);
+        let whole = segment(&[vec![1; 3 * SECTOR_BYTES]]);
+        let mut flipped = whole.clone();
+        flipped[SECTOR_BYTES] ^= 2;
+        assert_eq!(scan(7, &flipped).log_end, LogEnd::Corrupt);
         let mut torn = whole.clone();
-        torn[HEADER_BYTES] ^= 1;
+        torn[SECTOR_BYTES..2 * SECTOR_BYTES].fill(0);
         assert_eq!(scan(7, &torn).log_end, LogEnd::Torn);
         assert_eq!(
             scan(7, &[&torn[..], b"more"].concat()).log_end,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
+use chronik_base::io::disk::{Disk, DiskFile, OpenMode, remove_if_there};
 use prost::Message as _;
 
 use super::proto;
@@ -19,8 +19,29 @@ use super::reserve_file::ReserveFile;
 use crate::raft::error::RaftError;
 
 const EXTENSION: &str = ".log";
-/// What an operator can do about a damaged log.
-const REMEDY: &str = "nothing was changed: restore the directory from a backup";
+
+/// A place in the files of the log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LogPosition {
+    pub(super) segment: u64,
+    pub(super) byte: u64,
+}
+
+/// The whole records of a segment.
+pub(super) struct SegmentContents {
+    pub(super) number: u64,
+    pub(super) records: Vec<proto::LogRecord>,
+    /// Where each record ends.
+    pub(super) ends: Vec<u64>,
+    /// The length of the file, with a torn record.
+    length: u64,
+}
+
+impl SegmentContents {
+    fn end(&self) -> u64 {
+        self.ends.last().copied().unwrap_or(0)
+    }
+}
 
 /// The segments of one directory.
 pub struct LogSegments {
@@ -36,6 +57,7 @@ pub struct LogSegments {
 
 struct FullSegment {
     number: u64,
+    end: u64,
     /// The highest index of its entries; 0 if it has none.
     last_index: u64,
 }
@@ -57,8 +79,8 @@ impl LogSegments {
         segment_bytes: u64,
         reserve_file: Arc<ReserveFile>,
     ) -> Result<(Self, Vec<proto::LogRecord>), RaftError> {
-        let numbers = numbers(disk.as_ref(), dir)?;
-        let next_number = numbers.last().map_or(0, |last| last + 1);
+        let log = read_log(disk.as_ref(), dir)?;
+        let next_number = log.last().map_or(0, |last| last.number + 1);
         let mut segments = Self {
             disk,
             dir: dir.to_owned(),
@@ -69,11 +91,10 @@ impl LogSegments {
             next_number,
         };
         let mut records = Vec::new();
-        for number in numbers {
+        for contents in log {
             segments.close_active();
-            let (active, segment_records) = segments.read(number, number + 1 == next_number)?;
-            segments.active = Some(active);
-            records.extend(segment_records);
+            segments.active = Some(segments.open_segment(&contents)?);
+            records.extend(contents.records);
         }
         segments.sync_active()?;
         Ok((segments, records))
@@ -85,20 +106,17 @@ impl LogSegments {
         let numbers = numbers(disk, dir)?;
         let Some(newest) = numbers.last() else {
             let what = "its log is missing, although the node was shut down cleanly";
-            return Err(RaftError::corrupt(dir, format!("{what}; {REMEDY}")));
+            return Err(RaftError::corrupt(dir, what));
         };
         for number in &numbers {
             let path = path(dir, *number);
-            let file = disk
-                .open(&path, OpenMode::Read)
-                .map_err(RaftError::io("open", &path))?;
-            let scan = record::scan(*number, &read_whole(file.as_ref(), &path)?);
+            let scan = record::scan(*number, &read_file(disk, &path)?);
             if scan.log_end != LogEnd::Clean || (number == newest && scan.payloads.is_empty()) {
                 let what = format!(
                     "it has no whole record at byte {}, although the node was shut down cleanly",
                     scan.end
                 );
-                return Err(RaftError::corrupt(&path, format!("{what}; {REMEDY}")));
+                return Err(RaftError::corrupt(&path, what));
             }
         }
         Ok(())
@@ -125,7 +143,7 @@ impl LogSegments {
     ///
     /// If the disk is full, the record gets the space of the reserve file. A failed sync is never
     /// retried, because the system may have dropped the data.
-    pub fn append(&mut self, record: &proto::LogRecord) -> Result<(), RaftError> {
+    pub fn append(&mut self, mut record: proto::LogRecord) -> Result<(), RaftError> {
         if self
             .active
             .as_ref()
@@ -154,6 +172,9 @@ impl LogSegments {
             .as_mut()
             .expect("it was created above if there was none");
         let path = path(&self.dir, active.number);
+        if active.end == 0 {
+            record.previous_segment_bytes = self.full.back().map_or(0, |previous| previous.end);
+        }
         let payload = record.encode_to_vec();
         let header = record::header(active.number, active.end, &payload);
         let parts = [IoSlice::new(&header), IoSlice::new(&payload)];
@@ -171,7 +192,7 @@ impl LogSegments {
                 .map_err(RaftError::io("sync", &self.dir))?;
         }
         active.end += (HEADER_BYTES + payload.len()) as u64;
-        active.last_index = active.last_index.max(last_index(record));
+        active.last_index = active.last_index.max(last_index(&record));
         Ok(())
     }
 
@@ -191,75 +212,160 @@ impl LogSegments {
             let Some(segment) = self.full.pop_front() else {
                 break;
             };
-            let path = path(&self.dir, segment.number);
-            self.disk
-                .remove_file(&path)
-                .map_err(RaftError::io("remove", &path))?;
-            self.disk
-                .sync_dir(&self.dir)
-                .map_err(RaftError::io("sync", &self.dir))?;
+            self.remove(segment.number)?;
         }
         Ok(())
+    }
+
+    /// Appends a record to a new segment, and then removes all other segments that the directory has.
+    pub(super) fn replace_all(&mut self, record: proto::LogRecord) -> Result<(), RaftError> {
+        let old = numbers(self.disk.as_ref(), &self.dir)?;
+        self.close_active();
+        self.next_number = self.next_number.max(old.last().map_or(0, |last| last + 1));
+        self.append(record)?;
+        self.full.clear();
+        old.into_iter().try_for_each(|number| self.remove(number))
+    }
+
+    fn remove(&self, number: u64) -> Result<(), RaftError> {
+        let path = path(&self.dir, number);
+        remove_if_there(self.disk.as_ref(), &path).map_err(RaftError::io("remove", &path))?;
+        self.disk
+            .sync_dir(&self.dir)
+            .map_err(RaftError::io("sync", &self.dir))
+    }
+
+    /// The end of each segment, oldest first.
+    pub(super) fn ends(&self) -> Vec<LogPosition> {
+        self.iter_ends().collect()
+    }
+
+    /// The end of the last record.
+    pub(super) fn end(&self) -> LogPosition {
+        self.iter_ends()
+            .rfind(|end| end.byte > 0)
+            .unwrap_or_default()
+    }
+
+    fn iter_ends(&self) -> impl DoubleEndedIterator<Item = LogPosition> {
+        let full = self.full.iter().map(|it| (it.number, it.end));
+        full.chain(self.active.iter().map(|it| (it.number, it.end)))
+            .map(|(segment, byte)| LogPosition { segment, byte })
     }
 
     fn close_active(&mut self) {
         if let Some(active) = self.active.take() {
             self.full.push_back(FullSegment {
                 number: active.number,
+                end: active.end,
                 last_index: active.last_index,
             });
         }
     }
 
-    fn read(
-        &self,
-        number: u64,
-        is_last: bool,
-    ) -> Result<(ActiveSegment, Vec<proto::LogRecord>), RaftError> {
+    /// Opens a segment for appends, and cuts off a torn record.
+    fn open_segment(&self, contents: &SegmentContents) -> Result<ActiveSegment, RaftError> {
+        let (number, end) = (contents.number, contents.end());
         let path = path(&self.dir, number);
         let file = self
             .disk
             .open(&path, OpenMode::Write)
             .map_err(RaftError::io("open", &path))?;
-        let bytes = read_whole(file.as_ref(), &path)?;
-        let scan = record::scan(number, &bytes);
-        let (end, length) = (scan.end as u64, bytes.len());
-        match scan.log_end {
-            LogEnd::Clean => {}
-            LogEnd::Torn if is_last => {
-                tracing::warn!(path = %path.display(), from = end, to = length, "removed an incomplete write from the end of the metadata log");
-                file.set_len(end).map_err(RaftError::io("cut", &path))?;
-                file.sync_all().map_err(RaftError::io("sync", &path))?;
-            }
-            LogEnd::Torn | LogEnd::Corrupt => {
-                let what =
-                    format!("the record at byte {end} is damaged in a way that no crash can cause");
-                return Err(RaftError::corrupt(&path, format!("{what}; {REMEDY}")));
-            }
+        if end < contents.length {
+            tracing::warn!(path = %path.display(), from = end, to = contents.length, "removed an incomplete write from the end of the metadata log");
+            file.set_len(end).map_err(RaftError::io("cut", &path))?;
+            file.sync_all().map_err(RaftError::io("sync", &path))?;
         }
-        let bytes = Bytes::from(bytes);
-        let decode = |payload| proto::LogRecord::decode(bytes.slice(payload));
-        let records: Vec<_> = scan
-            .payloads
-            .into_iter()
-            .map(decode)
-            .collect::<Result<_, _>>()
-            .map_err(|error| RaftError::corrupt(&path, error))?;
-        let last_index = records.iter().map(last_index).max().unwrap_or(0);
-        Ok((
-            ActiveSegment {
-                number,
-                file,
-                end,
-                last_index,
-            },
-            records,
-        ))
+        Ok(ActiveSegment {
+            number,
+            file,
+            end,
+            last_index: contents.records.iter().map(last_index).max().unwrap_or(0),
+        })
     }
 }
 
+/// Reads all segments, oldest first. Refuses what no crash can have left. Changes nothing.
+pub(super) fn read_log(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentContents>, RaftError> {
+    let numbers = numbers(disk, dir)?;
+    let mut log: Vec<SegmentContents> = Vec::new();
+    for number in &numbers {
+        let contents = read_segment(disk, dir, *number, Some(number) == numbers.last())?;
+        if let Some(previous) = log.last() {
+            if previous.number + 1 != *number {
+                let missing = path(dir, previous.number + 1);
+                return Err(RaftError::corrupt(&missing, "it is missing"));
+            }
+            let first = contents.records.first();
+            let expected = first.map_or(0, |record| record.previous_segment_bytes);
+            if ![0, previous.length].contains(&expected) {
+                let what = format!("it has {} bytes instead of {expected}", previous.length);
+                return Err(RaftError::corrupt(&path(dir, previous.number), what));
+            }
+        }
+        log.push(contents);
+    }
+    Ok(log)
+}
+
+fn read_segment(
+    disk: &dyn Disk,
+    dir: &Path,
+    number: u64,
+    is_last: bool,
+) -> Result<SegmentContents, RaftError> {
+    let path = path(dir, number);
+    let bytes = Bytes::from(read_file(disk, &path)?);
+    let scan = record::scan(number, &bytes);
+    if scan.log_end == LogEnd::Corrupt || (scan.log_end == LogEnd::Torn && !is_last) {
+        let end = scan.end;
+        let what = format!("the record at byte {end} is damaged in a way that no crash can cause");
+        return Err(RaftError::corrupt(&path, what));
+    }
+    let ends = scan.payloads.iter().map(|it| it.end as u64).collect();
+    let records = scan
+        .payloads
+        .into_iter()
+        .map(|payload| proto::LogRecord::decode(bytes.slice(payload)))
+        .collect::<Result<_, _>>()
+        .map_err(|error| RaftError::corrupt(&path, error))?;
+    Ok(SegmentContents {
+        number,
+        records,
+        ends,
+        length: bytes.len() as u64,
+    })
+}
+
+/// Checks that a segment has whole records up to `end`, and nothing else unless it `may_grow`.
+pub(super) fn check_segment(
+    disk: &dyn Disk,
+    dir: &Path,
+    end: LogPosition,
+    may_grow: bool,
+) -> Result<(), RaftError> {
+    let path = path(dir, end.segment);
+    let mut bytes = read_file(disk, &path)?;
+    if may_grow {
+        bytes.truncate(end.byte as usize);
+    }
+    let found = record::scan(end.segment, &bytes).end;
+    if found == bytes.len() && found as u64 == end.byte {
+        return Ok(());
+    }
+    let what = format!("it has no whole record at byte {found}");
+    Err(RaftError::corrupt(&path, what))
+}
+
+fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, RaftError> {
+    let file = disk
+        .open(path, OpenMode::Read)
+        .map_err(RaftError::io("open", path))?;
+    read_whole(file.as_ref(), path)
+}
+
 /// The numbers of the segments in a directory, oldest first.
-fn numbers(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, RaftError> {
+pub(super) fn numbers(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, RaftError> {
     let entries = disk.list(dir).map_err(RaftError::io("list", dir))?;
     let mut numbers: Vec<u64> = entries
         .iter()
@@ -269,7 +375,7 @@ fn numbers(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, RaftError> {
     Ok(numbers)
 }
 
-fn read_whole(file: &dyn DiskFile, path: &Path) -> Result<Vec<u8>, RaftError> {
+pub(super) fn read_whole(file: &dyn DiskFile, path: &Path) -> Result<Vec<u8>, RaftError> {
     let length = file.len().map_err(RaftError::io("measure", path))?;
     let mut bytes = vec![0; length as usize];
     file.read_exact_at(&mut bytes, 0)
@@ -277,7 +383,7 @@ fn read_whole(file: &dyn DiskFile, path: &Path) -> Result<Vec<u8>, RaftError> {
     Ok(bytes)
 }
 
-fn path(dir: &Path, number: u64) -> PathBuf {
+pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:020}{EXTENSION}"))
 }
 

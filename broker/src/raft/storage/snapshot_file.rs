@@ -152,7 +152,7 @@ fn index_in_name(name: &str) -> Option<u64> {
     name.strip_suffix(EXTENSION)?.parse().ok()
 }
 
-fn path(dir: &Path, index: u64) -> PathBuf {
+pub(super) fn path(dir: &Path, index: u64) -> PathBuf {
     dir.join(format!("{index:020}{EXTENSION}"))
 }
 

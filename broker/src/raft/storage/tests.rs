@@ -16,6 +16,7 @@ use super::snapshot_file::{self, SnapshotFile};
 use super::{RaftLimits, RaftWalStorage, proto};
 use crate::raft::error::RaftError;
 
+mod damage;
 mod disk_errors;
 
 const LIMITS: RaftLimits = RaftLimits {
@@ -407,7 +408,7 @@ fn a_failed_sync_is_reported_and_names_the_file() {
         LogSegments::open(shared, dir(), 100, Arc::new(reserve_file)).expect("formed");
     disk.fail(Operation::Sync, "__meta", 1, 5);
     let error = segments
-        .append(&proto::LogRecord::default())
+        .append(proto::LogRecord::default())
         .expect_err("the disk fails");
     assert!(
         error
@@ -484,7 +485,7 @@ fn after_a_clean_shutdown_a_torn_log_is_refused() {
             .expect("written");
         let refused = check(&disk).expect_err("the log is damaged").to_string();
         assert!(
-            refused.contains("00000000000000000000.log") && refused.contains("backup"),
+            refused.contains("00000000000000000000.log") && refused.contains("cleanly"),
             "{refused}"
         );
         assert_eq!(contents(&disk), bytes, "nothing was changed");

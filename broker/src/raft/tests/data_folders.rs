@@ -1,6 +1,7 @@
 //! Nodes whose data directory is not the one that the cluster knows, or is an old copy of it.
 
 use std::pin::pin;
+use std::slice;
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
@@ -9,9 +10,12 @@ use chronik_base::io::rng::Rng;
 
 use super::testing::{Process, TestCluster};
 use super::{set, three_voters};
+use crate::metadata::controller::register_node;
+use crate::metadata::testing::node;
 use crate::metadata::{Image, Membership as _, MetadataPlane as _, Outcome, VotingRole};
 use crate::raft::bootstrap::rejoin;
 use crate::raft::member_list::MemberList;
+use crate::raft::storage::RaftWalStorage;
 use crate::raft::{LocalNode, RaftNode};
 
 /// Far longer than anything takes here.
@@ -91,7 +95,7 @@ async fn an_old_folder_waits_for_the_end_of_a_stranger_with_its_nodes_id_and_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_with_an_old_copy_of_its_folder_ends_and_says_why() {
+async fn a_voter_with_an_old_copy_of_its_folder_ends_and_catches_up_at_its_next_start() {
     let (cluster, mut processes, _learner) = three_and_a_learner().await;
     let leads = |process: &Process| process.node.leadership().borrow().is_some();
     let process = processes.remove(
@@ -108,14 +112,24 @@ async fn a_voter_with_an_old_copy_of_its_folder_ends_and_says_why() {
         .expect("it has metadata");
     propose(&process.node, "after the copy").await;
     process.kill().await;
-    let mut old = cluster.start(local, copy).await.expect("it has metadata");
+    let mut old = cluster
+        .start(local.clone(), copy)
+        .await
+        .expect("it has metadata");
     let failed = tokio::time::timeout(TOO_LONG, old.failure.wait_for(Option::is_some)).await;
     let why = failed.expect("in time").expect("the node runs").clone();
     assert!(
         why.as_ref()
-            .is_some_and(|why| why.contains("old copy") && why.contains("empty data directory")),
+            .is_some_and(|why| why.contains("old copy") && why.contains("next start")),
         "{why:?}"
     );
+    let healed = cluster
+        .start(local, old.end().await)
+        .await
+        .expect("admitted");
+    healed.node.barrier().await.expect("a leader answers");
+    propose(&healed.node, "again").await;
+    healed.kill().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -143,6 +157,50 @@ async fn a_node_that_knows_more_than_the_old_copies_that_lead_ends_and_says_why(
             .is_some_and(|why| why.contains("old copy") && why.contains("committed")),
         "{why:?}"
     );
+    let (dir, data_dir) = ("/data/wal/__meta".as_ref(), "/data".as_ref());
+    RaftWalStorage::check(&newer.end().await, dir, data_dir, false).expect("its copy stays in use");
+}
+
+/// Two of three voters run, after all have stopped. The first is a copy from before it registered, and
+/// the second lacks the last committed entry, whose index is returned.
+async fn old_copy_and_voter_behind() -> (TestCluster, Vec<Process>, (LocalNode, SimDisk), u64) {
+    let (cluster, mut processes) = three_voters().await;
+    let process = processes.remove(2);
+    let old = (process.local.clone(), process.kill().await.kill());
+    let process = start_with_copies(&cluster, slice::from_ref(&old))
+        .await
+        .remove(0);
+    process.node.barrier().await.expect("a leader answers");
+    register_node(&*process.node, node(2), false)
+        .await
+        .expect("registered");
+    let behind = processes.remove(1);
+    // A record has the commit index of the entries before it.
+    propose(&behind.node, "on three nodes").await;
+    let behind = (behind.local.clone(), behind.kill().await);
+    propose(&process.node, "on two nodes").await;
+    let index = process.node.image().index();
+    process.kill().await;
+    let complete = processes.remove(0);
+    let complete = (complete.local.clone(), complete.kill().await);
+    let running = start_with_copies(&cluster, &[old, behind]).await;
+    (cluster, running, complete, index)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_copy_leaves_the_first_election_to_the_other_voters() {
+    let (cluster, running, complete, index) = old_copy_and_voter_behind().await;
+    running[1].node.barrier().await.expect_err("no leader");
+    let _complete = start_with_copies(&cluster, &[complete]).await;
+    assert!(running[0].node.barrier().await.expect("a leader answers") > index);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_may_be_an_old_copy_votes_if_the_others_stay_away() {
+    let (_cluster, running, ..) = old_copy_and_voter_behind().await;
+    let mut leadership = running[1].node.leadership();
+    let elected = tokio::time::timeout(2 * TOO_LONG, leadership.wait_for(Option::is_some)).await;
+    elected.expect("in time").expect("the node runs");
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,6 +9,7 @@ use testing::{Process, TestCluster};
 use crate::metadata::{Command, ConfigResource, Membership as _, MetadataPlane as _};
 use crate::raft::LocalNode;
 
+mod damage;
 mod data_folders;
 mod joining;
 mod rejoining;

@@ -35,6 +35,7 @@ fn options(disk: &SimDisk) -> (RaftOptions, Failures) {
             address: String::new(),
         },
         dir: PathBuf::from("/data/wal/__meta"),
+        data_dir: PathBuf::from("/data"),
         limits: limits(),
         disk: Arc::new(disk.clone()),
         clock: Arc::new(SystemClock::start()),

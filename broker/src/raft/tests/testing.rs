@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::SystemClock;
+use chronik_base::io::disk::Disk as _;
 use chronik_base::io::disk::sim::SimDisk;
 use chronik_base::io::grpc;
 use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
@@ -223,6 +224,7 @@ impl TestCluster {
         let options = RaftOptions {
             local: local.clone(),
             dir: PathBuf::from("/data/wal/__meta"),
+            data_dir: PathBuf::from("/data"),
             limits: limits(),
             disk: Arc::new(disk.clone()),
             clock: Arc::new(SystemClock::start()),
@@ -231,7 +233,7 @@ impl TestCluster {
             run_mode: self.run_mode,
             fatal: Arc::new(move |error| drop(fatal.send_replace(Some(error.to_string())))),
         };
-        let formed = RaftNode::is_formed(&options).expect("no faults");
+        let formed = disk.exists("/data/wal".as_ref()).expect("no faults");
         let stop = CancellationToken::new();
         let service = PeersService::new(local.clone(), !formed, stop.clone());
         let listener = self
@@ -253,6 +255,11 @@ impl TestCluster {
                     RaftNode::join(&options, members).expect("no faults");
                 }
             }
+        }
+        if let Err(error) = RaftNode::check(&options, false) {
+            assert!(error.is_damage(), "{error}");
+            let recovery = bootstrap::recover(&local, &self.peers, &self.network, &rng);
+            RaftNode::start_over(&options, recovery.await?).expect("no faults");
         }
         let node = RaftNode::start(options).expect("formed or joined");
         service.set_node(node.clone());
@@ -327,6 +334,11 @@ impl Process {
     /// Ends the process without a clean shutdown, as far as its peers can see. Returns its disk.
     pub(super) async fn kill(self) -> SimDisk {
         assert_eq!(*self.failure.borrow(), None, "it ran until now");
+        self.end().await
+    }
+
+    /// Like `kill`, but it may have failed.
+    pub(super) async fn end(self) -> SimDisk {
         self.node.shutdown();
         self.stop.cancel();
         self.server.abort();

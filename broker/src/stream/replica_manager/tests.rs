@@ -939,7 +939,8 @@ fn the_directories_of_many_new_topics_are_saved_once() {
         replicas.apply(&image).expect("the image can be applied");
     });
     let saves = operations.iter().filter(|it| {
-        it.operation == Operation::Sync && it.path.to_string_lossy().contains("replica-dirs")
+        it.operation == Operation::Sync
+            && it.path.to_string_lossy().contains("replica-dirs.json.tmp")
     });
     assert_eq!((saves.count(), other.logs.logs().len()), (1, 20));
 }

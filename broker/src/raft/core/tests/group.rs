@@ -73,7 +73,7 @@ impl Group {
         group
     }
 
-    fn open(&mut self, node: i32, disk: &SimDisk) {
+    pub(super) fn open(&mut self, node: i32, disk: &SimDisk) {
         let core = RaftCore::open(
             NodeId::new(node),
             70 + node as u64,

@@ -10,6 +10,7 @@ mod changing_members;
 mod failover;
 mod group;
 mod leadership;
+mod lost_log;
 mod single_node;
 mod three_nodes;
 

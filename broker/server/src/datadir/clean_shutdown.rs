@@ -1,0 +1,40 @@
+//! `clean-shutdown`: the broker epoch of the run that has stopped cleanly.
+//!
+//! Its second line repeats the epoch in binary, as spaces and tabs, so that damage can't turn it into
+//! another epoch. Earlier releases ignore white space, and write only the first line.
+
+use std::path::Path;
+
+use chronik_base::ids::BrokerEpoch;
+use chronik_base::io::disk::Disk;
+
+use super::DataDirError;
+use super::files::read;
+
+pub(super) const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
+
+pub(super) fn encode(epoch: BrokerEpoch) -> String {
+    let binary = format!("{:b}", epoch.get());
+    let repeated = binary.replace('0', " ").replace('1', "\t");
+    format!("{epoch}\n{repeated}\n")
+}
+
+/// `None` if there is no such file.
+pub(super) fn read_epoch(disk: &dyn Disk, dir: &Path) -> Result<Option<BrokerEpoch>, DataDirError> {
+    let path = dir.join(CLEAN_SHUTDOWN_FILE);
+    let Some(bytes) = read(disk, &path)? else {
+        return Ok(None);
+    };
+    let damaged = || DataDirError::Damaged {
+        path,
+        what: "it contains no broker epoch".to_owned(),
+    };
+    decode(&bytes).ok_or_else(damaged).map(Some)
+}
+
+fn decode(bytes: &[u8]) -> Option<BrokerEpoch> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let (number, rest) = text.split_once('\n')?;
+    let epoch = BrokerEpoch::try_from(number.parse::<i64>().ok()?).ok()?;
+    (rest.is_empty() || text == encode(epoch)).then_some(epoch)
+}
