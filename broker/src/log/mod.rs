@@ -63,7 +63,8 @@ pub use config::{
 pub use digest::{DigestQueue, RangeDigest};
 pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
 pub use dirs::{
-    Assignments, CopyStep, DiskSpace, FutureReplica, LogCopy, LogDir, LogDirs, MoveError,
+    Assignments, CheckedJson, CopyStep, DiskSpace, FutureReplica, JsonContents, LogCopy, LogDir,
+    LogDirs, MoveError,
 };
 pub use empty_batch::trim_empty_batch;
 pub use error::{AppendError, LogError, ReadError};
