@@ -8,7 +8,8 @@ use chronik_base::io::blocking;
 use chronik_base::io::disk::Disk;
 use chronik_config::Settings;
 use chronik_core::log::{LogDir, LogDirs, LogError, Scrubber};
-use chronik_core::metadata::Image;
+use chronik_core::metadata::{Image, MetadataPlane as _};
+use chronik_core::raft::{FileCheck, RaftNode};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
@@ -27,23 +28,36 @@ const MAINTENANCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SCRUB_STEP_BYTES: u64 = 256 << 10;
 /// How often the position of a running pass is saved.
 const SCRUB_SAVE_INTERVAL: Duration = Duration::from_mins(1);
+/// The metadata is small, and a node cannot start without it.
+const MAX_METADATA_SCRUB_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Starts the tasks. Changes of the dynamic settings apply at once.
 pub(super) fn spawn(
     storage: &Storage,
     settings: &Arc<Settings>,
-    images: watch::Receiver<Arc<Image>>,
+    raft: &Arc<RaftNode>,
     tasks: &mut TaskGroup,
 ) {
     tasks.spawn("apply the settings of the logs", |stop| {
-        follow_settings(storage.logs.clone(), settings.clone(), images, stop)
+        follow_settings(
+            storage.logs.clone(),
+            settings.clone(),
+            raft.subscribe(),
+            stop,
+        )
     });
+    let config = settings.config();
+    if config.scrub_bytes_per_second > 0 {
+        let interval = config.scrub_interval.min(MAX_METADATA_SCRUB_INTERVAL);
+        tasks.spawn("scrub the metadata", |stop| {
+            scrub_metadata(raft.clone(), interval, stop)
+        });
+    }
     for (dir, disk) in storage.opened_dirs() {
         tasks.spawn("maintain the logs", |stop| {
             let task = maintain(disk.clone(), dir.clone(), stop.clone());
             abandon_if_offline(task, dir.clone(), stop)
         });
-        let config = settings.config();
         if config.scrub_bytes_per_second > 0 {
             let pace = (config.scrub_interval, config.scrub_bytes_per_second);
             tasks.spawn("scrub the logs", |stop| {
@@ -171,6 +185,28 @@ async fn scrub(
             .await
             .unwrap_or_else(warn);
     }
+    Ok(())
+}
+
+/// The start has checked the files, so the first pass waits too.
+async fn scrub_metadata(
+    raft: Arc<RaftNode>,
+    interval: Duration,
+    stop: CancellationToken,
+) -> TaskResult {
+    let passes = async {
+        loop {
+            tokio::time::sleep(interval.max(MAINTENANCE_CHECK_INTERVAL)).await;
+            match raft.verify_files().await {
+                None => break,
+                Some(FileCheck::Intact | FileCheck::Repaired(_)) => {}
+                Some(FileCheck::Unfinished(error)) => {
+                    tracing::info!(%error, "the files of the metadata are checked again later");
+                }
+            }
+        }
+    };
+    stop.run_until_cancelled(passes).await;
     Ok(())
 }
 

@@ -339,7 +339,7 @@ impl Planes {
         let mut remote_tasks = TaskGroup::new();
         let remote = remote::start(store, &io, &raft, &partitions, &settings, &mut remote_tasks);
         // Only now do all logs have the settings of their topics.
-        maintenance::spawn(&storage, &settings, raft.subscribe(), &mut replica_tasks);
+        maintenance::spawn(&storage, &settings, &raft, &mut replica_tasks);
         replica_tasks.spawn("move replicas between data directories", |stop| {
             move_replicas(partitions.clone(), stop).err_into()
         });

@@ -154,10 +154,12 @@ impl LogManager {
                 .sync_filesystem(&root)
                 .map_err(LogError::io("syncing the file system of", &root))?;
         }
+        // An append that the journal has lost may be followed by others that it has restored.
+        let has_journal_loss = context.wal.may_have_lost_appends();
         let mode = RecoveryMode {
             checkpoint_status,
             is_synced,
-            is_tail_durable: clean_shutdown,
+            is_tail_durable: clean_shutdown || has_journal_loss,
         };
         let stored_end_state = lost_logs::stored_end_state(&context, &root)?;
         *context.end_state.lock() = if checkpoint_status == CheckpointStatus::CleanShutdown {
@@ -183,6 +185,10 @@ impl LogManager {
             cleaner: Mutex::default(),
             stored_end_state: Mutex::new(stored_end_state),
         });
+        if has_journal_loss {
+            manager.distrust_ends()?;
+            manager.context.wal.forget_lost_appends()?;
+        }
         manager.checkpoint_after_recovery(checkpoint_status)?;
         Ok(manager)
     }
