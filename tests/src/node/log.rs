@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::ChildStderr;
 use std::sync::{Arc, Mutex, mpsc};
+use std::thread::JoinHandle;
 use std::time::Instant;
 
 use serde_json::Value;
@@ -15,6 +16,7 @@ pub(super) struct NodeLog {
     lines: Arc<Mutex<Vec<String>>>,
     /// The lines up to `ready`; taken by the first wait for it. The lock lets threads share a node.
     startup_lines: Mutex<Option<mpsc::Receiver<String>>>,
+    reader: JoinHandle<()>,
 }
 
 impl NodeLog {
@@ -24,7 +26,7 @@ impl NodeLog {
         let (sender, startup_lines) = mpsc::channel();
         let lines = Arc::new(Mutex::new(Vec::new()));
         let all_lines = Arc::clone(&lines);
-        std::thread::spawn(move || {
+        let reader = std::thread::spawn(move || {
             for line in BufReader::new(stderr).lines().map_while(Result::ok) {
                 if sender.send(line.clone()).is_err() {
                     eprintln!("{line}");
@@ -35,7 +37,14 @@ impl NodeLog {
         Self {
             lines,
             startup_lines: Mutex::new(Some(startup_lines)),
+            reader,
         }
+    }
+
+    /// The whole log of a process that has ended.
+    pub(super) fn into_lines(self) -> Vec<String> {
+        self.reader.join().expect("the reader does not panic");
+        std::mem::take(&mut self.lines.lock().expect("no thread panicked"))
     }
 
     /// Waits for the line `ready`, which names the node's addresses. The error has the log.

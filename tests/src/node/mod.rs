@@ -257,6 +257,14 @@ impl Node {
         status
     }
 
+    /// If the node's process has ended by itself, returns its status and its log lines. The node then
+    /// counts as not running.
+    pub fn take_exit(&mut self) -> Option<(ExitStatus, Vec<String>)> {
+        let child = &mut self.process.as_mut()?.child;
+        let status = child.try_wait().expect("the node is our child")?;
+        Some((status, self.process.take()?.log.into_lines()))
+    }
+
     /// Sends a signal to the node: `STOP` suspends it, `CONT` resumes it.
     pub fn signal(&self, signal: &str) {
         send_signal(self.pid(), signal);

@@ -1,0 +1,135 @@
+//! One node of three has a damaged file. No acknowledged record is lost or changed, no consumer gets
+//! a wrong byte, and all replicas end in sync and identical, without a command.
+//!
+//! A seed decides the kind of file, the damage, the node and the moment. Each kind of file gets one
+//! case by default, and `CHRONIK_LONG` runs 1,000 cases.
+//!
+//! - `CHRONIK_SEED`: only this case
+//! - `CHRONIK_FIRST_SEED`, `CHRONIK_CASES`: other cases
+//! - `CHRONIK_TARGET`: all cases damage this kind of file, such as `Journal`, or `Nothing`
+//!
+//! Read errors need a simulated disk, so only `broker/sim` has them.
+
+mod case;
+mod files;
+mod load;
+mod replicas;
+mod supervised;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Instant;
+
+use chronik_base::testing::short_or_long;
+use chronik_tests::{SeededRng, env_number};
+
+use self::case::{Case, Harm, Moment, Role, Target};
+use self::files::OlderCopies;
+use self::load::Load;
+use self::supervised::{NODES, Supervised};
+
+/// A cluster that has passed a case is intact again, so it is used for more. The limit keeps its
+/// files small.
+const CASES_PER_CLUSTER: usize = 20;
+
+#[test]
+fn one_damaged_node_costs_nothing_with_one_in_sync_replica_required() {
+    run_cases(1);
+}
+
+#[test]
+fn one_damaged_node_costs_nothing_with_two_in_sync_replicas_required() {
+    run_cases(2);
+}
+
+fn run_cases(min_insync: u64) {
+    let seeds = if std::env::var_os("CHRONIK_SEED").is_some() {
+        let seed = env_number("CHRONIK_SEED", 0);
+        seed..seed + 1
+    } else {
+        let first = env_number("CHRONIK_FIRST_SEED", 0);
+        let count = short_or_long(Target::ALL.len() as u64, 1000);
+        first..first + env_number("CHRONIK_CASES", count)
+    };
+    let seeds: Vec<u64> = seeds.filter(|seed| 1 + seed % 2 == min_insync).collect();
+    let mut failures = Vec::new();
+    for seeds in seeds.chunks(CASES_PER_CLUSTER) {
+        let mut reusable = None;
+        for &seed in seeds {
+            let mut cluster = reusable
+                .take()
+                .unwrap_or_else(|| Supervised::start(min_insync));
+            let mut rng = SeededRng::new(seed);
+            let (case, started) = (Case::draw(seed, &mut rng), Instant::now());
+            match catch_unwind(AssertUnwindSafe(|| run(&mut cluster, case, &mut rng))) {
+                Ok(()) => {
+                    println!("{case:?} has passed in {:.1?}", started.elapsed());
+                    reusable = Some(cluster);
+                }
+                Err(panic) => {
+                    cluster.print_logs();
+                    let why = panic.downcast_ref::<String>().map_or("", String::as_str);
+                    failures.push(format!("CHRONIK_SEED={seed} {case:?}: {why}"));
+                }
+            }
+        }
+    }
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
+    let mut load = Load::create(cluster, case.seed);
+    let topic = load.topic_name(case.topic);
+    load.write_history(cluster, rng);
+    let copies = (case.harm == Harm::OlderCopy).then(|| OlderCopies::take(cluster, case, &topic));
+    load.write_history(cluster, rng);
+    load.leave_transaction_open(cluster, rng);
+    load.wait_until_in_sync(cluster);
+
+    let leader = load.leader(cluster, &topic);
+    let victim = match case.role {
+        Role::Leader => leader,
+        Role::Follower => (leader + 1 + rng.below(NODES - 1)) % NODES,
+        Role::Controller => cluster.nodes.raft_leader(&[0, 1, 2]),
+    };
+    files::wait_for_target(cluster, victim, case.target, &topic);
+    // A leader is stopped last, so that it is the last one to lead and to be in sync.
+    let first = victim + usize::from(case.role != Role::Follower);
+    let order: Vec<usize> = (first..first + NODES).map(|id| id % NODES).collect();
+    match case.moment {
+        // A volume is not replaced under a process.
+        Moment::Running if case.target == Target::DataDir => cluster.kill(&[victim]),
+        Moment::Running => cluster.nodes[victim].signal("STOP"),
+        Moment::StoppedTogether => cluster.stop(&order),
+        Moment::StoppedInTurn => order.iter().for_each(|id| cluster.stop(&[*id])),
+        Moment::Killed => cluster.kill(&order),
+    }
+    let older = copies.as_ref().map(|copies| copies.of(victim));
+    let data_dir = cluster.nodes[victim].data_dir();
+    let damage = files::damage(data_dir, older.as_deref(), case, &topic, rng);
+    println!("seed {}: node {victim}: {damage}", case.seed);
+
+    if cluster.nodes[victim].is_running() {
+        cluster.nodes[victim].signal("CONT");
+        check(cluster, &mut load, rng);
+        // Most files are only read at a start.
+        if rng.below(2) == 0 {
+            cluster.kill(&[victim]);
+        } else {
+            cluster.stop(&[victim]);
+        }
+    }
+    load.check_records(cluster);
+    load.end_open_transaction(cluster, rng);
+    check(cluster, &mut load, rng);
+    load.delete_topics(cluster);
+}
+
+/// Reads first, so that consumers meet the damage before it is repaired.
+fn check(cluster: &mut Supervised, load: &mut Load, rng: &mut SeededRng) {
+    load.check_records(cluster);
+    load.check_group_offset(cluster);
+    load.write_a_little(cluster, rng);
+    replicas::wait_until_identical(cluster, load);
+    load.wait_until_in_sync(cluster);
+    load.check_records(cluster);
+}

@@ -1,0 +1,114 @@
+//! A cluster whose nodes are started again whenever they have ended, as a supervisor would do.
+
+use std::time::{Duration, Instant};
+
+use chronik_tests::{Cluster, WAIT_TIMEOUT, wait_for};
+
+pub const NODES: usize = 3;
+
+const HAS_SCRUBBER: bool = false;
+const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
+    ("chronik.scrub.interval.ms", "1000"),
+    ("chronik.scrub.bytes.per.second", "104857600"),
+];
+
+/// The least time between two starts of a node that ends by itself.
+const RESTART_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of log lines that are printed of a process.
+const PRINTED_LINES: usize = 40;
+
+pub struct Supervised {
+    pub nodes: Cluster,
+    next_starts: [Instant; NODES],
+}
+
+impl Supervised {
+    pub fn start(min_insync: u64) -> Self {
+        let min_insync = min_insync.to_string();
+        let mut settings = vec![
+            ("min.insync.replicas", min_insync.as_str()),
+            ("transaction.state.log.min.isr", &min_insync),
+            ("transaction.state.log.num.partitions", "1"),
+            ("offsets.topic.num.partitions", "1"),
+            ("replica.lag.time.max.ms", "5000"),
+            ("log.segment.bytes", "1048576"),
+            ("log.segment.delete.delay.ms", "100"),
+            ("log.cleaner.backoff.ms", "200"),
+            ("log.cleaner.min.cleanable.ratio", "0.01"),
+        ];
+        if HAS_SCRUBBER {
+            settings.extend(SCRUBBER_SETTINGS);
+        }
+        Self {
+            nodes: Cluster::start(NODES, &settings),
+            next_starts: [Instant::now(); NODES],
+        }
+    }
+
+    /// Calls `attempt` until it succeeds, and keeps all nodes running meanwhile. Panics with the last
+    /// error if that takes too long.
+    pub fn wait_for<T>(&mut self, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
+        // It ends before the wait does, which would not know the error.
+        let deadline = Instant::now() + WAIT_TIMEOUT.mul_f64(0.9);
+        wait_for("an attempt to end", || {
+            self.start_ended_nodes();
+            match attempt(&self.nodes) {
+                Err(why) if Instant::now() > deadline => panic!("timed out: {why}"),
+                result => result.ok(),
+            }
+        })
+    }
+
+    fn start_ended_nodes(&mut self) {
+        for (id, next_start) in self.next_starts.iter_mut().enumerate() {
+            let node = &mut self.nodes[id];
+            if let Some((status, log)) = node.take_exit() {
+                let last = log.last().map_or("", String::as_str);
+                println!("node {id} has ended by itself, with {status}: {last}");
+            }
+            if !node.is_running() && Instant::now() >= *next_start {
+                node.spawn();
+                *next_start = Instant::now() + RESTART_INTERVAL;
+            }
+        }
+    }
+
+    /// Stops these nodes at the same time. They stay down until the next wait.
+    pub fn stop(&mut self, ids: &[usize]) {
+        let running = self.running(ids);
+        for &id in &running {
+            self.nodes[id].signal("TERM");
+        }
+        for id in running {
+            let status = self.nodes[id].wait_for_exit();
+            if !status.success() {
+                println!("node {id} has stopped with {status}");
+            }
+        }
+    }
+
+    /// Likewise with SIGKILL. None of them sees the end of another.
+    pub fn kill(&mut self, ids: &[usize]) {
+        let running = self.running(ids);
+        for &id in &running {
+            self.nodes[id].signal("STOP");
+        }
+        for id in running {
+            self.nodes[id].kill();
+        }
+    }
+
+    fn running(&self, ids: &[usize]) -> Vec<usize> {
+        let ids = ids.iter().copied();
+        ids.filter(|id| self.nodes[*id].is_running()).collect()
+    }
+
+    pub fn print_logs(&self) {
+        for id in self.running(&[0, 1, 2]) {
+            let lines = self.nodes[id].log_lines_containing("");
+            for line in &lines[lines.len().saturating_sub(PRINTED_LINES)..] {
+                println!("node {id}: {line}");
+            }
+        }
+    }
+}
