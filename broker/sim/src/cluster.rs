@@ -278,7 +278,10 @@ impl Cluster {
             }
             for (machine, offsets) in replicas {
                 let node = NodeId::new(machine);
-                if registration.isr.contains(&node) || registration.elr.contains(&node) {
+                let is_electable =
+                    registration.isr.contains(&node) || registration.elr.contains(&node);
+                // Some damage leaves no trace on its node, which learns of it from the others.
+                if is_electable && !self.machines[machine as usize].is_damaged() {
                     self.checker
                         .check_electable(partition, machine, offsets.flushed_end.get());
                 }
@@ -319,7 +322,8 @@ impl Cluster {
         }
     }
 
-    /// Reports a read error as a violation, unless the node has ended or one of its disks has failed.
+    /// Reports a read error as a violation, unless the node has ended or one of its disks has failed
+    /// or is damaged.
     pub(super) fn report_read_error(
         &self,
         node: &ServingNode,
@@ -327,7 +331,8 @@ impl Cluster {
         error: &dyn std::fmt::Display,
     ) {
         let machine = &self.machines[node.process.machine as usize];
-        if !node.has_ended() && !machine.has_lost_power() && !machine.has_failed_disk() {
+        let has_bad_disk = machine.has_failed_disk() || machine.is_damaged();
+        if !node.has_ended() && !machine.has_lost_power() && !has_bad_disk {
             self.checker.report_violation(format!(
                 "node {} cannot read {partition:?}: {error}",
                 machine.id
@@ -453,7 +458,7 @@ fn partitions_of(topic: TopicId, plan: &TopicPlan) -> impl Iterator<Item = Topic
 
 /// Reads all records of a replica from `from` up to, but not including, `end`. This takes several
 /// reads, because each one ends with a segment.
-fn read_all(
+pub(super) fn read_all(
     replica: &Partition,
     mut from: Offset,
     end: Offset,

@@ -17,6 +17,7 @@
 //! - `absences`: runs in which a node is away for longer than records and producers are kept
 //! - `disk_faults`: disks that are slow or hang, and what the cluster must do then
 //! - `data_dirs`: nodes with several data directories, which fail and exchange replicas
+//! - `damage`: runs in which synced files are damaged
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
 //! - `object_storage`: runs with tiered topics, backups and a restore, likewise
 //! - `mirroring`: runs with two clusters that mirror each other and take over, likewise
@@ -33,6 +34,7 @@ mod clock;
 mod cluster;
 mod consumers;
 mod coordinators;
+mod damage;
 mod data_dirs;
 mod disk_faults;
 mod fault_sequences;
@@ -272,6 +274,9 @@ async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
         }
     }
     wait_for_recovery(cluster, &nemesis).await?;
+    if scenario.damage.is_some() {
+        damage::wait_until_repaired(cluster).await?;
+    }
     cluster.check_final_logs();
     cluster.check_views(|_| None)?;
     for (partition, plan) in cluster.partitions() {

@@ -35,7 +35,7 @@ use chronik_server::node::{Io, NodeError, Planes, PlanesOptions, failed};
 /// Maximum duration of an orderly stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 pub(super) const CLUSTER_ID: &str = "simulated-cluster-0001";
-const DATA_DIR: &str = "/data";
+pub(super) const DATA_DIR: &str = "/data";
 /// Free bytes below which appends are rejected.
 const RESERVE_BYTES: u64 = 8 << 10;
 /// Size of the reserve file of the metadata. Less than `RESERVE_BYTES`, as in production, so that
@@ -120,6 +120,8 @@ pub(super) struct Machine {
     /// Whether the disk was full at some time since the node started. The node may report the
     /// failure only when there is free space again.
     was_disk_full: AtomicBool,
+    /// Whether a file was damaged, and may not be repaired yet.
+    is_damaged: AtomicBool,
     state: Mutex<MachineState>,
 }
 
@@ -142,6 +144,7 @@ impl Machine {
             max_flush_us: Arc::new(AtomicU64::new(env.scenario.max_flush_us)),
             is_disk_full: AtomicBool::new(false),
             was_disk_full: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
             state: Mutex::new(state),
             env,
         })
@@ -179,6 +182,23 @@ impl Machine {
         self.is_disk_full.store(bytes.is_some(), Ordering::Relaxed);
         self.was_disk_full
             .fetch_or(bytes.is_some(), Ordering::Relaxed);
+    }
+
+    /// The disk with the metadata.
+    pub(super) fn disk(&self) -> SimDisk {
+        self.state.lock().disk.clone()
+    }
+
+    pub(super) fn set_damaged(&self) {
+        self.is_damaged.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_repaired(&self) {
+        self.is_damaged.store(false, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
     }
 
     /// Whether a planned power loss has happened, but the node was not killed yet.
@@ -384,7 +404,8 @@ impl Machine {
             || (has_no_space && self.was_disk_full.load(Ordering::Relaxed));
         let is_expected =
             result.is_ok() || has_lost_power || is_id_in_use || is_backup_damaged || is_disk_full;
-        if !is_expected {
+        // A damaged node may end. If no later start succeeds, the run fails because it does not serve.
+        if !is_expected && !self.is_damaged() {
             self.env
                 .unexpected_exits
                 .lock()
@@ -452,6 +473,7 @@ impl Machine {
         let settings =
             (settings.into_iter()).chain(coordinators.flat_map(CoordinatorPlan::settings));
         let settings = settings.chain(scenario.expiry_settings());
+        let settings = settings.chain(scenario.damage_settings());
         let settings = settings.chain(store.into_iter().flat_map(BucketAccess::settings));
         let settings = settings.chain(site.into_iter().flat_map(Site::settings));
         load(

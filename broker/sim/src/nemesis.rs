@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
 use super::coordinators::plan::SCRATCH_TOPIC;
+use super::damage::DamageState;
 use super::network::Latency;
 use super::scenario::{CleanupPolicy, Fault, TopicPlan};
 use super::trace::note;
@@ -22,6 +23,7 @@ pub(super) struct Nemesis {
     /// Whether a disk can still be wiped in this run.
     is_wipe_allowed: AtomicBool,
     voter_changes: Mutex<VoterChanges>,
+    pub(super) damage: Mutex<DamageState>,
 }
 
 impl Nemesis {
@@ -32,6 +34,7 @@ impl Nemesis {
             cluster,
             is_wipe_allowed: AtomicBool::new(true),
             voter_changes,
+            damage: Mutex::default(),
         }
     }
 
@@ -131,6 +134,7 @@ impl Nemesis {
             Fault::MoveReplica => self.move_replicas(),
             Fault::FurtherDir => self.disturb_further_dir(),
             Fault::ReplaceDir => self.replace_further_dir(),
+            Fault::Damage => drop(tokio::spawn(self.clone().damage_disk())),
             Fault::FullDisk => {
                 let machine = cluster.random_machine().clone();
                 machine.set_free_bytes(Some(rng.below(20_000)));
@@ -340,6 +344,7 @@ impl Nemesis {
     /// Ends all faults, and starts the nodes that are not running.
     pub(super) fn end_faults(&self) {
         let cluster = &self.cluster;
+        self.damage.lock().is_over = true;
         cluster.env.net.heal();
         cluster.env.net.set_latency(Latency {
             late_one_in: 0,

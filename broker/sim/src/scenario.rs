@@ -10,6 +10,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::coordinators::plan::CoordinatorPlan;
+use super::damage::DamagePlan;
 use super::disk_faults::DiskFaultPlan;
 use super::fault_sequences::FaultSequence;
 use super::mirroring::MirrorPlan;
@@ -41,6 +42,8 @@ pub(super) enum Fault {
     FurtherDir,
     /// A further data directory is replaced by an empty one.
     ReplaceDir,
+    /// A file that was synced is damaged.
+    Damage,
     ClockJump,
     Reassign,
     CancelReassignments,
@@ -146,6 +149,8 @@ pub(super) struct Scenario {
     pub(super) store: Option<StorePlan>,
     /// If set, there are two clusters, and the load is that of `mirroring`.
     pub(super) mirrors: Option<MirrorPlan>,
+    /// Which nodes [`Fault::Damage`] hits.
+    pub(super) damage: Option<DamagePlan>,
     /// `delete.retention.ms` of all topics. With the default, a run purges nothing.
     pub(super) delete_retention_ms: Option<u64>,
 }
@@ -230,6 +235,7 @@ impl Scenario {
             has_key_writers: false,
             store: None,
             mirrors: None,
+            damage: None,
             delete_retention_ms: None,
         }
     }
@@ -284,7 +290,7 @@ impl Scenario {
 
     /// Gives some of the runs without a fault sequence one in which leaders lose records that they
     /// have sent. Half of all runs have several live lanes.
-    fn draw_replication_options(&mut self, seed: u64) {
+    pub(super) fn draw_replication_options(&mut self, seed: u64) {
         let mut rng = SmallRng::seed_from_u64(seed ^ 0xea21_75e2);
         if self.fault_sequence.is_none() && rng.random_ratio(1, 5) {
             let sequence = FaultSequence::LeaderLosesSentRecords;
@@ -301,11 +307,15 @@ impl Scenario {
     }
 
     /// The smallest `min.insync.replicas` that an administrator can set. It is 2 if a disk can be
-    /// lost, because the disk could have the only copy of an acknowledged record.
+    /// lost or damaged, because the disk could have the only copy of an acknowledged record.
     pub(super) fn lowest_min_insync(&self) -> u64 {
         let has_wipes = self.faults.contains(&Fault::Wipe)
             || self.fault_sequence == Some(FaultSequence::EligibleReplicaWiped);
-        if has_wipes { 2 } else { 1 }
+        if has_wipes || self.damage.is_some() {
+            2
+        } else {
+            1
+        }
     }
 }
 

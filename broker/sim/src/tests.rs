@@ -115,6 +115,7 @@ fn report(seed: u64, scenario: ScenarioVersion, violation: &str, last_notes: &st
         None if scenario.has_key_writers => " ABSENCES=1",
         None if scenario.store.is_some() => " STORE=1",
         None if scenario.mirrors.is_some() => " MIRRORS=1",
+        None if scenario.damage.is_some() => " DAMAGE=1",
         None => "",
     };
     format!(
@@ -337,6 +338,8 @@ fn selected_scenario() -> ScenarioVersion {
         Scenario::with_store
     } else if number("MIRRORS") == Some(1) {
         Scenario::with_mirrors
+    } else if number("DAMAGE") == Some(1) {
+        Scenario::with_damage
     } else {
         Scenario::from_seed
     }

@@ -1,0 +1,239 @@
+//! Runs in which synced files are damaged, among the other faults. Each record keeps an intact copy:
+//! it is acknowledged by at least two replicas, no disk is wiped, and only one node may damage it.
+//!
+//! In half of the runs that is the same node for all records, and any of its files may be hit. In the
+//! others each node has its own ranges of offsets, so all replicas are damaged in different places.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::io::disk::sim::{Damage, DiskCopy, SECTOR, SimDisk};
+use chronik_base::io::disk::{BLOCK_BYTES, Disk, OpenMode};
+use chronik_base::record::batch::BatchHeader;
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::time::sleep;
+
+use super::cluster::{Cluster, read_all};
+use super::fault_sequences::FaultSequence;
+use super::machine::{DATA_DIR, Machine};
+use super::nemesis::Nemesis;
+use super::scenario::{Fault, Scenario};
+use super::trace::note;
+use super::{CONVERGENCE_TIMEOUT, wait_until_resolved};
+
+const HAS_SCRUBBER: bool = false;
+const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
+    ("chronik.scrub.interval.ms", "1000"),
+    ("chronik.scrub.bytes.per.second", "104857600"),
+];
+
+/// So many offsets in a row may be damaged on the same node.
+const OFFSETS_PER_RANGE: i64 = 16;
+/// Less than the pause before a node that has stopped is started again.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The ends of the names of the files that can be rebuilt from the segments.
+const DERIVED_FILES: [&str; 3] = [".index", ".txnindex", ".snapshot"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DamagePlan {
+    OneNode(i32),
+    AllNodes,
+}
+
+#[derive(Default)]
+pub(super) struct DamageState {
+    /// An earlier state of the disk of [`DamagePlan::OneNode`].
+    older_copy: Option<DiskCopy>,
+    /// Whether the faults have ended.
+    pub(super) is_over: bool,
+}
+
+impl Scenario {
+    pub(super) fn with_damage(seed: u64) -> Self {
+        let mut rng = SmallRng::seed_from_u64(seed ^ 0xda3a_6ed0);
+        let mut scenario = Self::from_seed_v3(seed);
+        scenario.draw_replication_options(seed);
+        scenario.min_insync = 2;
+        scenario.faults.retain(|fault| *fault != Fault::Wipe);
+        scenario
+            .fault_sequence
+            .take_if(|it| *it == FaultSequence::EligibleReplicaWiped);
+        let count = 1 + scenario.faults.len() / 2;
+        scenario.faults.extend(vec![Fault::Damage; count]);
+        scenario.damage = Some(if rng.random_bool(0.5) {
+            DamagePlan::OneNode(rng.random_range(0..scenario.nodes))
+        } else {
+            DamagePlan::AllNodes
+        });
+        scenario
+    }
+
+    pub(super) fn damage_settings(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let is_on = HAS_SCRUBBER && self.damage.is_some();
+        let settings = SCRUBBER_SETTINGS.into_iter().filter(move |_| is_on);
+        settings.map(|(name, value)| (name, value.to_owned()))
+    }
+}
+
+impl Nemesis {
+    /// Damages a disk: while its node runs, or after it or all nodes have ended in some way.
+    pub(super) async fn damage_disk(self: Arc<Self>) {
+        let cluster = &self.cluster;
+        let plan = cluster.env.scenario.damage;
+        let machine = match plan.expect("the scenario has this fault") {
+            DamagePlan::OneNode(id) => &cluster.machines[id as usize],
+            DamagePlan::AllNodes => cluster.random_machine(),
+        };
+        let ending = match cluster.rng.below(4) {
+            0 => &cluster.machines[..],
+            1 => std::slice::from_ref(machine),
+            _ => &[],
+        };
+        if cluster.chance(30) {
+            for machine in ending {
+                machine.stop();
+            }
+            while !ending.is_empty() && machine.is_running() && !self.damage.lock().is_over {
+                sleep(STOP_POLL_INTERVAL).await;
+            }
+        } else {
+            let power_loss = cluster.chance(50);
+            for machine in ending {
+                machine.kill(power_loss);
+                machine.restart_in(cluster.rng.below(cluster.env.scenario.max_outage_ms));
+            }
+        }
+        if self.damage.lock().is_over {
+            return;
+        }
+        let disk = machine.disk();
+        let chosen = if plan == Some(DamagePlan::AllNodes) {
+            damage_of_own_offsets(cluster, machine, &disk)
+        } else if cluster.chance(5) {
+            note!(cluster.env.trace, "a sync of node {} will fail", machine.id);
+            machine.set_damaged();
+            return disk.fail_writeback("/topic-", 1);
+        } else {
+            self.any_damage(machine, &disk)
+        };
+        let Some((path, damage)) = chosen else { return };
+        machine.set_damaged();
+        let outcome = disk.damage(&path, &damage);
+        cluster.env.trace.count("damaged files", 1);
+        note!(
+            cluster.env.trace,
+            "node {}: {} gets the damage {damage:?}: {outcome:?}",
+            machine.id,
+            path.display()
+        );
+    }
+
+    fn any_damage(&self, machine: &Machine, disk: &SimDisk) -> Option<(PathBuf, Damage)> {
+        let cluster = &self.cluster;
+        let mut state = self.damage.lock();
+        let older = state.older_copy.clone();
+        if older.is_none() || cluster.chance(30) {
+            state.older_copy = Some(disk.copy());
+        }
+        let mut files = disk.files(Path::new(DATA_DIR));
+        files.retain(|(path, length)| *length > 0 && !path.ends_with("ballast"));
+        let (path, length) = cluster.choose(files)?;
+        let folder = path.parent().filter(|_| is_of_partition(&path));
+        Some(match (cluster.rng.below(12), older, folder) {
+            // A volume is not replaced under a process.
+            (0 | 1, Some(older), _) if !machine.is_running() => {
+                (DATA_DIR.into(), Damage::Restore(older))
+            }
+            (2, Some(older), Some(folder)) => (folder.to_owned(), Damage::Restore(older)),
+            (3, _, Some(folder)) => (folder.to_owned(), Damage::Delete),
+            (4, Some(older), _) => (path, Damage::Restore(older)),
+            (5, ..) => (path, Damage::Delete),
+            (6, ..) => (path, Damage::CutTo(cluster.rng.below(length))),
+            _ => (path, damage_within(cluster, 0..length, length)),
+        })
+    }
+}
+
+fn is_of_partition(path: &Path) -> bool {
+    path.to_string_lossy().contains("/wal/topic-")
+}
+
+/// Damage to batches that no other node may damage, or to a file that follows from the batches.
+fn damage_of_own_offsets(
+    cluster: &Cluster,
+    machine: &Machine,
+    disk: &SimDisk,
+) -> Option<(PathBuf, Damage)> {
+    let is_derived = cluster.chance(20);
+    let ends: &[&str] = if is_derived {
+        &DERIVED_FILES
+    } else {
+        &[".log"]
+    };
+    let mut files = disk.files(Path::new(DATA_DIR));
+    files.retain(|(path, length)| {
+        let is_of_kind = ends.iter().any(|end| path.to_string_lossy().ends_with(end));
+        *length > 0 && is_of_partition(path) && is_of_kind
+    });
+    let (path, length) = cluster.choose(files)?;
+    if is_derived {
+        return Some((path, damage_within(cluster, 0..length, length)));
+    }
+    let mut bytes = vec![0; length as usize];
+    // A file that is unreadable already gets no more damage.
+    let file = disk.open(&path, OpenMode::Read).ok()?;
+    file.read_exact_at(&mut bytes, 0).ok()?;
+    let (mut own, mut at): (Vec<Range<u64>>, u64) = (Vec::new(), 0);
+    while let Ok(header) = BatchHeader::read_stored(&bytes[at as usize..]) {
+        let end = at + header.size() as u64;
+        let nodes = i64::from(cluster.env.scenario.nodes);
+        if header.base_offset / OFFSETS_PER_RANGE % nodes == i64::from(machine.id) {
+            match own.last_mut() {
+                Some(last) if last.end == at => last.end = end,
+                _ => own.push(at..end),
+            }
+        }
+        at = end;
+    }
+    // The last sector may get the batches of other nodes later.
+    Some((path, damage_within(cluster, cluster.choose(own)?, u64::MAX)))
+}
+
+/// Damage that stays within `bytes`. If they reach `length`, all of their last sector may be hit.
+fn damage_within(cluster: &Cluster, bytes: Range<u64>, length: u64) -> Damage {
+    let at = bytes.start + cluster.rng.below(bytes.end - bytes.start);
+    let around = |size: u64| at - at % size..(at - at % size + size).min(length);
+    let (block, sector) = (around(BLOCK_BYTES), around(SECTOR as u64));
+    match cluster.rng.below(4) {
+        0 => Damage::Zero(block.start.max(bytes.start)..block.end.min(bytes.end)),
+        1 if bytes.start <= sector.start && sector.end <= bytes.end => Damage::Unreadable(sector),
+        _ => Damage::FlipBit(at * 8 + cluster.rng.below(8)),
+    }
+}
+
+/// Waits until all replicas can be read completely. From then on a read error is a violation again.
+pub(super) async fn wait_until_repaired(cluster: &Cluster) -> Result<(), String> {
+    let unreadable = || {
+        for node in cluster.serving_nodes() {
+            let partitions = cluster.partitions().into_iter();
+            for replica in partitions.filter_map(|(id, _)| node.partitions.get(&id)) {
+                let offsets = replica.offsets();
+                if let Err(why) = read_all(&replica, offsets.log_start, offsets.high_watermark) {
+                    let (machine, id) = (node.process.machine, replica.id());
+                    return Some(format!("node {machine} cannot read {id:?}: {why}"));
+                }
+            }
+        }
+        cluster.convergence_problem()
+    };
+    wait_until_resolved(CONVERGENCE_TIMEOUT, unreadable)
+        .await
+        .map_err(|problem| format!("damage is not repaired: {problem}"))?;
+    for machine in &cluster.machines {
+        machine.set_repaired();
+    }
+    Ok(())
+}
