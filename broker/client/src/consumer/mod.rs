@@ -32,6 +32,9 @@ const NEWEST_VERSION_WITH_NAMES: i16 = 12;
 const MAX_WAIT_MS: i32 = 500;
 /// If no response arrives for this time, the consumer checks whether the leaders have changed.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a storage error is retried. Meanwhile a broker repairs a damaged replica, or another one takes
+/// over. One that lasts needs an operator, as when the broker has given up on the object store.
+const STORAGE_ERROR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The approximate size of a response, in bytes. Even on a slow link it has to arrive before the
 /// request's timeout.
 const MAX_BYTES: i32 = 4 << 20;
@@ -74,6 +77,8 @@ pub struct Consumer {
     /// Partitions that wait at an open transaction: at which offset, and since when, unless that
     /// was noticed already.
     blocked: HashMap<TopicPartition, (i64, Option<Instant>)>,
+    /// Since when fetches of a partition fail with a storage error.
+    unreadable_since: HashMap<TopicPartition, Instant>,
     /// Where a partition is read from after its position was deleted.
     offset_reset: OffsetSpec,
     isolation: IsolationLevel,
@@ -106,6 +111,7 @@ impl Consumer {
             ends: None,
             notices: BTreeMap::new(),
             blocked: HashMap::new(),
+            unreadable_since: HashMap::new(),
             offset_reset,
             isolation: IsolationLevel::ReadUncommitted,
             leaders: HashMap::new(),
@@ -137,6 +143,7 @@ impl Consumer {
         self.positions = positions;
         self.out_of_range.clear();
         self.pending_error = None;
+        self.unreadable_since.clear();
         self.forget_leaders();
     }
 
@@ -439,13 +446,24 @@ impl Consumer {
             data.error_code,
             None,
         );
+        let has_lasted = data.error_code == ErrorCode::KafkaStorageError.code() && {
+            let since = self.unreadable_since.entry(partition.clone());
+            since.or_insert_with(Instant::now).elapsed() >= STORAGE_ERROR_TIMEOUT
+        };
         match outcome {
-            Ok(()) => {}
-            // A storage error is not retried, because the broker can't read its disk, or has given
-            // up on the object store, until an operator repairs it.
-            Err(why)
-                if why.is_retriable() && data.error_code != ErrorCode::KafkaStorageError.code() =>
-            {
+            Ok(()) => _ = self.unreadable_since.remove(&partition),
+            Err(_) if data.error_code == ErrorCode::CorruptMessage.code() => {
+                self.pending_error.get_or_insert(ClientError::Records {
+                    topic: partition.0,
+                    partition: partition.1,
+                    offset: position,
+                    why:
+                        "the cluster has no intact copy; `chronik cluster status` names the offsets"
+                            .to_owned(),
+                });
+                return None;
+            }
+            Err(why) if why.is_retriable() && !has_lasted => {
                 self.client.record_retry(&why);
                 self.leaders.remove(&partition);
                 self.backoff = true;

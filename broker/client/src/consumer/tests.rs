@@ -119,16 +119,19 @@ fn each_request_begins_with_another_partition() {
 }
 
 /// Records that a broker has lost are reported, not fetched again and again.
-#[test]
-fn records_that_the_broker_cannot_read_are_an_error() {
+#[tokio::test(start_paused = true)]
+async fn records_that_the_broker_cannot_read_are_an_error_unless_it_repairs_them_soon() {
+    let mut consumer = consumer(1);
+    let mut answer = |error| consumer.handle_response(response(vec![data(0, error, None)]));
+    for error in [ErrorCode::KafkaStorageError, ErrorCode::None] {
+        answer(error).expect("it is retried");
+        tokio::time::advance(STORAGE_ERROR_TIMEOUT).await;
+    }
+    answer(ErrorCode::KafkaStorageError).expect("it is retried again");
+    tokio::time::advance(STORAGE_ERROR_TIMEOUT).await;
     for error in [ErrorCode::KafkaStorageError, ErrorCode::CorruptMessage] {
-        let outcome = consumer(1).handle_response(response(vec![data(0, error, None)]));
-        assert!(
-            outcome
-                .expect_err("the error is returned")
-                .to_string()
-                .contains("t-0")
-        );
+        let error = answer(error).expect_err("the error is returned");
+        assert!(error.to_string().contains("t-0"));
     }
 }
 

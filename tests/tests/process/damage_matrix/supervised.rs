@@ -6,7 +6,7 @@ use chronik_tests::{Cluster, WAIT_TIMEOUT, wait_for};
 
 pub const NODES: usize = 3;
 
-const HAS_SCRUBBER: bool = false;
+const HAS_SCRUBBER: bool = true;
 const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
     ("chronik.scrub.interval.ms", "1000"),
     ("chronik.scrub.bytes.per.second", "104857600"),
