@@ -24,7 +24,7 @@ use super::scenario::{Fault, Scenario};
 use super::trace::note;
 use super::{CONVERGENCE_TIMEOUT, wait_until_resolved};
 
-const HAS_SCRUBBER: bool = false;
+const HAS_SCRUBBER: bool = true;
 const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
     ("chronik.scrub.interval.ms", "1000"),
     ("chronik.scrub.bytes.per.second", "104857600"),
