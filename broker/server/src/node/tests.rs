@@ -113,7 +113,7 @@ async fn the_check_of_a_stopped_node_names_each_damaged_file_and_changes_nothing
     let names = [
         "node.json",
         "clean-shutdown",
-        "wal/__meta/00000000000000000000.log",
+        "wal/__meta/00000000000000000001.snapshot",
         "metadata-end",
     ];
     for name in names {
