@@ -34,6 +34,7 @@ mod start;
 mod topic;
 mod transaction;
 mod user;
+mod verify;
 mod version;
 
 use std::ffi::OsString;
@@ -101,6 +102,8 @@ enum Command {
     Mirror(mirror::MirrorArgs),
     /// Print the contents of segment, index and journal files, and of an object store's objects
     Dump(dump::DumpArgs),
+    /// Check a stopped node's data directory for damage, without changing it
+    Verify(verify::VerifyArgs),
     /// Copy one node's certificate out of a shared directory, and keep the copy up to date (on
     /// Kubernetes, a container beside each node runs this)
     Certificate(certificate::CertificateArgs),
@@ -186,6 +189,7 @@ fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
         Command::Backup(args) => block_on(Box::pin(backup::run(args, &global))),
         Command::Mirror(args) => block_on(Box::pin(mirror::run(args, &global))),
         Command::Dump(args) => dump::run(&args, &global),
+        Command::Verify(args) => verify::run(&args, &global),
         Command::Certificate(args) => block_on(Box::pin(certificate::run(args))),
         Command::Bench(command) => block_on_client(&global, Box::pin(bench::run(command, &global))),
         Command::Completions(args) => completions::run(&args),

@@ -23,6 +23,7 @@
 //! - `compaction`: `cleanup.policy=compact`
 //! - `repair`: fills the holes of damaged segments
 //! - `manager`: all logs of a data directory, and their background work
+//! - `offline_check`: checks the logs of a stopped node
 //! - `dirs`: all data directories: which one has a replica, and moves between them
 
 mod broker_topic_stats;
@@ -41,6 +42,7 @@ mod health;
 mod leader_epochs;
 pub mod local_start_file;
 mod manager;
+pub mod offline_check;
 mod partition_log;
 pub mod producer_state;
 mod read_ahead;

@@ -75,6 +75,26 @@ groups:
           description: >-
             Consumers with read_committed can't read past it. See `chronik transaction list --open` and
             `chronik transaction find-hanging`.
+      - alert: ChronikNoIntactCopy
+        expr: max by (namespace, chronik_cluster, topic, partition, offsets) (chronik_replica_damage{state="no_intact_copy"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The offsets {{ $labels.offsets }} of {{ $labels.topic }}:{{ $labels.partition }} in
+            {{ $labels.namespace }}/{{ $labels.chronik_cluster }} have no intact copy
+          description: >-
+            Consumers stop at these records. Restore the segment from a copy of the data directory, or give the records up
+            with `chronik cluster accept-loss {{ $labels.topic }}:{{ $labels.partition }}`.
+      - alert: ChronikReplicasDamaged
+        expr: max by (namespace, chronik_cluster) (chronik_damaged_replicas) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} replicas of {{ $labels.namespace }}/{{ $labels.chronik_cluster }} are damaged and not repaired'
+          description: >-
+            `chronik cluster status` names the partitions, nodes and offsets. A repair needs the other replicas, so start the
+            nodes that are down.
       - alert: ChronikDiskFull
         expr: max by (namespace, chronik_cluster, pod) (chronik_wal_disk_full) > 0
         labels: {severity: critical}

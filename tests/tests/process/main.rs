@@ -15,6 +15,7 @@ mod consume;
 mod consumer_groups;
 mod containers;
 mod damage;
+mod damage_commands;
 mod data_dirs;
 mod deletion;
 mod dev;

@@ -6,7 +6,7 @@ use super::connect::{AdminConnection, send_command};
 use super::{PartitionArg, print_partition_results};
 use crate::Failure;
 use crate::output::Output;
-use chronik_server::admin::proto::{ElectLeadersRequest, ElectionKind, Partition};
+use chronik_server::admin::proto::{ElectLeadersRequest, ElectionKind};
 
 #[derive(Debug, Args)]
 pub(super) struct ElectArgs {
@@ -23,20 +23,10 @@ pub(super) async fn run(
     connection: &AdminConnection,
     out: Output,
 ) -> Result<(), Failure> {
-    let partition = |arg: &PartitionArg| match arg.partition {
-        Some(partition) => Ok(Partition {
-            topic: arg.topic.clone(),
-            partition,
-        }),
-        None => Err(Failure::Usage(format!(
-            "{}: the partition is missing, as in {}:0",
-            arg.topic, arg.topic
-        ))),
-    };
     let partitions = args
         .partitions
         .iter()
-        .map(partition)
+        .map(PartitionArg::to_partition)
         .collect::<Result<Vec<_>, _>>()?;
     // These results are also true for partitions that needed no election.
     let (kind, success) = if args.unclean {

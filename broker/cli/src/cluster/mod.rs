@@ -1,6 +1,7 @@
 //! `chronik cluster`: shows and administers the cluster through the gRPC port of any node.
 
 mod connect;
+mod damage;
 mod discover;
 mod drain;
 mod elect;
@@ -9,6 +10,7 @@ mod nodes;
 mod object_storage;
 mod reassign;
 mod rebalance;
+mod scrub;
 mod status;
 mod upgrade;
 mod voters;
@@ -26,7 +28,7 @@ pub(super) use upgrade::upgrade_cluster;
 use super::Failure;
 use super::args::GlobalArgs;
 use super::output::Output;
-use chronik_server::admin::proto::PartitionResult;
+use chronik_server::admin::proto::{Partition, PartitionResult};
 
 #[derive(Debug, Args)]
 pub(super) struct ClusterArgs {
@@ -47,7 +49,7 @@ impl ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Show the nodes, the metadata's Raft group, unhealthy partitions, backups, mirrors, drains and replica moves
+    /// Show the nodes, the metadata's Raft group, unhealthy and damaged partitions, backups, mirrors, drains and replica moves
     Status,
     /// List the nodes
     Nodes,
@@ -68,6 +70,10 @@ enum ClusterCommand {
     Reassign(reassign::ReassignArgs),
     /// Move leadership back to the preferred leaders, or force an unclean election
     Elect(elect::ElectArgs),
+    /// Check all logs of running nodes for damage now; exit code 1 if any is left after the repairs
+    Scrub(scrub::ScrubArgs),
+    /// Give up the records of a damaged partition that have no intact copy, so that consumers can pass them
+    AcceptLoss(damage::AcceptLossArgs),
     /// Show the metadata's Raft group, or change its voters and leader
     Voters(voters::VotersArgs),
     /// Enable what a new release adds, once all nodes run it; they can't return to the earlier release
@@ -116,6 +122,8 @@ pub(super) async fn run(args: ClusterArgs, global: &GlobalArgs) -> Result<(), Fa
         ClusterCommand::CanStop(args) => nodes::can_stop(args, &connection, out).await,
         ClusterCommand::Reassign(args) => reassign::run(args, &connection, out).await,
         ClusterCommand::Elect(args) => elect::run(&args, &connection, out).await,
+        ClusterCommand::Scrub(args) => scrub::run(&args, &connection, out).await,
+        ClusterCommand::AcceptLoss(args) => damage::accept_loss(&args, &connection, out).await,
         ClusterCommand::Upgrade => upgrade::run(&connection, out).await,
         ClusterCommand::Voters(args) => voters::run(args, &connection, out).await,
     }
@@ -126,6 +134,19 @@ pub(super) async fn run(args: ClusterArgs, global: &GlobalArgs) -> Result<(), Fa
 struct PartitionArg {
     topic: String,
     partition: Option<i32>,
+}
+
+impl PartitionArg {
+    /// For a command that takes no whole topic.
+    fn to_partition(&self) -> Result<Partition, Failure> {
+        let topic = self.topic.clone();
+        match self.partition {
+            Some(partition) => Ok(Partition { topic, partition }),
+            None => Err(Failure::Usage(format!(
+                "{topic}: the partition is missing, as in {topic}:0"
+            ))),
+        }
+    }
 }
 
 impl std::fmt::Display for PartitionArg {

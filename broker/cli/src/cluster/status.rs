@@ -5,6 +5,7 @@ use serde::Serialize;
 use tonic::Status;
 
 use super::connect::AdminConnection;
+use super::damage::{DamageRow, damage_rows, damage_table};
 use super::drain::{DrainRow, format_bytes};
 use super::failover::{self, is_interrupted};
 use super::nodes::{NodeRow, nodes_table};
@@ -18,8 +19,8 @@ use crate::exit::{note, status_text};
 use crate::mirror::MirrorsStatus;
 use crate::output::{Output, cell_or_dash, count_of, join_ids, table};
 use chronik_server::admin::proto::{
-    DescribeClusterResponse, ListUnhealthyPartitionsRequest, ListUnhealthyPartitionsResponse,
-    PartitionCounts, PartitionHealth, UnhealthyPartition,
+    DescribeClusterResponse, ListDamagedPartitionsRequest, ListUnhealthyPartitionsRequest,
+    ListUnhealthyPartitionsResponse, PartitionCounts, PartitionHealth, UnhealthyPartition,
 };
 
 /// Long lists are cut to this many rows in text output. JSON output has all rows that the service
@@ -43,6 +44,11 @@ pub(super) struct ClusterStatus {
     under_replicated: u32,
     reassigning: u32,
     not_preferred: u32,
+    /// The partitions with a damaged replica, and those of them that can't be repaired.
+    damaged: u32,
+    without_intact_copy: u32,
+    /// The most severe first, of at most a thousand partitions.
+    damage: Vec<DamageRow>,
     /// The most severe first. The service sends at most a thousand.
     unhealthy: Vec<UnhealthyRow>,
     /// The number of all unhealthy partitions.
@@ -76,6 +82,7 @@ impl From<UnhealthyPartition> for UnhealthyRow {
         Self {
             health: match it.health() {
                 PartitionHealth::Offline => "offline",
+                PartitionHealth::NoIntactCopy => "no intact copy",
                 PartitionHealth::UnderMinimum => "under minimum",
                 PartitionHealth::UnderReplicated => "under-replicated",
                 PartitionHealth::Unspecified => "-",
@@ -105,6 +112,8 @@ impl ClusterStatus {
             offline,
             reassigning,
             not_preferred,
+            damaged,
+            without_intact_copy,
         } = answer.partitions.unwrap_or_default();
         Self {
             available_cluster_version: available_version(&answer),
@@ -121,6 +130,9 @@ impl ClusterStatus {
             under_replicated,
             reassigning,
             not_preferred,
+            damaged,
+            without_intact_copy,
+            damage: Vec::new(),
             unhealthy: unhealthy
                 .partitions
                 .into_iter()
@@ -171,6 +183,12 @@ async fn query(connection: &AdminConnection) -> Result<(ClusterStatus, Option<St
         .map(MoveRow::from)
         .collect();
     let mut status = ClusterStatus::new(answer, unhealthy, moves);
+    // A release without this call counts no damage.
+    if status.damaged > 0 {
+        let request = ListDamagedPartitionsRequest {};
+        let listed = client.list_damaged_partitions(request).await?.into_inner();
+        status.damage = damage_rows(&listed.partitions);
+    }
     if status.metadata.leader.is_some() {
         match MirrorsStatus::fetch(connection).await {
             Ok(mirrors) => status.mirrors = mirrors,
@@ -254,6 +272,7 @@ fn to_text(status: &ClusterStatus) -> String {
             &rows_left(status.unhealthy_total as usize, shown.len()),
         ]);
     }
+    text += &damage_section(status);
     if !status.moves.is_empty() {
         let shown = &status.moves[..MAX_ROWS.min(status.moves.len())];
         let moves = table(&MoveRow::HEADINGS, shown.iter().map(MoveRow::cells));
@@ -264,6 +283,20 @@ fn to_text(status: &ClusterStatus) -> String {
         ]);
     }
     text
+}
+
+fn damage_section(status: &ClusterStatus) -> String {
+    if status.damage.is_empty() {
+        return String::new();
+    }
+    let shown = &status.damage[..MAX_ROWS.min(status.damage.len())];
+    let rest = rows_left(status.damage.len(), shown.len());
+    let advice = if status.without_intact_copy > 0 {
+        "`chronik cluster accept-loss TOPIC:PARTITION` gives up the records that have no intact copy\n"
+    } else {
+        ""
+    };
+    format!("\ndamaged replicas\n{}{rest}{advice}", damage_table(shown))
 }
 
 fn unhealthy_table(partitions: &[UnhealthyRow]) -> String {
@@ -306,10 +339,18 @@ fn partition_problems(status: &ClusterStatus) -> Option<String> {
     let counts = [
         (status.offline, "offline"),
         (
+            status.without_intact_copy,
+            "without an intact copy of some records",
+        ),
+        (
             storage.map_or(0, |it| it.recovering_partitions),
             "loading from the object store",
         ),
         (status.under_minimum, "under min.insync.replicas"),
+        (
+            status.damaged.saturating_sub(status.without_intact_copy),
+            "with a damaged replica",
+        ),
         (status.under_replicated, "under-replicated"),
         (status.reassigning, "moving"),
         (status.not_preferred, "not led by their preferred node"),

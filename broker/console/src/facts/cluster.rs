@@ -18,6 +18,23 @@ pub struct Cluster {
     pub reassignments: Vec<Reassignment>,
     /// The bytes per second that each node may send to new replicas.
     pub reassignment_throttle: Option<u64>,
+    /// The 200 worst.
+    #[serde(default)]
+    pub damage: Vec<Damage>,
+}
+
+/// One kind of damage of one replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Damage {
+    pub topic: String,
+    pub partition: i32,
+    pub node: i32,
+    /// As `chronik cluster status` names it.
+    pub state: String,
+    /// Whether records are lost unless an administrator finds another copy.
+    pub is_unrepairable: bool,
+    /// The first and the last offset of each range. Empty if they are not known.
+    pub offsets: Vec<(i64, i64)>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +51,12 @@ pub struct PartitionCounts {
     /// With a leader that is not the preferred one.
     pub not_preferred: u32,
     pub reassigning: u32,
+    /// With a replica that has reported damage.
+    #[serde(default)]
+    pub damaged: u32,
+    /// With records that no replica can read.
+    #[serde(default)]
+    pub without_intact_copy: u32,
 }
 
 /// A registered node.

@@ -85,6 +85,11 @@ fn effect(cluster: &Cluster) -> Option<(Level, String)> {
     let effects = [
         (partitions.offline, Level::Bad, "offline"),
         (
+            partitions.without_intact_copy,
+            Level::Bad,
+            "damaged, with no intact copy",
+        ),
+        (
             partitions.recovering,
             Level::Bad,
             "loading from the object store",
@@ -94,6 +99,7 @@ fn effect(cluster: &Cluster) -> Option<(Level, String)> {
             Level::Bad,
             "below min.insync.replicas",
         ),
+        (partitions.damaged, Level::Warning, "damaged on a node"),
         (
             partitions.under_replicated,
             Level::Warning,
@@ -137,6 +143,9 @@ mod tests {
         assert_eq!(health(&cluster), (Level::Warning, expected.to_owned()));
         cluster.partitions.recovering = 2;
         let expected = "Node 2 is down; 2 partitions are loading from the object store";
+        assert_eq!(health(&cluster), (Level::Bad, expected.to_owned()));
+        cluster.partitions.without_intact_copy = 1;
+        let expected = "Node 2 is down; 1 partition is damaged, with no intact copy";
         assert_eq!(health(&cluster), (Level::Bad, expected.to_owned()));
         cluster.partitions.offline = 1;
         assert_eq!(

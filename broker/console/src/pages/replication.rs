@@ -1,5 +1,5 @@
-//! Where the replicas are and how far their followers are; drains and reassignments; and the
-//! election of preferred leaders.
+//! Where the replicas are and how far their followers are; damage, drains and reassignments; and
+//! the election of preferred leaders.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +28,7 @@ use crate::params::Url;
 use crate::view::{Action, Context, Outcome, Page, View};
 
 const LISTED_EVENTS: usize = 4;
+const LISTED_DAMAGE: usize = 20;
 const ELECTION_TIMEOUT_MS: i32 = 15_000;
 
 #[derive(Serialize)]
@@ -107,6 +108,7 @@ impl View for Replication {
         let body = html! {
             (header(cx, elect))
             (self.tiles())
+            @if !self.cluster.damage.is_empty() { div #damage { (self.damage(cx)) } }
             div.columns {
                 (panel("Nodes", html! {}, self.nodes(cx)))
                 (panel(
@@ -181,6 +183,38 @@ impl Replication {
             }
         };
         table(cx, "Nodes", &columns, rows)
+    }
+
+    fn damage(&self, cx: &Context<'_>) -> Markup {
+        let columns = ["Partition", "Node", "Damage", "Offsets"].map(Column::text);
+        let rows = html! {
+            @for it in self.cluster.damage.iter().take(LISTED_DAMAGE) {
+                tr {
+                    td { (topic_link(&it.topic)) span.mono.muted { "-" (it.partition) } }
+                    td { (node_link(it.node)) }
+                    td { (state(if it.is_unrepairable { Level::Bad } else { Level::Warning }, &it.state)) }
+                    td {
+                        span.list {
+                            @for (first, last) in &it.offsets {
+                                span { (first) @if last > first { "-" (last) } }
+                            }
+                        }
+                        @if it.offsets.is_empty() { span.muted { "unknown" } }
+                    }
+                }
+            }
+        };
+        let counts = self.cluster.partitions;
+        let aside = html! {
+            span.muted {
+                (count(counts.damaged, "partition"))
+                @if counts.without_intact_copy > 0 {
+                    "; " code { "chronik cluster accept-loss" } " gives up what has no intact copy"
+                }
+            }
+        };
+        let rows = table(cx, "Damaged replicas", &columns, rows);
+        panel("Damaged replicas", aside, rows)
     }
 
     fn reassignments(&self, cx: &Context<'_>) -> Markup {

@@ -1,10 +1,11 @@
-//! Unhealthy partitions: offline, below their minimum ISR, or under-replicated.
+//! Unhealthy partitions: offline, without an intact copy, below their minimum ISR, or under-replicated.
 
 use std::cmp::Reverse;
 
 use chronik_base::ids::NodeId;
 use chronik_core::metadata::{Image, PartitionRegistration};
 
+use super::damage::lacks_intact_copy;
 use super::proto::{self, PartitionHealth};
 
 /// The maximum number of partitions in a response. The others are only counted.
@@ -12,12 +13,17 @@ const MAX_LISTED_PARTITIONS: usize = 1000;
 
 /// The problems of a partition. Several can be true at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the problems are independent"
+)]
 struct PartitionProblems {
     /// The number of in-sync replicas that acks=all needs.
     minimum: usize,
     under_replicated: bool,
     under_minimum: bool,
     offline: bool,
+    no_intact_copy: bool,
 }
 
 impl PartitionProblems {
@@ -33,6 +39,7 @@ impl PartitionProblems {
             under_replicated: partition.isr.len() + adding < partition.replicas.len(),
             under_minimum: partition.isr.len() < minimum,
             offline: partition.leader.is_none(),
+            no_intact_copy: lacks_intact_copy(partition),
         }
     }
 
@@ -40,6 +47,10 @@ impl PartitionProblems {
     fn worst(self) -> Option<PartitionHealth> {
         match self {
             Self { offline: true, .. } => Some(PartitionHealth::Offline),
+            Self {
+                no_intact_copy: true,
+                ..
+            } => Some(PartitionHealth::NoIntactCopy),
             Self {
                 under_minimum: true,
                 ..
@@ -68,6 +79,8 @@ pub fn partition_counts(image: &Image) -> proto::PartitionCounts {
             counts.under_minimum += u32::from(problems.under_minimum);
             counts.at_minimum += u32::from(partition.isr.len() == problems.minimum);
             counts.offline += u32::from(problems.offline);
+            counts.damaged += u32::from(!partition.damaged.is_empty());
+            counts.without_intact_copy += u32::from(problems.no_intact_copy);
             counts.reassigning += u32::from(partition.reassignment.is_some());
             counts.not_preferred +=
                 u32::from(partition.leader.is_some() && !partition.is_led_by_preferred());
@@ -98,7 +111,7 @@ pub fn unhealthy_partitions(image: &Image) -> proto::ListUnhealthyPartitionsResp
         }
     }
     // The sort is stable, so partitions with the same problem stay in the order of their topics.
-    partitions.sort_by_key(|partition| Reverse(partition.health));
+    partitions.sort_by_key(|partition| (partition.leader.is_some(), Reverse(partition.health)));
     let total = partitions.len() as u32;
     partitions.truncate(MAX_LISTED_PARTITIONS);
     proto::ListUnhealthyPartitionsResponse { partitions, total }

@@ -183,7 +183,11 @@ fn plan_needed_elections(image: &Image, kind: ElectionKind) -> Vec<PartitionPlan
         .collect()
 }
 
-fn find_partition(image: &Image, topic: &str, partition: i32) -> Result<TopicPartition, String> {
+pub(super) fn find_partition(
+    image: &Image,
+    topic: &str,
+    partition: i32,
+) -> Result<TopicPartition, String> {
     let topic = image.topic(topic).ok_or("there is no such topic")?;
     let id = TopicPartition {
         topic: topic.id,

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::Clock;
 use chronik_config::{Settings, check_file};
+use chronik_core::log::LogDirs;
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::metadata::{
     ClusterVersion, Command, ConfigResource, Image, Membership, Outcome, Refused,
@@ -28,7 +29,8 @@ use super::proto;
 use super::proto::admin_server::Admin;
 use super::refusal::{check_cluster_version, drain_refusal, membership_error, refusal};
 use super::replica_sizes::LocalReplicas;
-use super::{configs, describe, health, load_reports, progress, stops};
+use super::scrub::ScrubStream;
+use super::{configs, damage, describe, health, load_reports, progress, stops};
 
 /// The longest name of an operator, in bytes.
 const MAX_HOLDER_BYTES: usize = 256;
@@ -63,6 +65,9 @@ pub struct AdminService {
     pub(super) storage: Arc<OnceLock<ObjectStorage>>,
     /// Held while a rebalance is being planned.
     pub(super) planning: Arc<Mutex<()>>,
+    pub(super) log_dirs: Arc<OnceLock<Arc<LogDirs>>>,
+    /// Held while a request scrubs the logs.
+    pub(super) scrubbing: Arc<Mutex<()>>,
 }
 
 type RpcResult<T> = Result<Response<T>, Status>;
@@ -79,6 +84,8 @@ impl AdminService {
             kafka: Arc::default(),
             storage: Arc::default(),
             planning: Arc::default(),
+            log_dirs: Arc::default(),
+            scrubbing: Arc::default(),
         }
     }
 
@@ -349,6 +356,31 @@ impl Admin for AdminService {
     ) -> RpcResult<proto::ElectLeadersResponse> {
         let results = self.elect(request.into_inner()).await?;
         answer(proto::ElectLeadersResponse { results })
+    }
+
+    async fn list_damaged_partitions(
+        &self,
+        _request: Request<proto::ListDamagedPartitionsRequest>,
+    ) -> RpcResult<proto::ListDamagedPartitionsResponse> {
+        let mut partitions = damage::damaged_partitions(&self.image());
+        partitions.truncate(damage::MAX_LISTED_PARTITIONS);
+        answer(proto::ListDamagedPartitionsResponse { partitions })
+    }
+
+    async fn accept_loss(
+        &self,
+        request: Request<proto::AcceptLossRequest>,
+    ) -> RpcResult<proto::AcceptLossResponse> {
+        answer(
+            self.give_up_records(&requester(&request), request.into_inner())
+                .await?,
+        )
+    }
+
+    type ScrubStream = ScrubStream;
+
+    async fn scrub(&self, request: Request<proto::ScrubRequest>) -> RpcResult<ScrubStream> {
+        answer(self.begin_scrub(request.into_inner())?)
     }
 
     async fn is_safe_to_stop(

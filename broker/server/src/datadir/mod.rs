@@ -13,6 +13,7 @@ mod identity;
 mod list;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,6 +30,7 @@ use self::identity::{
     IDENTITY_FILE, StoredIdentity, check_identity, new_identity, read_identity, write_identity,
 };
 pub use self::list::{DataDirs, DataDirsOptions, FurtherDir};
+pub use self::verify::verify;
 
 const LOCK_FILE: &str = ".lock";
 const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";

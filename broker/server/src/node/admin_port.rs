@@ -30,9 +30,10 @@ impl KafkaResponder for BrokerResponder {
 }
 
 impl Planes {
-    /// Lets the admin port describe topics and groups.
+    /// Lets the admin port describe topics and groups, and scrub the logs.
     pub fn attach_to_admin_port(&self, broker: &Arc<Broker>) {
         let responder = BrokerResponder(Arc::clone(broker));
         self.admin.set_kafka_responder(Arc::new(responder));
+        self.admin.set_log_dirs(Arc::clone(&broker.logs));
     }
 }

@@ -184,13 +184,13 @@ fn identify_by_checkpoint(
     Ok(())
 }
 
-fn differ_in_one_byte(one: TopicId, other: TopicId) -> bool {
+pub(in crate::log) fn differ_in_one_byte(one: TopicId, other: TopicId) -> bool {
     let pairs = one.to_bytes().into_iter().zip(other.to_bytes());
     pairs.filter(|(one, other)| one != other).count() == 1
 }
 
 /// Whether a directory has the segments of a checkpoint, by their names, lengths and first timestamps.
-fn has_segments(disk: &dyn Disk, folder: &Path, log: &LogCheckpoint) -> bool {
+pub(in crate::log) fn has_segments(disk: &dyn Disk, folder: &Path, log: &LogCheckpoint) -> bool {
     let is_there = |segment: &SegmentCheckpoint| {
         let file = disk.open(&files::segment_path(folder, segment.base), OpenMode::Read)?;
         let mut header = [0; HEADER_BYTES];

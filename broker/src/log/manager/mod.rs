@@ -4,7 +4,7 @@ mod adoption;
 mod background;
 mod checkpoints;
 mod cleaner;
-mod loading;
+pub(super) mod loading;
 mod lost_logs;
 mod scrubber;
 mod stray;
@@ -43,7 +43,7 @@ use crate::wal::GroupCommitWal;
 
 /// Name of the checkpoint file. It is beside the directory of the logs, so no topic can have this
 /// name there.
-const CHECKPOINT_FILE: &str = "log-checkpoint";
+pub(super) const CHECKPOINT_FILE: &str = "log-checkpoint";
 /// Directories in `data/wal` that don't belong to topics.
 const RESERVED_FOLDERS: [&str; 2] = ["__meta", "__commit"];
 /// The same limit as in Kafka.
@@ -447,7 +447,7 @@ enum Removal<'a> {
 }
 
 /// Whether a directory in `data/wal` can be a topic's. Such a name cannot refer to another directory.
-fn is_topic_folder(name: &str) -> bool {
+pub(super) fn is_topic_folder(name: &str) -> bool {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     !name.is_empty()
         && name.len() <= MAX_TOPIC_NAME_BYTES

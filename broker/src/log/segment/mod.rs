@@ -7,7 +7,7 @@ mod file;
 pub mod index;
 mod read_source;
 pub mod scan;
-mod survey;
+pub(super) mod survey;
 mod swap;
 pub mod transaction_index;
 mod verify;

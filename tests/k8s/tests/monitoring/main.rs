@@ -125,6 +125,20 @@ fn use_cluster(cluster: &Cluster, topic: &str) {
         .expect_success();
 }
 
+/// The series that exist only while a record has no intact copy.
+fn damage_series() -> Scrape {
+    let mut node = Node::start_default();
+    node.produce("t", "a\n");
+    node.stop();
+    let segment = node.data_dir().join("wal/t/0/00000000000000000000.log");
+    std::fs::remove_file(segment).expect("the segment exists");
+    node.start();
+    wait_until("the damage", || node.metrics().contains("no_intact_copy"));
+    let mut series = scrape([&node].into_iter());
+    series.retain(|it| it.name == "chronik_replica_damage");
+    series
+}
+
 #[test]
 fn every_query_finds_series_in_the_metrics_of_running_brokers() {
     let settings = [
@@ -153,6 +167,7 @@ fn every_query_finds_series_in_the_metrics_of_running_brokers() {
     let secured = files.secure(NodeBuilder::default()).start();
     let expiry = scrape([&secured].into_iter()).into_iter();
     now.extend(expiry.filter(|it| it.name == "chronik_kafka_certificate_expiry_timestamp_seconds"));
+    now.extend(damage_series());
     let engine = QueryEngine {
         before,
         now,

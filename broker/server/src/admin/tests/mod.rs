@@ -2,6 +2,7 @@
 
 mod acls;
 mod configs;
+mod damage;
 mod describe;
 mod drains;
 mod fixture;

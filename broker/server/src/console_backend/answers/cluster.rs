@@ -4,15 +4,19 @@ use std::collections::BTreeMap;
 
 use chronik_base::ids::NodeId;
 use chronik_console::facts::{
-    Cluster, Disk, DiskState, Drain, Node, NodeStatus, PartitionCounts, RaftRole, Reassignment,
+    Cluster, Damage, Disk, DiskState, Drain, Node, NodeStatus, PartitionCounts, RaftRole,
+    Reassignment,
 };
 use chronik_core::log::{DirState, LogDir};
 use chronik_core::metadata::{self, Membership as _, PartitionRegistration, VotingRole};
 
+use crate::admin::damage::{damaged_partitions, lacks_intact_copy};
+use crate::admin::proto::DamageState;
 use crate::console_backend::NodeBackend;
 use crate::console_backend::rights::Rights;
 
 const MAX_REASSIGNMENTS: usize = 200;
+const MAX_DAMAGE: usize = 200;
 
 impl NodeBackend {
     pub(super) fn cluster(&self, rights: &Rights<'_>) -> Cluster {
@@ -59,6 +63,7 @@ impl NodeBackend {
             partitions,
             reassignments,
             reassignment_throttle: image.reassignment_throttle(),
+            damage: damage(rights),
         }
     }
 
@@ -94,6 +99,22 @@ impl NodeBackend {
     }
 }
 
+fn damage(rights: &Rights<'_>) -> Vec<Damage> {
+    let partitions = damaged_partitions(&rights.image);
+    let visible = partitions.iter().filter(|it| rights.sees_topic(&it.topic));
+    let damage = visible.flat_map(|partition| {
+        partition.damage.iter().map(|it| Damage {
+            topic: partition.topic.clone(),
+            partition: partition.partition,
+            node: it.node,
+            state: it.state().name().to_owned(),
+            is_unrepairable: it.state() == DamageState::NoIntactCopy,
+            offsets: it.offsets.iter().map(|it| (it.first, it.last)).collect(),
+        })
+    });
+    damage.take(MAX_DAMAGE).collect()
+}
+
 fn count_partition(
     counts: &mut PartitionCounts,
     partition: &PartitionRegistration,
@@ -101,6 +122,8 @@ fn count_partition(
 ) {
     counts.total += 1;
     counts.reassigning += u32::from(partition.reassignment.is_some());
+    counts.damaged += u32::from(!partition.damaged.is_empty());
+    counts.without_intact_copy += u32::from(lacks_intact_copy(partition));
     if partition.leader.is_none() {
         counts.offline += 1;
         return;

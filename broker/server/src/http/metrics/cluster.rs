@@ -11,6 +11,7 @@ use chronik_kafka::Broker;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
+use super::damage::encode_damage;
 use super::encode::encode_gauge;
 use super::rebalance::encode_rebalance;
 
@@ -38,6 +39,7 @@ impl Collector for ClusterCollector {
         let image = broker.metadata.image();
         encode_controller(&broker, &image, &mut encoder)?;
         encode_rebalance(&image, &mut encoder)?;
+        encode_damage(&image, &mut encoder)?;
         encode_replicas(&broker, &image, &mut encoder)
     }
 }

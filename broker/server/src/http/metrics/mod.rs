@@ -2,6 +2,7 @@
 //! describes all of them, and a process test compares that page with a running node.
 
 mod cluster;
+mod damage;
 mod data_dirs;
 mod encode;
 mod format;

@@ -98,6 +98,21 @@ impl Collector for LogsCollector {
                 "Appends that were queued and then taken back, because the disk was full or no file descriptor was free",
                 &logs.appends_refused,
             ),
+            (
+                "chronik_log_holes_found",
+                "Damaged parts of segments that were found",
+                &logs.holes_found,
+            ),
+            (
+                "chronik_log_repair_bytes",
+                "Bytes that repairs have copied from other replicas",
+                &logs.repair_bytes,
+            ),
+            (
+                "chronik_log_scrubbed_bytes",
+                "Bytes of segments that scrubbing has checked",
+                &logs.scrubbed_bytes,
+            ),
         ];
         for (name, help, value) in counters {
             encode_counter(

@@ -1,0 +1,430 @@
+//! Checks the logs of a data directory whose node is stopped. Files are only opened for reading.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_base::io::disk::{Disk, OpenMode};
+
+use super::checkpoint::{self, Checkpoint, LogCheckpoint, SegmentCheckpoint};
+use super::error::is_lost_content;
+use super::files::{self, LOCAL_START_FILE, METADATA_FILE};
+use super::local_start_file::LocalStartFile;
+use super::manager::loading::{differ_in_one_byte, has_segments};
+use super::manager::{CHECKPOINT_FILE, is_topic_folder};
+use super::producer_state::ProducerStateManager;
+use super::segment::survey::find_holes;
+use super::segment::transaction_index::TransactionIndex;
+use super::segment::{Boundary, Hole, index};
+
+/// Further holes of a segment are reported as one.
+const MAX_HOLES: usize = 16;
+/// No snapshot or `local-start` file is larger.
+const MAX_SMALL_FILE_BYTES: u64 = 1 << 30;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FindingKind {
+    /// No damage, such as a write that a crash has interrupted.
+    Note,
+    /// A damaged file that the node can make again from its other files.
+    Rebuildable,
+    /// An error that says nothing about the file's content, such as a missing permission.
+    Unchecked,
+    /// Only another copy has what is lost.
+    Damaged,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    pub kind: FindingKind,
+    pub path: PathBuf,
+    /// The records that it concerns, if they are known.
+    pub offsets: Option<Range<Offset>>,
+    pub what: String,
+}
+
+#[derive(Debug, Default)]
+pub struct CheckReport {
+    pub logs: u64,
+    /// The size of their segments.
+    pub bytes: u64,
+    pub findings: Vec<Finding>,
+}
+
+impl CheckReport {
+    pub fn add(&mut self, kind: FindingKind, path: &Path, what: impl Into<String>) {
+        self.findings.push(Finding {
+            kind,
+            path: path.to_owned(),
+            offsets: None,
+            what: what.into(),
+        });
+    }
+
+    /// Makes a finding of an error.
+    fn unless_failed<T>(&mut self, path: &Path, outcome: io::Result<T>) -> Option<T> {
+        outcome
+            .map_err(|error| self.add(FindingKind::Unchecked, path, error.to_string()))
+            .ok()
+    }
+}
+
+/// Checks the checkpoint and all logs. `is_clean` says whether the node has shut down cleanly.
+/// `progress` gets the checked bytes and an estimate of all after each segment. Blocks.
+pub fn check_logs(
+    disk: &Arc<dyn Disk>,
+    data_dir: &Path,
+    is_clean: bool,
+    progress: &mut dyn FnMut(u64, u64),
+) -> CheckReport {
+    let mut check = Check {
+        disk,
+        is_clean,
+        report: CheckReport::default(),
+        total_bytes: 0,
+        progress,
+    };
+    let root = data_dir.join("wal");
+    let folders = check.partition_folders(&root);
+    let checkpoint = check.checkpoint(&data_dir.join(CHECKPOINT_FILE), !folders.is_empty());
+    let segments = checkpoint.values().flat_map(|log| &log.segments);
+    check.total_bytes = segments.map(|it| u64::from(it.size)).sum();
+    let mut missing: BTreeMap<_, _> = checkpoint.iter().map(|(id, log)| (*id, log)).collect();
+    let mut unknown = Vec::new();
+    for (partition, folder) in &folders {
+        let topic = files::read_topic_id(&**disk, folder);
+        let id = topic.as_ref().ok().copied().flatten();
+        let id = id.map(|topic| TopicPartition {
+            topic,
+            partition: *partition,
+        });
+        match id.and_then(|id| missing.remove(&id)) {
+            Some(log) => check.log(folder, Some(log)),
+            None => unknown.push((*partition, folder, topic)),
+        }
+    }
+    for (partition, folder, topic) in unknown {
+        let log = check.identify(folder, partition, topic, &mut missing);
+        check.log(folder, log);
+    }
+    for (id, log) in missing {
+        check.missing_log(&root, id, log);
+    }
+    check.report
+}
+
+struct Check<'a> {
+    disk: &'a Arc<dyn Disk>,
+    is_clean: bool,
+    report: CheckReport,
+    total_bytes: u64,
+    progress: &'a mut dyn FnMut(u64, u64),
+}
+
+impl Check<'_> {
+    /// The names of a directory's subdirectories or files, in order.
+    fn list(&mut self, folder: &Path, is_dir: bool) -> BTreeSet<String> {
+        let entries = match self.disk.list(folder) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            other => self.report.unless_failed(folder, other),
+        };
+        let entries = entries.into_iter().flatten();
+        let wanted = entries.filter(|entry| entry.is_dir == is_dir);
+        wanted.map(|entry| entry.name).collect()
+    }
+
+    fn partition_folders(&mut self, root: &Path) -> Vec<(PartitionIndex, PathBuf)> {
+        let mut folders = Vec::new();
+        let topics = self.list(root, true);
+        for topic in topics.iter().filter(|name| is_topic_folder(name)) {
+            let topic = root.join(topic);
+            folders.extend(self.list(&topic, true).iter().filter_map(|name| {
+                let partition = PartitionIndex::try_from(name.parse::<i32>().ok()?).ok()?;
+                Some((partition, topic.join(name)))
+            }));
+        }
+        folders
+    }
+
+    fn checkpoint(&mut self, path: &Path, has_logs: bool) -> Checkpoint {
+        let loaded = checkpoint::load(&**self.disk, path);
+        let loaded = self.report.unless_failed(path, loaded);
+        if matches!(loaded, Some(None)) && (has_logs || self.is_clean) {
+            let what = "missing or damaged; without it, lost files and lost ends of segments are not noticed";
+            self.report.add(FindingKind::Rebuildable, path, what);
+        }
+        loaded.flatten().unwrap_or_default()
+    }
+
+    /// Finds the checkpoint of a directory whose `partition.json` names none, as a start does.
+    fn identify<'c>(
+        &mut self,
+        folder: &Path,
+        partition: PartitionIndex,
+        topic: io::Result<Option<TopicId>>,
+        missing: &mut BTreeMap<TopicPartition, &'c LogCheckpoint>,
+    ) -> Option<&'c LogCheckpoint> {
+        let (disk, path) = (&**self.disk, folder.join(METADATA_FILE));
+        let named = topic.as_ref().ok().copied().flatten();
+        let fitting = missing.iter().filter(|(id, log)| {
+            id.partition == partition
+                && match named {
+                    Some(topic) => differ_in_one_byte(topic, id.topic),
+                    None => has_segments(disk, folder, log),
+                }
+        });
+        let fitting: Vec<TopicPartition> = fitting.map(|it| *it.0).collect();
+        let log = match fitting[..] {
+            [id] => missing.remove(&id),
+            _ => None,
+        };
+        let (kind, what) = match topic {
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => {
+                self.report
+                    .add(FindingKind::Unchecked, &path, error.to_string());
+                return log;
+            }
+            _ if log.is_some() => (FindingKind::Rebuildable, "missing or damaged"),
+            // The log is newer than the checkpoint.
+            Ok(Some(_)) => return None,
+            Ok(None) if !self.is_clean => (
+                FindingKind::Note,
+                "missing or incomplete; the journal may have it",
+            ),
+            _ => {
+                let has_records = files::holds_records(disk, folder);
+                if !self.report.unless_failed(folder, has_records)? {
+                    return None;
+                }
+                (
+                    FindingKind::Damaged,
+                    "missing or damaged, and the checkpoint does not tell whose records these are",
+                )
+            }
+        };
+        self.report.add(kind, &path, what);
+        log
+    }
+
+    fn missing_log(&mut self, root: &Path, id: TopicPartition, log: &LogCheckpoint) {
+        let offsets = log.local_start..log.recovery_point;
+        if offsets.is_empty() {
+            return;
+        }
+        let doubt = if self.is_clean {
+            ""
+        } else {
+            ", unless it was deleted or moved just before the stop"
+        };
+        self.report.findings.push(Finding {
+            kind: FindingKind::Damaged,
+            path: root.to_owned(),
+            offsets: Some(offsets),
+            what: format!(
+                "partition {} of the topic with the id {} has lost its directory{doubt}",
+                id.partition, id.topic
+            ),
+        });
+    }
+
+    fn log(&mut self, folder: &Path, checkpoint: Option<&LogCheckpoint>) {
+        self.report.logs += 1;
+        let empty = LogCheckpoint::empty(Offset::FIRST);
+        let log = checkpoint.unwrap_or(&empty);
+        let names = self.list(folder, false);
+        let offsets_of = |suffix: &'static str| {
+            let names = names.iter();
+            names.filter_map(move |name| files::offset_of(name, suffix))
+        };
+        let known: BTreeMap<_, _> = log.segments.iter().map(|it| (it.base, it)).collect();
+        let needed = known.values().filter(|it| it.size > 0).map(|it| it.base);
+        let bases: BTreeSet<Offset> = offsets_of(".log").chain(needed).collect();
+        let mut bases = bases.into_iter().peekable();
+        while let Some(base) = bases.next() {
+            let (known, next) = (known.get(&base).copied(), bases.peek().copied());
+            let is_deleted = next.is_some_and(|next| next <= log.local_start)
+                || (next.is_some() && known.is_some_and(|it| it.end <= log.local_start));
+            if !is_deleted {
+                let path = files::segment_path(folder, base);
+                let checked = self.segment(&path, log, known, (base, next));
+                self.report.unless_failed(&path, checked);
+                self.indexes(folder, base, known);
+            }
+        }
+        for name in &names {
+            // The result of a compaction, which the next start puts in the place of other segments.
+            if let Some((base, end)) = files::swap_range(name) {
+                let path = folder.join(name);
+                let checked = self.segment(&path, log, None, (base, Some(end)));
+                self.report.unless_failed(&path, checked);
+            }
+        }
+        let snapshots = offsets_of(".snapshot").chain(log.producer_snapshot);
+        for at in snapshots.collect::<BTreeSet<_>>() {
+            // Only the checkpoint's snapshot is synced.
+            let kind = if log.producer_snapshot == Some(at) {
+                FindingKind::Rebuildable
+            } else {
+                self.kind_if_unsynced()
+            };
+            self.small_file(&files::snapshot_path(folder, at), kind, |bytes| {
+                ProducerStateManager::decode(bytes, 0).is_some()
+            });
+        }
+        if names.contains(LOCAL_START_FILE) {
+            let path = folder.join(LOCAL_START_FILE);
+            self.small_file(&path, FindingKind::Rebuildable, |bytes| {
+                LocalStartFile::decode(bytes).is_some()
+            });
+        }
+    }
+
+    /// `next` is the base of the following segment.
+    fn segment(
+        &mut self,
+        path: &Path,
+        log: &LogCheckpoint,
+        known: Option<&SegmentCheckpoint>,
+        (base, next): (Offset, Option<Offset>),
+    ) -> io::Result<()> {
+        let start = Boundary {
+            position: 0,
+            offset: base,
+        };
+        let known_end = known.map_or(start, |it| Boundary {
+            position: it.size.into(),
+            offset: it.end,
+        });
+        let size = known_end.position;
+        let whole = [Hole {
+            bytes: 0..size as u32,
+            offsets: base..known_end.offset,
+        }];
+        let file = match self.disk.open(path, OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.add_holes(path, log, &whole, |_| "the file is missing".to_owned());
+                return Ok(());
+            }
+            other => other?,
+        };
+        let length = file.len()?;
+        if length > size && known.is_some() && known != log.segments.last() {
+            self.add_holes(path, log, &whole, |_| {
+                format!("the file has {length} instead of {size} bytes: it is another version")
+            });
+            return Ok(());
+        }
+        let epochs = |offset| {
+            let (epoch, span) = log.epochs.span_at(offset)?;
+            let span = span.start..span.end.min(log.recovery_point);
+            span.contains(&offset).then_some((epoch, span))
+        };
+        let mut holes = find_holes(&*file, start, known_end, &epochs)?;
+        if length > size {
+            let end = Boundary {
+                position: length,
+                offset: next.unwrap_or(Offset::new(i64::MAX)),
+            };
+            for mut hole in find_holes(&*file, known_end, end, &epochs)? {
+                if hole.offsets.end.get() == i64::MAX {
+                    // Only the checkpoint can tell how far the lost batches reached.
+                    hole.offsets.end = log.recovery_point.max(hole.offsets.start);
+                }
+                if !self.is_clean && hole.offsets.start >= log.recovery_point {
+                    let what = format!(
+                        "no valid batch at byte {}, after the checkpoint: an interrupted write, or the journal has it",
+                        hole.bytes.start
+                    );
+                    self.report.add(FindingKind::Note, path, what);
+                    break;
+                }
+                holes.push(hole);
+            }
+        }
+        self.add_holes(path, log, &holes, |hole| {
+            let Range { start, end } = hole.bytes;
+            if u64::from(end) > length {
+                format!(
+                    "the file has {length} of {size} bytes, and no valid batch from byte {start} on"
+                )
+            } else {
+                format!("bytes {start} to {} are not valid", end - 1)
+            }
+        });
+        self.report.bytes += length;
+        (self.progress)(self.report.bytes, self.total_bytes.max(self.report.bytes));
+        Ok(())
+    }
+
+    fn add_holes(
+        &mut self,
+        path: &Path,
+        log: &LogCheckpoint,
+        holes: &[Hole],
+        describe: impl Fn(&Hole) -> String,
+    ) {
+        let is_deleted = |hole: &&Hole| {
+            hole.offsets.start < log.local_start && hole.offsets.end <= log.local_start
+        };
+        let holes = &holes[holes.iter().take_while(is_deleted).count()..];
+        let (listed, rest) = holes.split_at(holes.len().min(MAX_HOLES));
+        let listed = listed.iter().map(|it| (it.offsets.clone(), describe(it)));
+        let rest = rest.first().zip(rest.last()).map(|(first, last)| {
+            let what = format!("{} more parts are not valid", rest.len());
+            (first.offsets.start..last.offsets.end, what)
+        });
+        for (offsets, what) in listed.chain(rest) {
+            let offsets = offsets.start.max(log.local_start)..offsets.end;
+            self.report.findings.push(Finding {
+                kind: FindingKind::Damaged,
+                path: path.to_owned(),
+                offsets: Some(offsets).filter(|it| !it.is_empty()),
+                what,
+            });
+        }
+    }
+
+    fn indexes(&mut self, folder: &Path, base: Offset, known: Option<&SegmentCheckpoint>) {
+        let kind = self.kind_if_unsynced();
+        let path = files::index_path(folder, base);
+        match index::read_all(self.disk, &path) {
+            // It is built when it is needed.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if is_lost_content(&error) => {
+                self.report.add(kind, &path, "a page is not valid");
+            }
+            other => drop(self.report.unless_failed(&path, other)),
+        }
+        let Some(aborted) = known.map(|it| it.aborted).filter(|it| it.entries > 0) else {
+            return;
+        };
+        let path = files::transaction_index_path(folder, base);
+        let loaded = TransactionIndex::load(&**self.disk, &path, aborted);
+        let loaded = loaded.map_err(io::Error::other);
+        if matches!(self.report.unless_failed(&path, loaded), Some(None)) {
+            let what = "missing, or not what the checkpoint says";
+            self.report.add(kind, &path, what);
+        }
+    }
+
+    /// For a file that is not synced, so that a crash may have torn it.
+    fn kind_if_unsynced(&self) -> FindingKind {
+        if self.is_clean {
+            FindingKind::Rebuildable
+        } else {
+            FindingKind::Note
+        }
+    }
+
+    fn small_file(&mut self, path: &Path, kind: FindingKind, is_valid: fn(&[u8]) -> bool) {
+        let bytes = files::read_small(&**self.disk, path, MAX_SMALL_FILE_BYTES);
+        if let Some(bytes) = self.report.unless_failed(path, bytes)
+            && !bytes.as_deref().is_some_and(is_valid)
+        {
+            self.report.add(kind, path, "missing or not valid");
+        }
+    }
+}
