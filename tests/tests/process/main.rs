@@ -15,6 +15,7 @@ mod consume;
 mod consumer_groups;
 mod containers;
 mod damage;
+mod damage_commands;
 mod damage_matrix;
 mod damaged_metadata;
 mod damaged_replicas;

@@ -14,6 +14,7 @@ mod identity;
 mod list;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,6 +35,7 @@ use self::identity::{
     repair_identity, write_identity,
 };
 pub use self::list::{DataDirs, DataDirsOptions, FurtherDir};
+pub use self::verify::verify;
 
 const LOCK_FILE: &str = ".lock";
 /// This file exists while acknowledged records may not be on disk.
