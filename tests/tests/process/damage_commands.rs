@@ -310,8 +310,9 @@ fn verify_names_each_damaged_file_and_changes_nothing() {
     check(SEGMENT, &flip_epoch, "damaged", Some((0, 0)));
     check(SEGMENT, &shorten, "damaged", Some((2, 2)));
     check(SEGMENT, &remove, "damaged", Some((0, 2)));
-    check("node.json", &flip, "damaged", None);
+    check("metadata-end", &flip, "rebuildable", None);
     for file in [
+        "node.json",
         "log-checkpoint",
         "wal/t/0/partition.json",
         "wal/t/0/00000000000000000003.snapshot",
@@ -321,6 +322,12 @@ fn verify_names_each_damaged_file_and_changes_nothing() {
     }
     let index = SEGMENT.replace(".log", ".index");
     check(&index, &flip, "rebuildable", None);
+    for (folder, kind) in [("wal/__meta", "damaged"), ("wal/__commit", "rebuildable")] {
+        let away = dir.join("away");
+        fs::rename(dir.join(folder), &away).unwrap();
+        assert_eq!(verify(&dir), (1, json!([[kind, folder, null, null]])));
+        fs::rename(&away, dir.join(folder)).unwrap();
+    }
     fs::remove_dir_all(dir.join("wal/t")).unwrap();
     assert_eq!(verify(&dir), (1, json!([["damaged", "wal", 0, 2]])));
 }

@@ -62,7 +62,7 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
                 let bytes = std::fs::read(path).map_err(unreadable)?;
                 local_start::dump(path, &bytes, global)?;
             }
-            _ if is_in(path, chronik_server::node::JOURNAL_DIR) => {
+            _ if is_in(path, chronik_server::datadir::JOURNAL_DIR) => {
                 let mut bytes = Vec::new();
                 file.read_to_end(&mut bytes).map_err(unreadable)?;
                 journal::dump(&bytes, global)?;

@@ -22,7 +22,6 @@ use std::sync::Arc;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::disk::{Disk, create_dir_durably};
-use chronik_core::log::Assignments;
 use chronik_core::wal::Durability;
 use rustix::io::Errno;
 use uuid::Uuid;
@@ -31,11 +30,11 @@ use self::clean_shutdown::CLEAN_SHUTDOWN_FILE;
 use self::files::{is_empty, replace};
 pub use self::identity::{DataDirIdentity, FORMAT_VERSION, raise_format};
 use self::identity::{
-    IDENTITY_FILE, StoredIdentity, check_identity, new_identity, read_both, read_identity,
-    repair_identity, write_identity,
+    IDENTITY_FILE, StoredIdentity, check_identity, new_identity, read_identity, repair_identity,
+    write_identity,
 };
 pub use self::list::{DataDirs, DataDirsOptions, FurtherDir};
-pub use self::verify::verify;
+pub use self::verify::{verify, verify_node_files};
 
 const LOCK_FILE: &str = ".lock";
 /// This file exists while acknowledged records may not be on disk.
@@ -47,6 +46,8 @@ pub(crate) const KAFKA_IDENTITY_FILE: &str = "meta.properties";
 const WAL_DIR: &str = "wal";
 /// Name of the metadata log's directory, which is among those of the topics.
 pub const META: &str = "__meta";
+/// The directory of the journal, next to the directories of the topics.
+pub const JOURNAL_DIR: &str = "__commit";
 
 /// Why a data directory can't be used. Each message is one line with the path of the directory.
 #[derive(Debug, thiserror::Error)]
@@ -167,45 +168,6 @@ pub fn find_node(disk: &dyn Disk, path: &Path) -> Result<Option<FoundNode>, Data
         has_quorum_mark: has(QUORUM_MARK_FILE)?,
     };
     Ok((found.has_data || has(IDENTITY_FILE)?).then_some(found))
-}
-
-/// The result of [`verify_small_files`].
-#[derive(Debug, Default)]
-pub struct SmallFiles {
-    /// One line for each file that is damaged, missing or unreadable.
-    pub findings: Vec<String>,
-    /// The directory of the metadata log, if there must be one.
-    pub meta_dir: Option<PathBuf>,
-    pub was_clean_shutdown: bool,
-}
-
-/// Checks `node.json`, `clean-shutdown` and `replica-dirs.json` in a directory of a stopped node.
-/// Changes nothing.
-pub fn verify_small_files(disk: &dyn Disk, path: &Path) -> SmallFiles {
-    let meta_dir = path.join(WAL_DIR).join(META);
-    let copies = read_both(disk, path).map(|found| found.finding());
-    let stored = read_identity(disk, path)
-        .and_then(|stored| stored.ok_or_else(|| DataDirError::NoIdentity(path.to_owned())));
-    let has_metadata = match &stored {
-        Ok(stored) => stored.formed && stored.metadata_directory.is_none(),
-        // If this fails, the directory can't be read, and the findings say so.
-        Err(_) => disk.exists(&meta_dir).unwrap_or(false),
-    };
-    let epoch = clean_shutdown::read_epoch(disk, path);
-    let was_clean_shutdown = matches!(epoch, Ok(Some(_)));
-    let results = [
-        stored.and(copies),
-        epoch.map(|_| None),
-        Assignments::finding(disk, path).map_err(DataDirError::from),
-    ];
-    let findings = results
-        .into_iter()
-        .filter_map(|result| result.unwrap_or_else(|error| Some(error.to_string())));
-    SmallFiles {
-        findings: findings.collect(),
-        meta_dir: has_metadata.then_some(meta_dir),
-        was_clean_shutdown,
-    }
 }
 
 /// An open data directory. It is locked against other processes until this is dropped.

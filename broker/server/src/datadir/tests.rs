@@ -338,7 +338,7 @@ fn an_identity_that_an_earlier_release_has_written_replaces_the_copy() {
     json["format_version"] = 3.into();
     let rewritten = serde_json::to_vec(&json).expect("JSON");
     replace(&disk, path(), IDENTITY_FILE, &rewritten).expect("no faults");
-    assert_eq!(verify_small_files(&disk, path()).findings, [""; 0]);
+    assert_eq!(findings_of(&disk, IDENTITY_FILE), 0);
     drop(used(&disk).expect("its own"));
     disk.remove_file(&path().join(IDENTITY_FILE))
         .expect("no faults");
@@ -372,12 +372,17 @@ fn a_damaged_mark_counts_as_a_crash_and_never_as_another_epoch() {
     for damaged in damaged_versions(&intact) {
         replace(&disk, path(), CLEAN_SHUTDOWN_FILE, &damaged).expect("no faults");
         let expected = (damaged == b"170\n").then_some(epoch);
-        let findings = verify_small_files(&disk, path()).findings;
-        assert_eq!(findings.is_empty(), expected.is_some(), "{damaged:?}");
+        let findings = findings_of(&disk, CLEAN_SHUTDOWN_FILE);
+        assert_eq!(findings == 0, expected.is_some(), "{damaged:?}");
         assert_eq!(used(&disk).expect("its own").clean_shutdown(), expected);
     }
     replace(&disk, path(), CLEAN_SHUTDOWN_FILE, &intact).expect("no faults");
     disk.fail(Operation::Read, CLEAN_SHUTDOWN_FILE, 1, 5);
     assert_eq!(used(&disk).expect("its own").clean_shutdown(), None);
     assert_eq!(open(&disk).expect("its own").clean_shutdown(), None);
+}
+
+fn findings_of(disk: &SimDisk, file: &str) -> usize {
+    let findings = verify_node_files(disk, path());
+    findings.iter().filter(|it| it.path.ends_with(file)).count()
 }

@@ -7,11 +7,15 @@ use std::sync::Arc;
 
 use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::real::RealDisk;
-use chronik_core::log::offline_check::{CheckReport, FindingKind, check_logs};
+use chronik_core::log::Assignments;
+use chronik_core::log::offline_check::{CheckReport, Finding, FindingKind, check_logs};
+use chronik_core::raft::storage::RaftWalStorage;
+use chronik_core::wal::check_journal;
 
+use super::clean_shutdown::{CLEAN_SHUTDOWN_FILE, read_epoch};
 use super::files::is_empty;
-use super::identity::{IDENTITY_FILE, read_identity};
-use super::{CLEAN_SHUTDOWN_FILE, DataDirError, LOCK_FILE, META, WAL_DIR, io_error};
+use super::identity::{IDENTITY_FILE, read_both, read_identity};
+use super::{DataDirError, JOURNAL_DIR, LOCK_FILE, META, WAL_DIR, io_error};
 
 /// Checks all files of a data directory. No node can start with it meanwhile. Returns `None` if no node
 /// has used the directory. `progress` gets the checked bytes and an estimate of all. Blocks.
@@ -21,27 +25,69 @@ pub fn verify(
 ) -> Result<Option<CheckReport>, DataDirError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let _lock = lock_for_reading(path)?;
-    let identity = match read_identity(&*disk, path) {
-        Ok(Some(identity)) => Ok(identity),
+    match read_identity(&*disk, path) {
         Ok(None) if is_empty(&*disk, &path.join(WAL_DIR))? => return Ok(None),
-        Ok(None) => Err("the file is missing".to_owned()),
-        Err(DataDirError::Damaged { what, .. }) => Err(what),
+        Ok(_) | Err(DataDirError::Damaged { .. }) => {}
         Err(error) => return Err(error),
-    };
-    let is_clean = disk.exists(&path.join(CLEAN_SHUTDOWN_FILE));
-    let is_clean = is_clean.map_err(io_error("look in", path))?;
-    let mut report = check_logs(&disk, path, is_clean, progress);
-    let meta_dir = path.join(WAL_DIR).join(META);
-    let has_metadata = !is_empty(&*disk, &meta_dir)?;
-    match identity {
-        Ok(it) if it.formed && it.metadata_directory.is_none() && !has_metadata => {
-            report.add(FindingKind::Damaged, &meta_dir, "the metadata is missing");
-        }
-        Ok(_) => {}
-        Err(what) => report.add(FindingKind::Damaged, &path.join(IDENTITY_FILE), what),
     }
-    // The journal and the metadata log are not checked.
+    let is_clean = matches!(read_epoch(&*disk, path), Ok(Some(_)));
+    let mut report = check_logs(&disk, path, is_clean, progress);
+    report.findings.extend(verify_node_files(&*disk, path));
     Ok(Some(report))
+}
+
+/// Checks what belongs to no partition: the small files, the metadata log and the journal. Blocks.
+pub fn verify_node_files(disk: &dyn Disk, path: &Path) -> Vec<Finding> {
+    use FindingKind::{Damaged, Rebuildable, Unchecked};
+    let mut report = CheckReport::default();
+    let mut add = |file: &Path, outcome: Result<Option<String>, DataDirError>| match outcome {
+        Ok(None) => {}
+        Ok(Some(what)) => report.add(Rebuildable, file, what),
+        Err(error) => report.add(Damaged, file, error.to_string()),
+    };
+    let meta_dir = path.join(WAL_DIR).join(META);
+    let stored = read_identity(disk, path)
+        .and_then(|stored| stored.ok_or_else(|| DataDirError::NoIdentity(path.to_owned())));
+    let has_metadata = match &stored {
+        Ok(stored) => stored.formed && stored.metadata_directory.is_none(),
+        // If this fails, the directory can't be read, and the findings say so.
+        Err(_) => disk.exists(&meta_dir).unwrap_or(false),
+    };
+    let copies = read_both(disk, path).map(|found| found.finding());
+    add(&path.join(IDENTITY_FILE), stored.and(copies));
+    let epoch = read_epoch(disk, path);
+    let is_clean = matches!(epoch, Ok(Some(_)));
+    let unreadable = epoch.err().map(|error| error.to_string());
+    add(&path.join(CLEAN_SHUTDOWN_FILE), Ok(unreadable));
+    let assignments = Assignments::finding(disk, path).map_err(DataDirError::from);
+    add(&path.join(Assignments::FILE), assignments);
+    if has_metadata {
+        if let Err(error) = RaftWalStorage::check(disk, &meta_dir, path, is_clean) {
+            let kind = if error.is_damage() {
+                Damaged
+            } else {
+                Unchecked
+            };
+            report.add(kind, &meta_dir, error.to_string());
+        }
+        if let Err(error) = RaftWalStorage::check_end_mark(disk, path) {
+            report.add(
+                Rebuildable,
+                &path.join(RaftWalStorage::END_FILE),
+                error.to_string(),
+            );
+        }
+    }
+    let journal = path.join(WAL_DIR).join(JOURNAL_DIR);
+    // A journal that was shut down is not needed any more.
+    let kind = if is_clean { Rebuildable } else { Damaged };
+    match check_journal(disk, &journal, is_clean) {
+        Ok(findings) => findings
+            .into_iter()
+            .for_each(|what| report.add(kind, &journal, what)),
+        Err(error) => report.add(Unchecked, &journal, error.to_string()),
+    }
+    report.findings
 }
 
 /// Unlike [`Disk::lock`], this creates no file, and works on a read-only file system.

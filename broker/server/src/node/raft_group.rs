@@ -1,18 +1,15 @@
 //! Makes a node a member of its cluster's Raft group, and brings its metadata up to date.
 
-use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::blocking;
-use chronik_base::io::disk::Disk;
 use chronik_config::{ClusterConfig, NodeConfig};
 use chronik_core::metadata::{
     ClusterVersion, Image, Membership as _, MembershipError, MetadataPlane as _, TargetRole,
     VotingRole,
 };
-use chronik_core::raft::storage::RaftWalStorage;
 use chronik_core::raft::{
     BootstrapAction, BootstrapError, BootstrapPeers, LocalNode, PeersService, RaftError,
     RaftLimits, RaftNode, RaftOptions, bootstrap,
@@ -22,7 +19,7 @@ use chronik_remote::store::Store;
 use tokio::sync::mpsc;
 
 use super::{Io, METADATA_PLANE_ENDED, NodeError, failed, refused, restore};
-use crate::datadir::{DataDir, verify_small_files};
+use crate::datadir::DataDir;
 
 /// Converts an error from opening the metadata. If metadata is too new, or is damaged or missing and
 /// no other node can replace it, an administrator must repair the node: it must not start with less
@@ -117,22 +114,6 @@ async fn replace_damaged(
     }
     RaftNode::start_over(options, readmission).map_err(failed)?;
     dir.begin_use(config.durability).map_err(failed)
-}
-
-/// Checks the metadata and the small files in a data directory of a stopped node. Returns a line for
-/// each finding; of the metadata log only the first. Changes nothing, and takes no lock. Blocks.
-pub fn verify_metadata_files(disk: &dyn Disk, data_dir: &Path) -> Vec<String> {
-    let small = verify_small_files(disk, data_dir);
-    let mut findings = small.findings;
-    if let Some(dir) = small.meta_dir {
-        let log = RaftWalStorage::check(disk, &dir, data_dir, small.was_clean_shutdown);
-        let errors = [
-            log.err(),
-            RaftWalStorage::check_end_mark(disk, data_dir).err(),
-        ];
-        findings.extend(errors.iter().flatten().map(ToString::to_string));
-    }
-    findings
 }
 
 /// Starts the node's member of the Raft group. If the data directory does not belong to a group yet,

@@ -24,9 +24,6 @@ use super::tasks::TaskGroup;
 use super::{DiskWatchdog, Io, NodeError, failed};
 use crate::datadir::{DataDir, DataDirError, FurtherDir};
 
-/// The directory of the journal, next to the directories of the topics.
-pub const JOURNAL_DIR: &str = "__commit";
-
 /// Returns the options of the message WAL. `open_files` is the maximum number of log files that it
 /// keeps open.
 pub fn wal_options(config: &NodeConfig, open_files: usize) -> WalOptions {
@@ -186,7 +183,7 @@ impl StorageOptions {
     ) -> impl FnOnce() -> Result<LogDir, NodeError> + use<> {
         let Self { io, wal, logs, .. } = self.clone();
         let (id, path) = (dir.identity().directory, dir.path().to_owned());
-        let journal_dir = dir.wal_dir().join(JOURNAL_DIR);
+        let journal_dir = dir.wal_dir().join(crate::datadir::JOURNAL_DIR);
         let was_clean_shutdown = dir.clean_shutdown().is_some();
         let wal = WalOptions {
             was_clean_shutdown,

@@ -11,6 +11,7 @@ use chronik_core::raft::RaftRunMode;
 use chronik_core::wal::{Durability, WalRunMode};
 
 use super::*;
+use crate::datadir::verify_node_files;
 
 const EIO: i32 = 5;
 const DATA_DIR: &str = "/data";
@@ -110,7 +111,7 @@ async fn the_check_of_a_stopped_node_names_each_damaged_file_and_changes_nothing
     let planes = start(&disk).await.expect("no faults");
     drop(planes.stop().await.expect("no faults"));
     let data_dir = Path::new(DATA_DIR);
-    assert_eq!(verify_metadata_files(&disk, data_dir), [""; 0]);
+    assert_eq!(verify_node_files(&disk, data_dir), []);
     let names = [
         "node.json",
         "clean-shutdown",
@@ -122,12 +123,12 @@ async fn the_check_of_a_stopped_node_names_each_damaged_file_and_changes_nothing
         file.and_then(|file| file.set_len(1)).expect("no faults");
     }
     let changes = disk.fault_points();
-    let findings = verify_metadata_files(&disk, data_dir);
+    let findings = verify_node_files(&disk, data_dir);
     assert_eq!(
         (findings.len(), disk.fault_points()),
         (names.len(), changes)
     );
     for (finding, name) in findings.iter().zip(names) {
-        assert!(finding.contains(name), "{finding}");
+        assert!(finding.what.contains(name), "{finding:?}");
     }
 }

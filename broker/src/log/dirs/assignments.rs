@@ -63,6 +63,8 @@ struct StoredMove {
 }
 
 impl Assignments {
+    pub const FILE: &str = FILE;
+
     /// Reads the file in the directory with the metadata, if there is one.
     pub fn load(disk: &dyn Disk, data_dir: &Path) -> Result<Self, LogError> {
         Self::load_with(disk, data_dir, false)

@@ -16,7 +16,7 @@ use super::segments::{LogPosition, read_whole};
 use crate::raft::error::RaftError;
 
 /// In the data directory, so that it outlives the directory of the log.
-const END_FILE: &str = "metadata-end";
+pub(super) const END_FILE: &str = "metadata-end";
 /// In the directory of the log.
 const CATCH_UP_FILE: &str = "catch-up";
 const FILE_BYTES: usize = 20;

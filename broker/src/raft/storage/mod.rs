@@ -74,6 +74,9 @@ pub struct RaftWalStorage {
 }
 
 impl RaftWalStorage {
+    /// In the data directory.
+    pub const END_FILE: &str = marks::END_FILE;
+
     /// Returns an error if the log does not end with a whole record. After a clean shutdown this
     /// means that data was lost. Reads only.
     fn check_clean_shutdown(disk: &dyn Disk, dir: &Path) -> Result<(), RaftError> {
