@@ -24,7 +24,6 @@ use super::scenario::{Fault, Scenario};
 use super::trace::note;
 use super::{CONVERGENCE_TIMEOUT, wait_until_resolved};
 
-const HAS_SCRUBBER: bool = true;
 const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
     ("chronik.scrub.interval.ms", "1000"),
     ("chronik.scrub.bytes.per.second", "104857600"),
@@ -72,7 +71,7 @@ impl Scenario {
     }
 
     pub(super) fn damage_settings(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let is_on = HAS_SCRUBBER && self.damage.is_some();
+        let is_on = self.damage.is_some();
         let settings = SCRUBBER_SETTINGS.into_iter().filter(move |_| is_on);
         settings.map(|(name, value)| (name, value.to_owned()))
     }

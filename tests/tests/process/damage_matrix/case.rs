@@ -4,7 +4,7 @@ use chronik_tests::SeededRng;
 
 /// The kind of file that is damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Target {
+pub(super) enum Target {
     SealedSegment,
     ActiveSegment,
     Index,
@@ -24,7 +24,7 @@ pub enum Target {
 }
 
 impl Target {
-    pub const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::SealedSegment,
         Self::ActiveSegment,
         Self::Index,
@@ -55,7 +55,7 @@ impl Target {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Harm {
+pub(super) enum Harm {
     FlipBit,
     ZeroBlock,
     CutShort,
@@ -65,7 +65,7 @@ pub enum Harm {
 
 /// What the damaged node is: for the case's topic, or for the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub(super) enum Role {
     Leader,
     Follower,
     Controller,
@@ -73,7 +73,7 @@ pub enum Role {
 
 /// The state of the whole cluster when the damage happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Moment {
+pub(super) enum Moment {
     Running,
     StoppedTogether,
     StoppedInTurn,
@@ -82,7 +82,7 @@ pub enum Moment {
 
 /// Each topic has one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Topic {
+pub(super) enum Topic {
     /// It has the transactions.
     Plain,
     Compacted,
@@ -91,7 +91,7 @@ pub enum Topic {
 }
 
 impl Topic {
-    pub const ALL: [Self; 4] = [
+    pub(super) const ALL: [Self; 4] = [
         Self::Plain,
         Self::Compacted,
         Self::GroupOffsets,
@@ -100,7 +100,7 @@ impl Topic {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Case {
+pub(super) struct Case {
     pub seed: u64,
     pub target: Target,
     pub harm: Harm,
@@ -113,7 +113,7 @@ pub struct Case {
 }
 
 impl Case {
-    pub fn draw(seed: u64, rng: &mut SeededRng) -> Self {
+    pub(super) fn draw(seed: u64, rng: &mut SeededRng) -> Self {
         use Harm::{CutShort, Delete, FlipBit, OlderCopy, ZeroBlock};
         use Moment::{Killed, Running, StoppedInTurn, StoppedTogether};
         let target = Target::of_seed(seed);
@@ -153,6 +153,6 @@ impl Case {
     }
 }
 
-pub fn one_of<T: Clone>(rng: &mut SeededRng, choices: &[T]) -> T {
+pub(super) fn one_of<T: Clone>(rng: &mut SeededRng, choices: &[T]) -> T {
     choices[rng.below(choices.len())].clone()
 }

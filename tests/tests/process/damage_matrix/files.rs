@@ -28,7 +28,7 @@ fn place(target: Target, topic: &str) -> PathBuf {
 }
 
 /// The files of a directory whose names end like this, in the order of their names.
-pub fn files_ending_with(dir: &Path, end: &str) -> Vec<PathBuf> {
+pub(super) fn files_ending_with(dir: &Path, end: &str) -> Vec<PathBuf> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Vec::new(),
         entries => entries.expect("the directory can be read"),
@@ -69,7 +69,7 @@ fn candidates(data_dir: &Path, target: Target, topic: &str) -> Vec<PathBuf> {
 }
 
 /// Some files are only written by a checkpoint.
-pub fn wait_for_target(cluster: &mut Supervised, node: usize, target: Target, topic: &str) {
+pub(super) fn wait_for_target(cluster: &mut Supervised, node: usize, target: Target, topic: &str) {
     cluster.wait_for(|nodes| {
         let found = candidates(nodes[node].data_dir(), target, topic);
         let exists = target == Target::CleanShutdown || found.iter().any(|path| path.exists());
@@ -80,10 +80,10 @@ pub fn wait_for_target(cluster: &mut Supervised, node: usize, target: Target, to
 }
 
 /// Copies of the target on all nodes, because it is not known yet which one will be damaged.
-pub struct OlderCopies(TempDir);
+pub(super) struct OlderCopies(TempDir);
 
 impl OlderCopies {
-    pub fn take(cluster: &mut Supervised, case: Case, topic: &str) -> Self {
+    pub(super) fn take(cluster: &mut Supervised, case: Case, topic: &str) -> Self {
         let copies = Self(TempDir::new().expect("a temporary directory can be created"));
         for node in 0..NODES {
             wait_for_target(cluster, node, case.target, topic);
@@ -102,7 +102,7 @@ impl OlderCopies {
     }
 
     /// It has the layout of a data directory.
-    pub fn of(&self, node: usize) -> PathBuf {
+    pub(super) fn of(&self, node: usize) -> PathBuf {
         self.0.path().join(node.to_string())
     }
 }
@@ -125,7 +125,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Damages a data directory whose node is down or suspended. Returns what it has done.
-pub fn damage(
+pub(super) fn damage(
     data_dir: &Path,
     older: Option<&Path>,
     case: Case,

@@ -44,7 +44,7 @@ struct Written {
 }
 
 /// The acknowledged records of a topic.
-pub struct Ledger {
+pub(super) struct Ledger {
     topic: String,
     is_compacted: bool,
     records: BTreeMap<i64, Written>,
@@ -52,7 +52,7 @@ pub struct Ledger {
 
 impl Ledger {
     /// Checks a record that was read.
-    pub fn check(
+    pub(super) fn check(
         &self,
         offset: i64,
         key: Option<&[u8]>,
@@ -76,7 +76,7 @@ impl Ledger {
     }
 
     /// The offsets that a reader must get.
-    pub fn required(&self, only_committed: bool) -> impl Iterator<Item = i64> {
+    pub(super) fn required(&self, only_committed: bool) -> impl Iterator<Item = i64> {
         let is_replaced = |offset: i64, key: &str| {
             self.is_compacted && self.records.range(offset + 1..).any(|it| it.1.key == key)
         };
@@ -210,7 +210,7 @@ fn small_value(rng: &mut SeededRng) -> Vec<u8> {
     rng.bytes(len)
 }
 
-pub struct Load {
+pub(super) struct Load {
     plain: Ledger,
     compacted: Ledger,
     producer: FutureProducer,
@@ -221,7 +221,7 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn create(cluster: &mut Supervised, seed: u64) -> Self {
+    pub(super) fn create(cluster: &mut Supervised, seed: u64) -> Self {
         let create_topic = |name: &str, policy: &str| {
             let topic = format!("{name}-{seed}");
             let create = ["topic", "create", &topic, "--partitions", "1"];
@@ -258,7 +258,7 @@ impl Load {
         load
     }
 
-    pub fn topic_name(&self, topic: Topic) -> String {
+    pub(super) fn topic_name(&self, topic: Topic) -> String {
         match topic {
             Topic::Plain => self.plain.topic.as_str(),
             Topic::Compacted => &self.compacted.topic,
@@ -268,7 +268,7 @@ impl Load {
         .to_owned()
     }
 
-    pub fn ledger(&self, topic: Topic) -> Option<&Ledger> {
+    pub(super) fn ledger(&self, topic: Topic) -> Option<&Ledger> {
         match topic {
             Topic::Plain => Some(&self.plain),
             Topic::Compacted => Some(&self.compacted),
@@ -277,7 +277,7 @@ impl Load {
     }
 
     /// Writes more than a segment to each topic, ends transactions in both ways, and commits an offset.
-    pub fn write_history(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
+    pub(super) fn write_history(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
         for round in 0..10 {
             for ledger in [&mut self.plain, &mut self.compacted] {
                 let value = rng.bytes(LARGE_VALUE_BYTES / 100).repeat(100);
@@ -297,7 +297,7 @@ impl Load {
         });
     }
 
-    pub fn write_a_little(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
+    pub(super) fn write_a_little(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
         for ledger in [&mut self.plain, &mut self.compacted] {
             ledger.write(
                 cluster,
@@ -308,7 +308,7 @@ impl Load {
         }
     }
 
-    pub fn leave_transaction_open(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
+    pub(super) fn leave_transaction_open(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
         let producer = &self.transactional;
         producer.begin_transaction().expect("none is open");
         self.plain
@@ -316,7 +316,7 @@ impl Load {
         self.write_a_little(cluster, rng);
     }
 
-    pub fn end_open_transaction(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
+    pub(super) fn end_open_transaction(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
         self.end_transaction(cluster, rng.below(2) == 0);
     }
 
@@ -339,13 +339,13 @@ impl Load {
         }
     }
 
-    pub fn check_records(&self, cluster: &mut Supervised) {
+    pub(super) fn check_records(&self, cluster: &mut Supervised) {
         self.plain.consume(cluster, false);
         self.plain.consume(cluster, true);
         self.compacted.consume(cluster, false);
     }
 
-    pub fn check_group_offset(&self, cluster: &mut Supervised) {
+    pub(super) fn check_group_offset(&self, cluster: &mut Supervised) {
         let committed = cluster.wait_for(|_| {
             let asked = partition_at(&self.plain.topic, Offset::Invalid);
             let answer = self.group.committed_offsets(asked, CALL_TIMEOUT);
@@ -359,7 +359,7 @@ impl Load {
     }
 
     /// The leader of a topic whose replicas are all in sync.
-    pub fn leader(&self, cluster: &mut Supervised, topic: &str) -> usize {
+    pub(super) fn leader(&self, cluster: &mut Supervised, topic: &str) -> usize {
         cluster.wait_for(|_| {
             let metadata = self
                 .producer
@@ -377,13 +377,13 @@ impl Load {
         })
     }
 
-    pub fn wait_until_in_sync(&self, cluster: &mut Supervised) {
+    pub(super) fn wait_until_in_sync(&self, cluster: &mut Supervised) {
         for topic in Topic::ALL {
             self.leader(cluster, &self.topic_name(topic));
         }
     }
 
-    pub fn delete_topics(self, cluster: &Supervised) {
+    pub(super) fn delete_topics(self, cluster: &Supervised) {
         let topics = [self.plain.topic.clone(), self.compacted.topic.clone()];
         // A producer would create them again.
         drop(self);

@@ -14,7 +14,7 @@ use super::supervised::Supervised;
 
 /// Waits until the segments of each replica have all acknowledged records, and are the same as those
 /// of the others. Each replica compacts on its own, so there only the records are checked.
-pub fn wait_until_identical(cluster: &mut Supervised, load: &Load) {
+pub(super) fn wait_until_identical(cluster: &mut Supervised, load: &Load) {
     for topic in Topic::ALL {
         let name = load.topic_name(topic);
         cluster.wait_for(|nodes| {

@@ -4,28 +4,22 @@ use std::time::{Duration, Instant};
 
 use chronik_tests::{Cluster, WAIT_TIMEOUT, wait_for};
 
-pub const NODES: usize = 3;
-
-const HAS_SCRUBBER: bool = true;
-const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
-    ("chronik.scrub.interval.ms", "1000"),
-    ("chronik.scrub.bytes.per.second", "104857600"),
-];
+pub(super) const NODES: usize = 3;
 
 /// The least time between two starts of a node that ends by itself.
 const RESTART_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of log lines that are printed of a process.
 const PRINTED_LINES: usize = 40;
 
-pub struct Supervised {
+pub(super) struct Supervised {
     pub nodes: Cluster,
     next_starts: [Instant; NODES],
 }
 
 impl Supervised {
-    pub fn start(min_insync: u64) -> Self {
+    pub(super) fn start(min_insync: u64) -> Self {
         let min_insync = min_insync.to_string();
-        let mut settings = vec![
+        let settings = [
             ("min.insync.replicas", min_insync.as_str()),
             ("transaction.state.log.min.isr", &min_insync),
             ("transaction.state.log.num.partitions", "1"),
@@ -35,10 +29,9 @@ impl Supervised {
             ("log.segment.delete.delay.ms", "100"),
             ("log.cleaner.backoff.ms", "200"),
             ("log.cleaner.min.cleanable.ratio", "0.01"),
+            ("chronik.scrub.interval.ms", "1000"),
+            ("chronik.scrub.bytes.per.second", "104857600"),
         ];
-        if HAS_SCRUBBER {
-            settings.extend(SCRUBBER_SETTINGS);
-        }
         Self {
             nodes: Cluster::start(NODES, &settings),
             next_starts: [Instant::now(); NODES],
@@ -47,7 +40,10 @@ impl Supervised {
 
     /// Calls `attempt` until it succeeds, and keeps all nodes running meanwhile. Panics with the last
     /// error if that takes too long.
-    pub fn wait_for<T>(&mut self, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
+    pub(super) fn wait_for<T>(
+        &mut self,
+        mut attempt: impl FnMut(&Cluster) -> Result<T, String>,
+    ) -> T {
         // It ends before the wait does, which would not know the error.
         let deadline = Instant::now() + WAIT_TIMEOUT.mul_f64(0.9);
         wait_for("an attempt to end", || {
@@ -74,7 +70,7 @@ impl Supervised {
     }
 
     /// Stops these nodes at the same time. They stay down until the next wait.
-    pub fn stop(&mut self, ids: &[usize]) {
+    pub(super) fn stop(&mut self, ids: &[usize]) {
         let running = self.running(ids);
         for &id in &running {
             self.nodes[id].signal("TERM");
@@ -88,7 +84,7 @@ impl Supervised {
     }
 
     /// Likewise with SIGKILL. None of them sees the end of another.
-    pub fn kill(&mut self, ids: &[usize]) {
+    pub(super) fn kill(&mut self, ids: &[usize]) {
         let running = self.running(ids);
         for &id in &running {
             self.nodes[id].signal("STOP");
@@ -103,7 +99,7 @@ impl Supervised {
         ids.filter(|id| self.nodes[*id].is_running()).collect()
     }
 
-    pub fn print_logs(&self) {
+    pub(super) fn print_logs(&self) {
         for id in self.running(&[0, 1, 2]) {
             let lines = self.nodes[id].log_lines_containing("");
             for line in &lines[lines.len().saturating_sub(PRINTED_LINES)..] {
