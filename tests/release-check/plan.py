@@ -57,6 +57,7 @@ SIMULATIONS = {
     "replication": ("", 0),
     "coordinators": ("COORDINATORS=1", 0),
     "absences": ("ABSENCES=1", 0),
+    "damage": ("DAMAGE=1", 0),
     "store": ("STORE=1", 0),
     "mirrors": ("MIRRORS=1", 8000),
 }

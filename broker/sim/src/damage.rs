@@ -9,20 +9,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::io::disk::sim::{Damage, DiskCopy, SECTOR, SimDisk};
+use chronik_base::ids::{Offset, TopicPartition};
+use chronik_base::io::disk::sim::{Damage, DiskCopy, SimDisk};
 use chronik_base::io::disk::{BLOCK_BYTES, Disk, OpenMode};
 use chronik_base::record::batch::BatchHeader;
+use chronik_core::log::checkpoint;
+use chronik_core::metadata::{Command, MetadataPlane as _};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+use super::CONVERGENCE_TIMEOUT;
 use super::cluster::{Cluster, read_all};
 use super::fault_sequences::FaultSequence;
 use super::machine::{DATA_DIR, Machine};
 use super::nemesis::Nemesis;
-use super::scenario::{Fault, Scenario};
+use super::scenario::{Fault, Scenario, TopicPlan};
 use super::trace::note;
-use super::{CONVERGENCE_TIMEOUT, wait_until_resolved};
 
 const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
     ("chronik.scrub.interval.ms", "1000"),
@@ -35,6 +38,8 @@ const OFFSETS_PER_RANGE: i64 = 16;
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The ends of the names of the files that can be rebuilt from the segments.
 const DERIVED_FILES: [&str; 3] = [".index", ".txnindex", ".snapshot"];
+/// Below the data directory. Only the first shows that the second is older than it should be.
+const METADATA_FILES: [&str; 2] = ["metadata-end", "wal/__meta"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DamagePlan {
@@ -138,13 +143,35 @@ impl Nemesis {
             state.older_copy = Some(disk.copy());
         }
         let mut files = disk.files(Path::new(DATA_DIR));
-        files.retain(|(path, length)| *length > 0 && !path.ends_with("ballast"));
+        let can_lose_metadata = others_have_the_metadata(cluster, machine);
+        files.retain(|(path, length)| {
+            // The copies of the small files are their intact ones.
+            let is_spared = path.ends_with("ballast")
+                || path.extension().is_some_and(|it| it == "copy")
+                || path.starts_with(Path::new(DATA_DIR).join("damaged"))
+                || (path.ends_with(METADATA_FILES[0]) && !can_lose_metadata);
+            *length > 0 && !is_spared
+        });
         let (path, length) = cluster.choose(files)?;
         let folder = path.parent().filter(|_| is_of_partition(&path));
         Some(match (cluster.rng.below(12), older, folder) {
             // A volume is not replaced under a process.
             (0 | 1, Some(older), _) if !machine.is_running() => {
-                (DATA_DIR.into(), Damage::Restore(older))
+                if can_lose_metadata {
+                    return Some((DATA_DIR.into(), Damage::Restore(older)));
+                }
+                let (now, [end, log]) = (
+                    disk.copy(),
+                    METADATA_FILES.map(|it| Path::new(DATA_DIR).join(it)),
+                );
+                let outcome = (disk.damage(Path::new(DATA_DIR), &Damage::Restore(older)))
+                    .and_then(|()| disk.damage(&end, &Damage::Restore(now.clone())));
+                note!(
+                    cluster.env.trace,
+                    "node {} gets an older copy, except of its metadata: {outcome:?}",
+                    machine.id
+                );
+                (log, Damage::Restore(now))
             }
             (2, Some(older), Some(folder)) => (folder.to_owned(), Damage::Restore(older)),
             (3, _, Some(folder)) => (folder.to_owned(), Damage::Delete),
@@ -154,6 +181,14 @@ impl Nemesis {
             _ => (path, damage_within(cluster, 0..length, length)),
         })
     }
+}
+
+/// No protocol survives a voter that forgets entries without a trace, if only one other has them.
+fn others_have_the_metadata(cluster: &Cluster, machine: &Machine) -> bool {
+    let newest = cluster.newest_image().map(|image| image.index());
+    let mut others = cluster.serving_nodes();
+    others.retain(|it| it.process.machine != machine.id && Some(it.raft.image().index()) == newest);
+    others.len() + 1 == cluster.machines.len()
 }
 
 fn is_of_partition(path: &Path) -> bool {
@@ -186,6 +221,7 @@ fn damage_of_own_offsets(
     let file = disk.open(&path, OpenMode::Read).ok()?;
     file.read_exact_at(&mut bytes, 0).ok()?;
     let (mut own, mut at): (Vec<Range<u64>>, u64) = (Vec::new(), 0);
+    let (mut checkpointed_bytes, recovery_point) = (0, recovery_point(cluster, disk, &path)?);
     while let Ok(header) = BatchHeader::read_stored(&bytes[at as usize..]) {
         let end = at + header.size() as u64;
         let nodes = i64::from(cluster.env.scenario.nodes);
@@ -196,20 +232,64 @@ fn damage_of_own_offsets(
             }
         }
         at = end;
+        if header.end() <= recovery_point {
+            checkpointed_bytes = end;
+        }
     }
-    // The last sector may get the batches of other nodes later.
-    Some((path, damage_within(cluster, cluster.choose(own)?, u64::MAX)))
+    let bytes = cluster.choose(own)?;
+    // The last block may get the batches of other nodes later.
+    let damage = match damage_within(cluster, bytes.clone(), u64::MAX) {
+        // After a crash this would pass for a torn write, and take the later batches with it.
+        Damage::Zero(_) if bytes.end > checkpointed_bytes => Damage::FlipBit(bytes.end * 8 - 1),
+        damage => damage,
+    };
+    Some((path, damage))
 }
 
-/// Damage that stays within `bytes`. If they reach `length`, all of their last sector may be hit.
+/// That of the log with this segment, in the checkpoint on the disk.
+fn recovery_point(cluster: &Cluster, disk: &SimDisk, segment: &Path) -> Option<Offset> {
+    let has_segment = |(id, plan): &(TopicPartition, TopicPlan)| {
+        segment.starts_with(format!("{DATA_DIR}/wal/{}/{}", plan.name, id.partition))
+    };
+    let (id, _) = cluster.partitions().into_iter().find(has_segment)?;
+    let checkpoint = checkpoint::load(disk, &Path::new(DATA_DIR).join("log-checkpoint")).ok()??;
+    Some(
+        checkpoint
+            .get(&id)
+            .map_or(Offset::FIRST, |it| it.recovery_point),
+    )
+}
+
+/// Damage that stays within `bytes`. If they reach `length`, all of their last block may be hit.
 fn damage_within(cluster: &Cluster, bytes: Range<u64>, length: u64) -> Damage {
     let at = bytes.start + cluster.rng.below(bytes.end - bytes.start);
-    let around = |size: u64| at - at % size..(at - at % size + size).min(length);
-    let (block, sector) = (around(BLOCK_BYTES), around(SECTOR as u64));
+    let block = at - at % BLOCK_BYTES..(at - at % BLOCK_BYTES + BLOCK_BYTES).min(length);
     match cluster.rng.below(4) {
         0 => Damage::Zero(block.start.max(bytes.start)..block.end.min(bytes.end)),
-        1 if bytes.start <= sector.start && sector.end <= bytes.end => Damage::Unreadable(sector),
+        1 if bytes.start <= block.start && block.end <= bytes.end => Damage::Unreadable(block),
         _ => Damage::FlipBit(at * 8 + cluster.rng.below(8)),
+    }
+}
+
+/// Does what an administrator would. Damage may hit records that no other replica has got yet. If one
+/// of the lost ones was committed, the checker reports that.
+pub(super) async fn accept_losses(cluster: &Cluster) {
+    let Some(image) = cluster.newest_image() else {
+        return;
+    };
+    for (id, _) in cluster.partitions() {
+        let mut damaged = image
+            .partition(&id)
+            .into_iter()
+            .flat_map(|it| it.damaged.iter());
+        if damaged.any(|it| it.damage.is_unrepairable && !it.is_loss_accepted) {
+            let outcome = cluster.propose(Command::AcceptLoss(id)).await;
+            note!(
+                cluster.env.trace,
+                "the loss in {id:?} is accepted: {outcome:?}"
+            );
+            cluster.env.trace.count("accepted losses", 1);
+        }
     }
 }
 
@@ -228,11 +308,38 @@ pub(super) async fn wait_until_repaired(cluster: &Cluster) -> Result<(), String>
         }
         cluster.convergence_problem()
     };
-    wait_until_resolved(CONVERGENCE_TIMEOUT, unreadable)
-        .await
-        .map_err(|problem| format!("damage is not repaired: {problem}"))?;
+    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+    while let Some(problem) = unreadable() {
+        if Instant::now() > deadline {
+            return Err(format!("damage is not repaired: {problem}"));
+        }
+        accept_losses(cluster).await;
+        sleep(STOP_POLL_INTERVAL).await;
+    }
     for machine in &cluster.machines {
         machine.set_repaired();
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::testing::short_or_long;
+    use chronik_core::planted_bugs::PlantedBug;
+
+    use crate::scenario::Scenario;
+    use crate::tests::{assert_found, assert_holds};
+
+    #[test]
+    fn rule_22_the_first_seeds_find_no_bug() {
+        let seeds = 0..short_or_long(6, 50);
+        let counts = seeds.map(|seed| assert_holds(seed, Scenario::with_damage).counts);
+        assert!(counts.map(|it| it.get("damaged files")).sum::<u64>() > 0);
+    }
+
+    #[test]
+    fn rule_24_a_damaged_leader_that_truncates_its_followers_is_found() {
+        let bug = PlantedBug::DamagedLeaderTruncates;
+        assert_found(bug, Scenario::with_damage, None);
+    }
 }

@@ -294,6 +294,9 @@ async fn wait_for_recovery(cluster: &Cluster, nemesis: &Nemesis) -> Result<(), S
         let has_no_drains = nemesis.cancel_drains().await;
         // A fault that began earlier may still be active.
         nemesis.end_faults();
+        if cluster.env.scenario.damage.is_some() {
+            damage::accept_losses(cluster).await;
+        }
         match cluster.convergence_problem() {
             None if has_no_drains => return Ok(()),
             problem if Instant::now() > deadline => {

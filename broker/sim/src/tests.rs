@@ -314,6 +314,7 @@ fn plants_by_hand() {
         None if scenario(first).has_key_writers => &[PlantedBug::StaleReplicaResumes],
         None if scenario(first).store.is_some() => &PlantedBug::OF_OBJECT_STORAGE,
         None if scenario(first).mirrors.is_some() => &PlantedBug::OF_MIRRORS,
+        None if scenario(first).damage.is_some() => &[PlantedBug::DamagedLeaderTruncates],
         None => &PlantedBug::OF_REPLICATION,
     };
     for &bug in bugs
@@ -328,7 +329,7 @@ fn plants_by_hand() {
 }
 
 /// The runs by hand have coordinators if `COORDINATORS` is 1, long absences if `ABSENCES` is 1, object
-/// storage if `STORE` is 1, and two clusters if `MIRRORS` is 1.
+/// storage if `STORE` is 1, two clusters if `MIRRORS` is 1, and damaged files if `DAMAGE` is 1.
 fn selected_scenario() -> ScenarioVersion {
     if number("COORDINATORS") == Some(1) {
         Scenario::with_coordinators

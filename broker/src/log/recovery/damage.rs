@@ -6,6 +6,7 @@ use std::path::Path;
 
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::OpenMode;
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 
 use super::folder::FolderContent;
 use super::{CheckpointStatus, Recovery};
@@ -13,6 +14,9 @@ use crate::log::checkpoint::SegmentCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::segment::{Boundary, Hole, Segment, SegmentFile, first_hole};
+
+/// A disk writes this much completely or not at all.
+const SECTOR_BYTES: u64 = 512;
 
 /// The segments that an earlier attempt could not read, by base offset.
 pub(super) type Suspects = BTreeMap<Offset, Failure>;
@@ -121,7 +125,9 @@ impl Recovery<'_> {
             let was_durable = hole.offsets.start < self.recovery_point
                 || self.mode.is_tail_durable
                 || *failure == Failure::ReadError;
-            if !was_durable || hole.offsets.is_empty() {
+            if hole.offsets.is_empty()
+                || (!was_durable && may_be_torn(segment.file(), &hole, length)?)
+            {
                 break;
             }
             segment.file().add_hole(hole);
@@ -157,6 +163,33 @@ impl Recovery<'_> {
     fn note_unreplayed(&mut self, from: Option<Offset>) {
         self.unreplayed_from = self.unreplayed_from.into_iter().chain(from).min();
     }
+}
+
+/// Whether an interrupted write explains a hole. That leaves the file short, or sectors with zeros.
+fn may_be_torn(file: &SegmentFile, hole: &Hole, length: u32) -> Result<bool, LogError> {
+    let handle = file.handle()?;
+    let (start, end) = (u64::from(hole.bytes.start), u64::from(hole.bytes.end));
+    let read = |bytes: &mut [u8], at| {
+        (handle.read_exact_at(bytes, at)).map_err(LogError::io("reading", file.path()))
+    };
+    let mut buffer = [0; SECTOR_BYTES as usize];
+    if hole.bytes.end == length {
+        let header = &mut buffer[..HEADER_BYTES.min(hole.bytes.len())];
+        read(header, start)?;
+        if !BatchHeader::read(header).is_ok_and(|it| it.size() == hole.bytes.len()) {
+            return Ok(true);
+        }
+    }
+    let mut at = start;
+    while at < end {
+        let part = &mut buffer[..((at + 1).next_multiple_of(SECTOR_BYTES).min(end) - at) as usize];
+        read(part, at)?;
+        if part.iter().all(|byte| *byte == 0) {
+            return Ok(true);
+        }
+        at += part.len() as u64;
+    }
+    Ok(false)
 }
 
 fn create_file(recovery: &Recovery<'_>, path: &Path) -> Result<(), LogError> {

@@ -55,9 +55,8 @@ impl Recovery<'_> {
             let was_complete = self.was_complete(segment, known_size);
             match (read_error, self.suspects.get(&segment.base())) {
                 (Some(error), None | Some(super::damage::Failure::BadBatch)) => return Err(error),
-                (_, None) if was_complete || self.mode.is_tail_durable => {
-                    return Err(segment_file.corrupt(size.into(), "a durable batch is damaged"));
-                }
+                // The next attempt surveys the segment, and tells damage from a torn write.
+                (_, None) => return Err(segment_file.corrupt(size.into(), "a batch is not valid")),
                 (_, Some(_)) if was_complete => {
                     self.end_with_hole(segment, length, next.unwrap_or(self.recovery_point));
                 }
