@@ -35,9 +35,13 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
     for subcommand in command.get_subcommands() {
         write_pages(subcommand, dir)?;
     }
-    Man::new(command.clone())
+    let man = Man::new(command.clone())
         .source(concat!("chronik ", env!("CARGO_PKG_VERSION")))
-        .manual("Chronik")
-        .generate_to(dir)?;
-    Ok(())
+        .manual("Chronik");
+    // Left-aligned, because a synopsis can have a line without a space, which troff cannot justify.
+    let mut page = Vec::new();
+    man.render(&mut page)?;
+    let page =
+        String::from_utf8_lossy(&page).replacen(".SH SYNOPSIS\n", ".SH SYNOPSIS\n.ad l\n", 1);
+    fs::write(dir.join(man.get_filename()), page)
 }
