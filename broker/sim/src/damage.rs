@@ -283,7 +283,7 @@ pub(super) async fn accept_losses(cluster: &Cluster) {
             .into_iter()
             .flat_map(|it| it.damaged.iter());
         if damaged.any(|it| it.damage.is_unrepairable && !it.is_loss_accepted) {
-            let outcome = cluster.propose(Command::AcceptLoss(id)).await;
+            let outcome = cluster.propose(Command::AcceptLoss(id, None)).await;
             note!(
                 cluster.env.trace,
                 "the loss in {id:?} is accepted: {outcome:?}"

@@ -143,8 +143,9 @@ pub enum Command {
         /// The registration of `to` in which it had those records.
         to_epoch: BrokerEpoch,
     },
-    /// Allows the damaged replicas of a partition to give up the records that no replica has.
-    AcceptLoss(TopicPartition),
+    /// Allows the damaged replicas of a partition to give up the records that no replica has. The epoch
+    /// is that of the damage that the administrator saw. `None` skips the check.
+    AcceptLoss(TopicPartition, Option<PartitionEpoch>),
     /// Fences a node that is considered dead. It leaves all ISRs, and leads nothing until it is
     /// unfenced or registers again.
     FenceNode {
@@ -324,7 +325,7 @@ impl Command {
     pub fn since(&self) -> ClusterVersion {
         match self {
             Self::UnderLease { command, .. } => command.since(),
-            Self::ReportDamage { .. } | Self::HandOver { .. } | Self::AcceptLoss(_) => {
+            Self::ReportDamage { .. } | Self::HandOver { .. } | Self::AcceptLoss(..) => {
                 ClusterVersion::INTEGRITY
             }
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,

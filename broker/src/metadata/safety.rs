@@ -26,7 +26,7 @@ pub enum QuorumSafety {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StopSafety {
     /// Partitions whose ISR would fall below the minimum now, but not if the stop waits until their
-    /// replicas are in sync.
+    /// replicas are in sync. Also those with a replica that may need the node for its repair.
     pub blocking: Vec<TopicPartition>,
     /// Partitions that become unavailable whenever the node stops, because they have one replica,
     /// or no more than `min.insync.replicas`. A stop does not wait for them.
@@ -62,7 +62,15 @@ fn partition_without(
         **member != node && image.node(**member).is_some_and(|other| !other.stopping)
     };
     let minimum = partition.minimum_isr(min_insync);
-    if !partition.isr.contains(&node) {
+    // It may have the only intact copy, or be the replica whose answer a leader waits for.
+    let may_be_needed = partition.damaged.iter().any(|other| {
+        let is_waiting = (!other.damage.holes.is_empty() && !other.damage.is_unrepairable)
+            || (other.damage.may_lack_end && partition.leader == Some(other.node));
+        is_waiting && other.node != node && image.active_epoch(other.node).is_some()
+    });
+    if may_be_needed && partition.replicas.contains(&node) {
+        PartitionSafety::Blocking
+    } else if !partition.isr.contains(&node) {
         PartitionSafety::Kept
     } else if partition.replicas.len() <= minimum {
         PartitionSafety::Unavoidable

@@ -168,8 +168,12 @@ impl AdminService {
                 loss = summary(&loss),
                 "requested the acceptance of a loss"
             );
-            self.propose(&attempt, None, Command::AcceptLoss(id))
-                .await?;
+            self.propose(
+                &attempt,
+                None,
+                Command::AcceptLoss(id, Some(partition.partition_epoch)),
+            )
+            .await?;
         }
         Ok(proto::AcceptLossResponse {
             loss: Some(loss),

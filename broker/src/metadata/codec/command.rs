@@ -55,7 +55,10 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             to: message.to.try_into()?,
             to_epoch: message.to_epoch.try_into()?,
         },
-        Kind::AcceptLoss(message) => Command::AcceptLoss(required_partition(Some(&message))?),
+        Kind::AcceptLoss(message) => Command::AcceptLoss(
+            required_partition(message.partition.as_ref())?,
+            message.partition_epoch.map(TryInto::try_into).transpose()?,
+        ),
         Kind::FenceNode(message) => Command::FenceNode {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
@@ -265,7 +268,10 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             to: to.get(),
             to_epoch: to_epoch.get(),
         }),
-        Command::AcceptLoss(partition) => Kind::AcceptLoss(topic_partition_to(*partition)),
+        Command::AcceptLoss(partition, epoch) => Kind::AcceptLoss(proto::AcceptLoss {
+            partition: Some(topic_partition_to(*partition)),
+            partition_epoch: epoch.map(chronik_base::ids::PartitionEpoch::get),
+        }),
         Command::FenceNode { node, epoch } => Kind::FenceNode(proto::FenceNode {
             node: node.get(),
             epoch: epoch.get(),

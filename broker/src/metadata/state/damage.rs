@@ -1,6 +1,6 @@
 //! Commands about damaged replicas (rules 21 to 24).
 
-use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition};
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicPartition};
 
 use super::State;
 use crate::metadata::damage::{Damage, DamagedReplica};
@@ -80,8 +80,15 @@ impl State {
         })
     }
 
-    pub(super) fn accept_loss(&mut self, id: TopicPartition) -> Result<Outcome, Refused> {
+    pub(super) fn accept_loss(
+        &mut self,
+        id: TopicPartition,
+        seen: Option<PartitionEpoch>,
+    ) -> Result<Outcome, Refused> {
         self.update_partition(id, |_, _, partition| {
+            if seen.is_some_and(|seen| seen != partition.partition_epoch) {
+                return Err(Refused::PartitionEpochChanged);
+            }
             if partition.damaged.is_empty() {
                 return Err(Refused::NotDamaged);
             }

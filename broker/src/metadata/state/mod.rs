@@ -121,7 +121,7 @@ impl State {
                 to,
                 to_epoch,
             } => self.hand_over(partition, leader_epoch, (to, to_epoch)),
-            Command::AcceptLoss(partition) => self.accept_loss(partition),
+            Command::AcceptLoss(partition, epoch) => self.accept_loss(partition, epoch),
             Command::FenceNode { node, epoch } => self.fence_node(node, epoch),
             Command::UnfenceNode { node, epoch } => self.unfence_node(node, epoch),
             Command::UnregisterNode {

@@ -4,7 +4,8 @@ use chronik_base::ids::{NodeId, Offset};
 
 use crate::metadata::testing::{Cluster, ids, node};
 use crate::metadata::{
-    ClusterVersion, Command, Damage, ElectionKind, Image, Outcome, Refused, State, codec, snapshot,
+    ClusterVersion, Command, Damage, ElectionKind, Image, Outcome, Refused, State, codec,
+    is_safe_to_stop, snapshot,
 };
 
 fn hole(from: i64, to: i64) -> Damage {
@@ -117,7 +118,7 @@ fn rule_23_a_leader_that_hands_over_is_no_longer_eligible() {
 #[test]
 fn an_accepted_loss_covers_no_later_damage() {
     let mut cluster = cluster(1);
-    let accept = Command::AcceptLoss(cluster.first_partition_of("t"));
+    let accept = Command::AcceptLoss(cluster.first_partition_of("t"), None);
     assert_eq!(
         cluster.apply(accept.clone()).refused(),
         Some(Refused::NotDamaged)
@@ -149,7 +150,7 @@ fn rule_24_a_conflict_begins_an_epoch_and_only_an_unclean_one_ends_it() {
             (first.next(), None)
         );
     }
-    cluster.done(Command::AcceptLoss(cluster.first_partition_of("t")));
+    cluster.done(Command::AcceptLoss(cluster.first_partition_of("t"), None));
     assert_eq!(
         cluster.partition("t").unclean_epoch,
         Some(first.next().next())
@@ -204,7 +205,7 @@ fn the_commands_and_the_state_are_decoded_as_they_were_encoded() {
         conflict: Some(Offset::new(7)..Offset::new(8)),
         ..hole(5, 6)
     };
-    let accept = Command::AcceptLoss(cluster.first_partition_of("t"));
+    let accept = Command::AcceptLoss(cluster.first_partition_of("t"), None);
     for command in [hand_over(&cluster, 1), report(&cluster, 2, damage), accept] {
         let decoded = codec::decode(codec::encode(&command).into());
         assert_eq!(decoded.expect("it is valid"), command);
@@ -213,4 +214,37 @@ fn the_commands_and_the_state_are_decoded_as_they_were_encoded() {
     let image = cluster.image();
     let decoded = snapshot::decode(snapshot::encode(&image).into());
     assert_eq!(decoded.expect("it is valid"), *image);
+}
+
+#[test]
+fn a_loss_is_not_accepted_if_the_damage_has_changed_since_it_was_shown() {
+    let mut cluster = cluster(1);
+    reported(&mut cluster, 1, hole(5, 6));
+    let seen = cluster.partition("t").partition_epoch;
+    let accept = Command::AcceptLoss(cluster.first_partition_of("t"), Some(seen));
+    reported(&mut cluster, 1, hole(5, 9));
+    let accept = codec::decode(codec::encode(&accept).into()).expect("it is valid");
+    assert_eq!(
+        cluster.apply(accept).refused(),
+        Some(Refused::PartitionEpochChanged)
+    );
+}
+
+#[test]
+fn a_node_is_not_safe_to_stop_while_another_replica_may_need_its_records() {
+    let is_safe = |damage: Damage| {
+        let mut cluster = cluster(1);
+        reported(&mut cluster, 1, damage);
+        is_safe_to_stop(&cluster.image(), NodeId::new(2))
+            .blocking
+            .is_empty()
+    };
+    assert!(!is_safe(hole(5, 6)));
+    assert!(
+        is_safe(Damage {
+            is_unrepairable: true,
+            ..hole(5, 6)
+        }),
+        "waiting would not help"
+    );
 }

@@ -26,7 +26,7 @@ impl Repairs {
     async fn compare(&self, partition: &Arc<Partition>, own: RangeDigest) {
         let (id, node) = (partition.id(), self.manager.node);
         let mut others: Vec<NodeId> = match self.plane.image().partition(&id) {
-            Some(it) if it.isr.contains(&node) => it.isr.to_vec(),
+            Some(it) if it.isr.contains(&node) => it.isr.clone(),
             _ => return,
         };
         others.sort_unstable_by_key(|other| (*other <= node, *other));

@@ -523,7 +523,7 @@ fn rule_24_followers_keep_committed_records_that_their_leader_has_lost() {
         epoch: cluster.epoch_of(1),
         replicas: vec![(id, damage)],
     });
-    cluster.command(Command::AcceptLoss(id));
+    cluster.command(Command::AcceptLoss(id, None));
     let (log_end, damage, _) = open_sessions(&mut cluster);
     assert_eq!((log_end, damage.conflict), (Offset::FIRST, None));
 }

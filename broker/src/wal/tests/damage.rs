@@ -300,7 +300,9 @@ fn whatever_is_damaged_the_wal_starts_and_either_loses_nothing_or_says_so() {
         let mut f = Fixture::open(&SimDisk::new(), options());
         let appends = random.random_range(5..70);
         for token in 0..appends {
-            if f.wal.stats().journalled_bytes % (8 * ALIGNMENT) == 0 || random.random_ratio(1, 4) {
+            if f.wal.stats().journalled_bytes.is_multiple_of(8 * ALIGNMENT)
+                || random.random_ratio(1, 4)
+            {
                 f.stepper.run().expect("the jobs have run");
             }
             let data = [token as u8 + 1; APPEND_BYTES as usize];

@@ -223,7 +223,7 @@ async fn without_an_intact_copy_the_other_records_are_served_until_the_loss_is_a
         assert_eq!(offsets(&cluster, 0, 15).0, (15..30).collect::<Vec<_>>());
 
         assert_eq!(
-            cluster.command(Command::AcceptLoss(cluster.id)),
+            cluster.command(Command::AcceptLoss(cluster.id, None)),
             Outcome::Done
         );
         cluster.until("repair", Cluster::is_intact).await;
@@ -254,7 +254,7 @@ async fn a_lost_abort_marker_leaves_its_transaction_aborted() {
     cluster
         .until("report", |it| !it.registration().damaged.is_empty())
         .await;
-    cluster.command(Command::AcceptLoss(cluster.id));
+    cluster.command(Command::AcceptLoss(cluster.id, None));
     cluster.until("repair", Cluster::is_intact).await;
     assert_eq!(offsets(&cluster, 0, 0).0, [2]);
 }
@@ -320,7 +320,7 @@ async fn rule_23_the_last_eligible_replica_waits_for_all_others_if_it_may_lack_r
         assert!(!cluster.run(|it| it.serving().is_some()).await);
         assert!(cluster.registration().damaged[0].damage.may_lack_end);
         if is_accepted {
-            cluster.command(Command::AcceptLoss(cluster.id));
+            cluster.command(Command::AcceptLoss(cluster.id, None));
         } else {
             cluster.restart(2);
         }
