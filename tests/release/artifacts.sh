@@ -38,8 +38,9 @@ charts() {
 }
 
 install_manifest() {
+  local crds=(crds/*.chronik.io.yaml)
   names_pushed_images "$out/install.yaml" &&
-    [[ $(grep -cx 'kind: CustomResourceDefinition' "$out/install.yaml") = 3 ]] &&
+    [[ $(grep -cx 'kind: CustomResourceDefinition' "$out/install.yaml") = "${#crds[@]}" ]] &&
     grep -x 'kind: Namespace' "$out/install.yaml"
 }
 
