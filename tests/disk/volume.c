@@ -4,6 +4,7 @@
 //   IMAGE.hang  every request waits, but no longer than MAX_HANG_SECONDS after the file was made
 //   IMAGE.slow  every request takes as many more milliseconds as the file has bytes
 //   IMAGE.off   every request fails, also those that were waiting
+//   IMAGE.bad   the byte at the position that is this file's length can't be read, until it is written again
 #define FUSE_USE_VERSION 31
 #include <errno.h>
 #include <fcntl.h>
@@ -19,7 +20,7 @@
 #define MAX_HANG_SECONDS 600
 
 static int image;
-static char hang[4096], slow[4096], off[4096];
+static char hang[4096], slow[4096], off[4096], bad[4096];
 static double latency, bytes_per_second, iops;
 static double bandwidth_free_at, iops_free_at;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -49,6 +50,11 @@ static int delay(size_t bytes) {
   return access(off, F_OK) != 0;
 }
 
+static int includes_bad_byte(size_t bytes, off_t at) {
+  struct stat fault;
+  return stat(bad, &fault) == 0 && at <= fault.st_size && fault.st_size < at + (off_t)bytes;
+}
+
 static int get_attributes(const char *path, struct stat *s, struct fuse_file_info *file) {
   if (strcmp(path, "/disk") == 0) return fstat(image, s) ? -errno : 0;
   *s = (struct stat){.st_mode = S_IFDIR | 0700, .st_nlink = 2};
@@ -56,13 +62,14 @@ static int get_attributes(const char *path, struct stat *s, struct fuse_file_inf
 }
 
 static int read_disk(const char *path, char *data, size_t bytes, off_t at, struct fuse_file_info *file) {
-  if (!delay(bytes)) return -EIO;
+  if (!delay(bytes) || includes_bad_byte(bytes, at)) return -EIO;
   ssize_t n = pread(image, data, bytes, at);
   return n < 0 ? -errno : n;
 }
 
 static int write_disk(const char *path, const char *data, size_t bytes, off_t at, struct fuse_file_info *file) {
   if (!delay(bytes)) return -EIO;
+  if (includes_bad_byte(bytes, at)) unlink(bad);
   ssize_t n = pwrite(image, data, bytes, at);
   return n < 0 ? -errno : n;
 }
@@ -86,6 +93,7 @@ int main(int argc, char **argv) {
   snprintf(hang, sizeof hang, "%s.hang", argv[1]);
   snprintf(slow, sizeof slow, "%s.slow", argv[1]);
   snprintf(off, sizeof off, "%s.off", argv[1]);
+  snprintf(bad, sizeof bad, "%s.bad", argv[1]);
   latency = atof(argv[3]) / 1e6, bytes_per_second = atof(argv[4]) * 1e6, iops = atof(argv[5]);
   static const struct fuse_operations operations = {.getattr = get_attributes, .open = open_disk, .read = read_disk,
                                                     .write = write_disk, .fsync = flush_disk, .init = start};

@@ -1,7 +1,7 @@
-//! A real file system on a device that can be slow, hang, and lose power. `tests/disk` makes it, and
-//! needs root.
+//! A real file system on a device that can be slow, hang, lose power, and have a bad block.
+//! `tests/disk` makes it, and needs root.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -72,6 +72,14 @@ impl Volume {
         drop(hang);
         node.wait_for_exit();
         self.run("power-on", &[]);
+    }
+
+    /// Makes the block with this byte of a file unreadable, until it is written again.
+    pub fn spoil_block(&self, file: &Path, position: usize) {
+        self.run(
+            "bad-block",
+            &[&file.to_string_lossy(), &position.to_string()],
+        );
     }
 
     fn try_run(&self, command: &str, arguments: &[&str]) -> Result<(), String> {

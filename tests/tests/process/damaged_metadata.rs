@@ -122,3 +122,17 @@ fn a_standalone_node_refuses_an_older_log_until_it_is_told_to_accept_it() {
     fs::remove_file(node.data_dir().join("metadata-end")).unwrap();
     node.start();
 }
+
+#[test]
+fn the_scrub_command_finds_and_repairs_damaged_metadata() {
+    let mut node = Node::start_default();
+    node.create_topic(TOPIC, 1, 1);
+    node.produce(TOPIC, "a\n");
+    flip_last_bit(&snapshot(node.data_dir()));
+    let scrubbed = run_chronik(&["cluster", "scrub", "--admin", &node.grpc_address()]);
+    let printed = scrubbed.expect_success();
+    assert!(printed.contains("found and repaired 1"), "{printed}");
+    node.kill();
+    node.start();
+    assert_eq!(node.consume_all(TOPIC), "a\n");
+}

@@ -1,5 +1,5 @@
-//! The stream of `Scrub`: one pass over all logs of this node. The stream drives the pass, so that
-//! ends when the caller goes away.
+//! The stream of `Scrub`: one pass over the metadata and all logs of this node. The stream drives the
+//! pass, so that ends when the caller goes away.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use chronik_base::ids::NodeId;
 use chronik_base::io::blocking;
 use chronik_core::log::{Log, LogDir, LogDirs, LogError, LogManager, Scrubber};
 use chronik_core::metadata::MAX_DAMAGED_RANGES;
+use chronik_core::raft::{FileCheck, RaftNode};
 use futures::Stream;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -36,6 +37,7 @@ pub(super) type ScrubStream =
 struct Pass {
     node: NodeId,
     dirs: Arc<LogDirs>,
+    raft: Arc<RaftNode>,
     /// For each data directory.
     bytes_per_second: Option<u64>,
     total_bytes: u64,
@@ -52,9 +54,9 @@ struct PassState {
 }
 
 impl AdminService {
-    /// Lets administrators scrub the logs.
-    pub fn set_log_dirs(&self, dirs: Arc<LogDirs>) {
-        self.log_dirs.get_or_init(|| dirs);
+    /// Lets administrators scrub the logs and the metadata.
+    pub fn set_storage_to_scrub(&self, dirs: Arc<LogDirs>, raft: Arc<RaftNode>) {
+        self.storage_to_scrub.get_or_init(|| (dirs, raft));
     }
 
     pub(super) fn begin_scrub(&self, request: proto::ScrubRequest) -> Result<ScrubStream, Status> {
@@ -65,14 +67,16 @@ impl AdminService {
                 "{attempt}: with 0 bytes per second that would never end"
             )));
         }
-        let dirs = self.log_dirs.get();
-        let dirs = dirs.ok_or_else(|| Status::unavailable(format!("{attempt}: it is starting")))?;
+        let storage = self.storage_to_scrub.get();
+        let (dirs, raft) =
+            storage.ok_or_else(|| Status::unavailable(format!("{attempt}: it is starting")))?;
         let turn = Arc::clone(&self.scrubbing).try_lock_owned().map_err(|_| {
             Status::failed_precondition(format!("{attempt}: another command is scrubbing it"))
         })?;
         let pass = Arc::new(Pass {
             node,
             dirs: Arc::clone(dirs),
+            raft: Arc::clone(raft),
             bytes_per_second: request.bytes_per_second,
             total_bytes: all_logs(dirs).iter().map(|log| log.size_bytes()).sum(),
             state: Mutex::default(),
@@ -120,7 +124,7 @@ impl Pass {
         })
     }
 
-    fn note_error(&self, error: &LogError) {
+    fn note_error(&self, error: &dyn std::error::Error) {
         let mut state = self.state.lock();
         state.errors_total += 1;
         if state.errors.len() < MAX_ERRORS {
@@ -131,6 +135,14 @@ impl Pass {
     async fn run(self: Arc<Self>) -> proto::ScrubResult {
         let counters = self.dirs.counters();
         let holes_before = counters.holes_found.load(Ordering::Relaxed);
+        let metadata_found = match self.raft.verify_files().await {
+            None | Some(FileCheck::Intact) => 0,
+            Some(FileCheck::Repaired(_)) => 1,
+            Some(FileCheck::Unfinished(error)) => {
+                self.note_error(&error);
+                0
+            }
+        };
         let dirs = self.dirs.dirs().iter();
         join_all(dirs.map(|dir| self.scrub_unless_offline(dir))).await;
         let mut damaged = all_logs(&self.dirs);
@@ -150,7 +162,8 @@ impl Pass {
         let state = self.state.lock();
         proto::ScrubResult {
             logs,
-            holes_found: counters.holes_found.load(Ordering::Relaxed) - holes_before,
+            holes_found: counters.holes_found.load(Ordering::Relaxed) - holes_before
+                + metadata_found,
             damaged,
             damaged_total,
             errors: state.errors.clone(),

@@ -12,6 +12,7 @@ use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::metadata::{
     ClusterVersion, Command, ConfigResource, Image, Membership, Outcome, Refused,
 };
+use chronik_core::raft::RaftNode;
 use chronik_core::stream::LoadSource;
 use futures::Stream;
 use tokio::sync::Mutex;
@@ -65,11 +66,12 @@ pub struct AdminService {
     pub(super) storage: Arc<OnceLock<ObjectStorage>>,
     /// Held while a rebalance is being planned.
     pub(super) planning: Arc<Mutex<()>>,
-    pub(super) log_dirs: Arc<OnceLock<Arc<LogDirs>>>,
+    pub(super) storage_to_scrub: Arc<OnceLock<StorageToScrub>>,
     /// Held while a request scrubs the logs.
     pub(super) scrubbing: Arc<Mutex<()>>,
 }
 
+type StorageToScrub = (Arc<LogDirs>, Arc<RaftNode>);
 type RpcResult<T> = Result<Response<T>, Status>;
 
 #[expect(clippy::unnecessary_wraps, reason = "each call ends in an answer")]
@@ -84,7 +86,7 @@ impl AdminService {
             kafka: Arc::default(),
             storage: Arc::default(),
             planning: Arc::default(),
-            log_dirs: Arc::default(),
+            storage_to_scrub: Arc::default(),
             scrubbing: Arc::default(),
         }
     }

@@ -30,10 +30,11 @@ impl KafkaResponder for BrokerResponder {
 }
 
 impl Planes {
-    /// Lets the admin port describe topics and groups, and scrub the logs.
+    /// Lets the admin port describe topics and groups, and scrub.
     pub fn attach_to_admin_port(&self, broker: &Arc<Broker>) {
         let responder = BrokerResponder(Arc::clone(broker));
         self.admin.set_kafka_responder(Arc::new(responder));
-        self.admin.set_log_dirs(Arc::clone(&broker.logs));
+        self.admin
+            .set_storage_to_scrub(Arc::clone(&broker.logs), Arc::clone(&self.raft));
     }
 }

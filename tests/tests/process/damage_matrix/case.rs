@@ -61,6 +61,8 @@ pub(super) enum Harm {
     CutShort,
     Delete,
     OlderCopy,
+    /// The device reports a read error.
+    BadBlock,
 }
 
 /// What the damaged node is: for the case's topic, or for the metadata.
@@ -150,6 +152,17 @@ impl Case {
             topic: one_of(rng, topics),
             copies_when_stopped: rng.below(2) == 0 || target == Target::CleanShutdown,
         }
+    }
+
+    /// The same case with a bad block, if its target is a file that exists at its moment.
+    pub(super) fn with_bad_block(self) -> Option<Self> {
+        let has_file = match self.target {
+            Target::DataDir | Target::PartitionDir => false,
+            Target::CleanShutdown => !matches!(self.moment, Moment::Running | Moment::Killed),
+            _ => true,
+        };
+        let harm = Harm::BadBlock;
+        has_file.then_some(Self { harm, ..self })
     }
 }
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
-use chronik_tests::SeededRng;
+use chronik_tests::{SeededRng, Volume};
 use tempfile::TempDir;
 
 use super::case::{Case, Harm, Target, one_of};
@@ -126,7 +126,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// Damages a data directory whose node is down or suspended. Returns what it has done.
 pub(super) fn damage(
-    data_dir: &Path,
+    (data_dir, volume): (&Path, Option<&Volume>),
     older: Option<&Path>,
     case: Case,
     topic: &str,
@@ -145,7 +145,7 @@ pub(super) fn damage(
         remove(&path);
         "is deleted".to_owned()
     } else {
-        change(&path, case, rng)
+        change(&path, volume, case, rng)
     };
     format!("{} {what}", path.display())
 }
@@ -189,7 +189,7 @@ fn restore(
     format!("{} is an older copy", to.display())
 }
 
-fn change(path: &Path, case: Case, rng: &mut SeededRng) -> String {
+fn change(path: &Path, volume: Option<&Volume>, case: Case, rng: &mut SeededRng) -> String {
     let bytes = fs::read(path).expect("the file can be read");
     // Some files are filled with zeros before they are used.
     let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
@@ -200,6 +200,10 @@ fn change(path: &Path, case: Case, rng: &mut SeededRng) -> String {
     } else {
         rng.below(used)
     };
+    if case.harm == Harm::BadBlock {
+        volume.expect("the node has a volume").spoil_block(path, at);
+        return format!("of {} bytes has a bad block at byte {at}", bytes.len());
+    }
     let file = OpenOptions::new().write(true).open(path);
     let file = file.expect("the file can be opened");
     let (changed, what) = match case.harm {

@@ -2,13 +2,12 @@
 //! a wrong byte, and all replicas end in sync and identical, without a command.
 //!
 //! A seed decides the kind of file, the damage, the node and the moment. Each kind of file gets one
-//! case by default, and `CHRONIK_LONG` runs 1,000 cases.
+//! case by default, and `CHRONIK_LONG` runs 1,000 cases. Read errors need volumes, and have seeds of
+//! their own: 4, or 140.
 //!
 //! - `CHRONIK_SEED`: only this case
 //! - `CHRONIK_FIRST_SEED`, `CHRONIK_CASES`: other cases
 //! - `CHRONIK_TARGET`: all cases damage this kind of file, such as `Journal`, or `Nothing`
-//!
-//! Read errors need a simulated disk, so only `broker/sim` has them.
 
 mod case;
 mod files;
@@ -20,7 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
 use chronik_base::testing::short_or_long;
-use chronik_tests::{SeededRng, env_number};
+use chronik_tests::{SeededRng, Volume, env_number};
 
 use self::case::{Case, Harm, Moment, Role, Target};
 use self::files::OlderCopies;
@@ -33,37 +32,61 @@ const CASES_PER_CLUSTER: usize = 20;
 
 #[test]
 fn one_damaged_node_costs_nothing_with_one_in_sync_replica_required() {
-    run_cases(1);
+    run_cases(1, false);
 }
 
 #[test]
 fn one_damaged_node_costs_nothing_with_two_in_sync_replicas_required() {
-    run_cases(2);
+    run_cases(2, false);
 }
 
-fn run_cases(min_insync: u64) {
+#[test]
+fn a_bad_block_on_one_node_costs_nothing() {
+    run_cases(2, true);
+}
+
+fn run_cases(min_insync: u64, has_bad_blocks: bool) {
     let seeds = if std::env::var_os("CHRONIK_SEED").is_some() {
         let seed = env_number("CHRONIK_SEED", 0);
         seed..seed + 1
     } else {
         let first = env_number("CHRONIK_FIRST_SEED", 0);
-        let count = short_or_long(Target::ALL.len() as u64, 1000);
+        let count = if has_bad_blocks {
+            short_or_long(4, 140)
+        } else {
+            short_or_long(Target::ALL.len() as u64, 1000)
+        };
         first..first + env_number("CHRONIK_CASES", count)
     };
-    let seeds: Vec<u64> = seeds.filter(|seed| 1 + seed % 2 == min_insync).collect();
+    let seeds: Vec<u64> = seeds
+        .filter(|seed| has_bad_blocks || 1 + seed % 2 == min_insync)
+        .collect();
     let mut failures = Vec::new();
     for seeds in seeds.chunks(CASES_PER_CLUSTER) {
         let mut reusable = None;
         for &seed in seeds {
-            let mut cluster = reusable
-                .take()
-                .unwrap_or_else(|| Supervised::start(min_insync));
             let mut rng = SeededRng::new(seed);
-            let (case, started) = (Case::draw(seed, &mut rng), Instant::now());
+            let case = Case::draw(seed, &mut rng);
+            let case = if has_bad_blocks {
+                case.with_bad_block()
+            } else {
+                Some(case)
+            };
+            let Some(case) = case else { continue };
+            let cluster = reusable.take().or_else(|| {
+                let count = if has_bad_blocks { NODES } else { 0 };
+                let volumes = (0..count)
+                    .map(|_| Volume::new("ext4"))
+                    .collect::<Option<_>>()?;
+                Some(Supervised::start(min_insync, volumes))
+            });
+            let Some(mut cluster) = cluster else { return };
+            let started = Instant::now();
             match catch_unwind(AssertUnwindSafe(|| run(&mut cluster, case, &mut rng))) {
                 Ok(()) => {
                     println!("{case:?} has passed in {:.1?}", started.elapsed());
-                    reusable = Some(cluster);
+                    // A bad block that nothing has written stays, and the next case would find it.
+                    reusable = (!has_bad_blocks).then_some(cluster);
                 }
                 Err(panic) => {
                     cluster.print_logs();
@@ -104,8 +127,11 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
         Moment::Killed => cluster.kill(&order),
     }
     let older = copies.as_ref().map(|copies| copies.of(victim));
-    let data_dir = cluster.nodes[victim].data_dir();
-    let damage = files::damage(data_dir, older.as_deref(), case, &topic, rng);
+    let disk = (
+        cluster.nodes[victim].data_dir(),
+        cluster.volumes.get(victim),
+    );
+    let damage = files::damage(disk, older.as_deref(), case, &topic, rng);
     println!("seed {}: node {victim}: {damage}", case.seed);
 
     if cluster.nodes[victim].is_running() {

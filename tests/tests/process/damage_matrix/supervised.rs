@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_tests::{Cluster, WAIT_TIMEOUT, wait_for};
+use chronik_tests::{Cluster, Volume, WAIT_TIMEOUT, wait_for};
 
 pub(super) const NODES: usize = 3;
 
@@ -14,10 +14,12 @@ const PRINTED_LINES: usize = 40;
 pub(super) struct Supervised {
     pub nodes: Cluster,
     next_starts: [Instant; NODES],
+    /// One for each node, or none. They are dropped after the nodes.
+    pub volumes: Vec<Volume>,
 }
 
 impl Supervised {
-    pub(super) fn start(min_insync: u64) -> Self {
+    pub(super) fn start(min_insync: u64, volumes: Vec<Volume>) -> Self {
         let min_insync = min_insync.to_string();
         let settings = [
             ("min.insync.replicas", min_insync.as_str()),
@@ -32,10 +34,17 @@ impl Supervised {
             ("chronik.scrub.interval.ms", "1000"),
             ("chronik.scrub.bytes.per.second", "104857600"),
         ];
-        Self {
-            nodes: Cluster::start(NODES, &settings),
+        let nodes = Cluster::build(NODES, |id, node| match volumes.get(id) {
+            Some(volume) => node.set_all(&settings).data_dir(&volume.data_dir()),
+            None => node.set_all(&settings),
+        });
+        let mut this = Self {
+            nodes,
             next_starts: [Instant::now(); NODES],
-        }
+            volumes,
+        };
+        this.nodes.start_all();
+        this
     }
 
     /// Calls `attempt` until it succeeds, and keeps all nodes running meanwhile. Panics with the last

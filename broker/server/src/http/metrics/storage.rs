@@ -104,6 +104,11 @@ impl Collector for LogsCollector {
                 &logs.holes_found,
             ),
             (
+                "chronik_log_replica_mismatches",
+                "Ranges in which scrubbing found valid batches that differ from those of another replica",
+                &logs.replica_mismatches,
+            ),
+            (
                 "chronik_log_repair_bytes",
                 "Bytes that repairs have copied from other replicas",
                 &logs.repair_bytes,

@@ -1,0 +1,159 @@
+#!/usr/bin/env python3
+"""Measures what the protection against damage costs.
+
+repair   one bad batch in a large partition: the time from finding it to an intact replica, and the bytes copied
+start    the start of a node with many partitions, beside BASELINE; that writes the data, which is also read as old data
+scrub    the latency of writes on a cloud volume, with and without a scrub at its default rate; needs root
+
+Arguments: the measurements (default: all). Variables: BASELINE, GIBIBYTES (5), PARTITIONS (10000), ROUNDS (5), PORT.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from harness import (
+    BINARY,
+    CHRONIK,
+    HERE,
+    HTTP_PORT,
+    PORT,
+    Cluster,
+    chronik,
+    cluster,
+    http_request,
+    record,
+    run,
+    spread,
+    wait_until,
+)
+
+ROUNDS = int(os.environ.get("ROUNDS", "5"))
+VOLUME = HERE / "../disk/volume"
+FILL = "produce --acks 1 --linger-ms 5 --size 1024 --topic t --partitions 1"
+
+
+def counter(node: int, name: str) -> float:
+    lines = http_request(HTTP_PORT + node - 1, "GET", "/metrics").splitlines()
+    return next(float(line.split()[1]) for line in lines if line.startswith(f"{name}_total "))
+
+
+def is_in_sync() -> bool:
+    described = json.loads(chronik("topic", "describe", "t", "--output=json", "--bootstrap", f"127.0.0.1:{PORT}"))
+    return len(described["partitions"][0]["isr"]) == 2
+
+
+def repair_once(brokers: Cluster, node: int, segment: Path) -> tuple[float, float]:
+    """Flips a bit, and lets a scrub find it. Returns the seconds until all is well again, and the MiB copied."""
+    found, copied = counter(node, "chronik_log_holes_found"), counter(node, "chronik_log_repair_bytes")
+    position = segment.stat().st_size // 2
+    with segment.open("r+b", buffering=0) as file:
+        intact = os.pread(file.fileno(), 1, position)
+        os.pwrite(file.fileno(), bytes([intact[0] ^ 1]), position)
+
+    def is_repaired() -> bool:
+        with segment.open("rb") as file:
+            return os.pread(file.fileno(), 1, position) == intact and is_in_sync()
+
+    admin = f"127.0.0.1:{PORT + 60 + node - 1}"
+    scrub = ["env", "-i", BINARY, "cluster", "scrub", str(node), "--admin", admin]
+    with subprocess.Popen(scrub, stdout=subprocess.DEVNULL) as command:
+        wait_until("the damage to be found", lambda: counter(node, "chronik_log_holes_found") > found, 0.02)
+        start = time.perf_counter()
+        wait_until("the repair", is_repaired, 0.02)
+        seconds = time.perf_counter() - start
+    assert command.returncode == 0, f"the scrub of {brokers.bootstrap} has failed"
+    return seconds, (counter(node, "chronik_log_repair_bytes") - copied) / (1 << 20)
+
+
+def repair() -> None:
+    records = int(float(os.environ.get("GIBIBYTES", "5")) * (1 << 20))
+    with tempfile.TemporaryDirectory() as folder, cluster(nodes=3, keep_in=Path(folder)) as brokers:
+        brokers.load(f"{FILL} --rf 2 --acks all --count {records}")
+        wait_until("both replicas", is_in_sync)
+        replicas = sorted(Path(folder).glob("*/data/wal/t/0"))
+        results = []
+        for number in range(ROUNDS):
+            replica = replicas[number % 2]
+            segments = sorted(replica.glob("*.log"))
+            results.append(repair_once(brokers, int(replica.parents[3].name), segments[number % len(segments)]))
+    seconds, mebibytes = zip(*results, strict=True)
+    print(f"repair: {spread(seconds, 2)} s, {spread(mebibytes, 1)} MiB copied", flush=True)
+    record("repair", "s", *seconds)
+
+
+def timed_start(binary: str, folder: Path, port: int, partitions: int) -> float:
+    """The seconds until the node is ready. Then each partition gets a record, and the node stops cleanly."""
+    os.environ["CHRONIK_BIN"] = binary
+    began = time.perf_counter()
+    with cluster(keep_in=folder, port=port) as brokers:
+        ready = time.perf_counter() - began
+        brokers.load(f"produce --topic t --partitions {partitions} --spread --count {partitions}")
+    os.environ["CHRONIK_BIN"] = BINARY
+    return ready
+
+
+def start() -> None:
+    baseline, partitions = os.environ["BASELINE"], int(os.environ.get("PARTITIONS", "10000"))
+    with tempfile.TemporaryDirectory() as folder:
+        old, new = Path(folder, "old"), Path(folder, "new")
+        timed_start(baseline, old, PORT, partitions)
+        shutil.copytree(old, new)
+        os.sync()
+        print(f"first start with the baseline's data: {timed_start(BINARY, new, PORT, partitions):.2f} s")
+        times: dict[Path, list[float]] = {old: [], new: []}
+        for number in range(ROUNDS):
+            for data in sorted(times, reverse=number % 2 == 1):
+                times[data].append(timed_start(baseline if data == old else BINARY, data, PORT, partitions))
+    ratios = [ours / theirs for theirs, ours in zip(times[old], times[new], strict=True)]
+    print(f"start: {spread(times[new], 2)} s, baseline {spread(times[old], 2)} s, ratio {spread(ratios, 2)}", flush=True)
+    record("start", "s", *times[new])
+
+
+def write_latency(folder: Path, data: Path, settings: list[str], load: str) -> tuple[float, float]:
+    """The p99 of a load in ms, and the MiB that were scrubbed meanwhile."""
+    for segment in data.glob("wal/t/0/*.log"):
+        with segment.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    flags = [word for setting in settings for word in ("--set", setting)]
+    try:
+        up = run(CHRONIK, "up", "--dir", folder, "--base-port", str(PORT), "--log-dirs", data, *flags)
+        bootstrap, pid = (line.split()[1] for line in up.splitlines())
+        report = Cluster(bootstrap, [int(pid)]).load(load)
+        return report["latency_ms"]["p99"], counter(1, "chronik_log_scrubbed_bytes") / (1 << 20)
+    finally:
+        run(CHRONIK, "down", "--dir", folder)
+
+
+def scrub() -> None:
+    sides = {"off": ["chronik.scrub.bytes.per.second=0"], "on": ["chronik.scrub.interval.ms=1000"]}
+    load = "produce --topic w --acks all --size 1024 --rate 5000 --warmup 2 --seconds 8"
+    p99: dict[str, list[float]] = {name: [] for name in sides}
+    with tempfile.TemporaryDirectory() as temporary:
+        folder, mount = Path(temporary, "node"), Path(temporary, "volume")
+        run(VOLUME, "up", mount)
+        try:
+            write_latency(folder, mount / "data", sides["off"], f"{FILL} --count 300000")
+            for number in range(ROUNDS):
+                for name in sorted(sides, reverse=number % 2 == 1):
+                    latency, scrubbed = write_latency(folder, mount / "data", sides[name], load)
+                    assert (scrubbed > 60) == (name == "on"), f"{scrubbed} MiB were scrubbed with the scrub {name}"
+                    p99[name].append(latency)
+        finally:
+            run(VOLUME, "down", mount)
+    ratios = [on / off for off, on in zip(p99["off"], p99["on"], strict=True)]
+    print(f"scrub: p99 {spread(p99['on'], 2)} ms, without {spread(p99['off'], 2)} ms, ratio {spread(ratios, 2)}")
+    record("scrub", "p99 ms", *p99["on"])
+
+
+if __name__ == "__main__":
+    measurements = {"repair": repair, "start": start, "scrub": scrub}
+    if unknown := set(sys.argv[1:]) - set(measurements):
+        sys.exit(f"{', '.join(sorted(unknown))}: choose from {', '.join(measurements)}")
+    for name in sys.argv[1:] or measurements:
+        measurements[name]()
