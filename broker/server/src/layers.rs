@@ -40,7 +40,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin",
-        "coordinator remote config stream metadata security io ids",
+        "coordinator remote config stream raft log metadata security io ids",
     ),
     (
         "coordinator",
@@ -49,7 +49,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("client", "security protocol record io ids"),
     ("remote", "config stream log metadata record io ids"),
     ("config", "stream log wal metadata security record io ids"),
-    ("datadir", "log wal io ids"),
+    ("datadir", "raft log wal io ids"),
     ("logging", "io"),
     ("stream", "log wal metadata record io ids"),
     ("raft", "metadata io ids"),

@@ -407,8 +407,10 @@ impl Machine {
             || (has_no_space && self.was_disk_full.load(Ordering::Relaxed));
         let is_expected =
             result.is_ok() || has_lost_power || is_id_in_use || is_backup_damaged || is_disk_full;
-        // A damaged node may end. If no later start succeeds, the run fails because it does not serve.
-        if !is_expected && !self.is_damaged() {
+        // If no later start succeeds, the run fails because the node does not serve.
+        let causes = ["damaged", "old copy", "Input/output error"];
+        let is_due_to_damage = self.is_damaged() && causes.iter().any(|it| outcome.contains(it));
+        if !is_expected && !is_due_to_damage {
             self.env
                 .unexpected_exits
                 .lock()

@@ -86,9 +86,16 @@ impl LeaderEpochCache {
         ))
     }
 
-    /// Records that a batch of `epoch` begins at `start`, in a part of the log that could not be read
-    /// when the history was rebuilt. Does nothing if that contradicts the other epochs.
-    pub fn insert(&mut self, epoch: LeaderEpoch, start: Offset) {
+    /// Records that a repair has brought a batch of `epoch`. The history may have been rebuilt without
+    /// it, or may have the epoch of a later batch for a gap that it was in. Does nothing if it
+    /// contradicts an older epoch.
+    pub fn insert(&mut self, epoch: LeaderEpoch, Range { start, end }: Range<Offset>) {
+        let later = self.entries.partition_point(|entry| entry.epoch <= epoch);
+        let overlapping = self.entries[later..].partition_point(|entry| entry.start < end);
+        if overlapping > 0 {
+            self.entries.drain(later..later + overlapping - 1);
+            self.entries[later].start = end;
+        }
         let at = self.entries.partition_point(|entry| entry.epoch < epoch);
         let follows = self.entries[..at].last().is_none_or(|it| it.start < start);
         match self.entries.get_mut(at) {

@@ -167,8 +167,8 @@ impl Log {
         segments.filter(|it| !it.offsets.is_empty()).collect()
     }
 
-    /// Writes the batches of a hole's offsets into it. Returns false if they have another size, or if
-    /// the disk does not keep them there. Blocks.
+    /// Writes the batches of a hole's offsets into it. Returns false if they have another size, if
+    /// the transaction index lacks one of their entries, or if the disk does not keep them there. Blocks.
     pub fn patch(&self, base: Offset, hole: &Hole, pieces: &[LogPiece]) -> Result<bool, LogError> {
         let mut batches: Vec<(BatchHeader, Bytes)> = Vec::new();
         for piece in pieces {
@@ -183,6 +183,13 @@ impl Log {
         let file = segment.file();
         if !file.damage().holes.contains(hole) {
             return Err(LogError::Replaced(file.path().to_owned()));
+        }
+        let mut aborted = pieces.iter().flat_map(|it| &it.aborted);
+        let is_unknown = |it: &AbortedTransaction| {
+            hole.offsets.contains(&it.last) && segment.aborted().find(it.last).is_none()
+        };
+        if aborted.any(is_unknown) && !self.damage().needs_replay {
+            return Ok(false);
         }
         let parts: Vec<IoSlice<'_>> = batches.iter().map(|it| IoSlice::new(&it.1)).collect();
         let disk = &*self.context().disk;
@@ -285,7 +292,7 @@ impl Log {
             let batch = rest.split_to(header.size());
             if offsets.start <= header.base() && header.end() <= offsets.end {
                 offsets.start = header.end();
-                batches.push((header, batch));
+                batches.push(self.with_own_epoch_if_empty(header, batch));
             } else if header.count > 0
                 && header.base() < offsets.end
                 && offsets.start < header.end()
@@ -294,6 +301,20 @@ impl Log {
             }
         }
         Ok(batches)
+    }
+
+    /// An empty batch may stand for a gap, and then has the epoch of whatever batch followed it there.
+    fn with_own_epoch_if_empty(&self, header: BatchHeader, batch: Bytes) -> (BatchHeader, Bytes) {
+        let own = self.epoch_at(header.base());
+        match own.filter(|own| header.count == 0 && Some(*own) != header.epoch()) {
+            Some(epoch) => {
+                let mut batch = BytesMut::from(batch);
+                set_offset_and_epoch(&mut batch, header.base(), epoch);
+                let header = BatchHeader::read(&batch).expect("it was read before");
+                (header, batch.freeze())
+            }
+            None => (header, batch),
+        }
     }
 
     fn note_repair(&self, offsets: &Range<Offset>, bytes: usize) {
@@ -328,8 +349,26 @@ impl SegmentRewrite {
         self.next..self.end
     }
 
-    /// Adds a piece that begins at the remaining offsets. `is_own` says that it is from this log.
-    pub fn add(&mut self, piece: &LogPiece, is_own: bool) -> Result<(), LogError> {
+    /// Adds a piece of another copy. It begins at the remaining offsets.
+    pub fn add_copy(&mut self, piece: &LogPiece) -> Result<(), LogError> {
+        self.add(piece, false)
+    }
+
+    /// Adds the next batches of the old segment.
+    pub fn add_own(&mut self, max_bytes: usize) -> Result<(), ReadError> {
+        // A read beyond the last batch would go on in the next segment, which may be damaged too.
+        if self.next < self.old.end() {
+            let piece = self.log.read_piece(self.next, max_bytes)?;
+            if piece.end > self.next {
+                return Ok(self.add(&piece, true)?);
+            }
+        }
+        // Compaction has left nothing of the rest.
+        self.next = self.end;
+        Ok(())
+    }
+
+    fn add(&mut self, piece: &LogPiece, is_own: bool) -> Result<(), LogError> {
         let end = piece.end.min(self.end);
         for (header, batch) in self.log.batches_within(piece, self.new.end()..end)? {
             if !is_own {

@@ -57,7 +57,7 @@ impl PartitionRegistration {
             .is_some_and(|it| !it.damage.holes.is_empty())
     }
 
-    pub(super) fn may_lack_end(&self, node: NodeId) -> bool {
+    pub fn may_lack_end(&self, node: NodeId) -> bool {
         self.damaged_replica(node)
             .is_some_and(|it| it.damage.may_lack_end)
     }

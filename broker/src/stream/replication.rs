@@ -51,6 +51,16 @@ pub struct ResumePoint {
     pub start_at: Offset,
     /// Set if the follower restarts above the log start (rule 19).
     pub remote_prefix: Option<RemotePrefix>,
+    /// Set from cluster version 5 on, unless there is a remote prefix.
+    pub leader_log: Option<LogExtent>,
+}
+
+/// What a follower needs to know of its leader's log to notice that either has lost records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogExtent {
+    /// Compaction has left gaps up to here. The history may have a later epoch for them than the true one.
+    pub purged_end: Offset,
+    pub end: Offset,
 }
 
 /// The records below `ResumePoint::start_at`, which a follower leaves to the object store.

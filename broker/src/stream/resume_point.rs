@@ -70,6 +70,7 @@ pub(super) fn resume_point(
             truncate_to.max(leader.start_for(follower))
         },
         remote_prefix: None,
+        leader_log: None,
     }
 }
 
@@ -89,6 +90,11 @@ pub(super) fn lacks_record(point: &ResumePoint, offset: Offset, epoch: LeaderEpo
     #[cfg(any(test, feature = "testing"))]
     if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::DamagedLeaderTruncates) {
         return false;
+    }
+    match point.leader_log {
+        Some(log) if offset >= log.end => return true,
+        Some(log) if offset < log.purged_end => return false,
+        _ => {}
     }
     let after = point.epochs.partition_point(|entry| entry.start <= offset);
     let Some(leaders) = point.epochs[..after].last() else {

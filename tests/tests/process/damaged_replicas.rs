@@ -5,8 +5,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use chronik_tests::clients::create_transactional_producer;
 use chronik_tests::object_store::TestStore;
-use chronik_tests::{Cluster, Node, run_chronik, wait_until};
+use chronik_tests::{Cluster, Node, WAIT_TIMEOUT, run_chronik, wait_until};
+use rdkafka::producer::{FutureRecord, Producer as _};
 
 /// A segment has ten such records.
 const VALUE_BYTES: usize = 100_000;
@@ -182,4 +184,72 @@ fn a_single_node_is_repaired_from_its_backup() {
     flip(&node, 25, 500, 1);
     node.start();
     assert_has_all_records(&node);
+}
+
+#[test]
+fn an_accepted_loss_spares_what_the_backup_has() {
+    let store = TestStore::directory();
+    let settings = [SMALL_SEGMENTS, ("chronik.backup.interval.ms", "3600000")];
+    let mut node = Node::start_with(&store.settings_with(&settings));
+    node.create_topic("t", 1, 1);
+    produce(&node, 0..15);
+    run_chronik(&["backup", "now", "--admin", &node.grpc_address()]).expect_success();
+    produce(&node, 15..17);
+    node.kill();
+    node.start();
+    node.stop();
+    fs::remove_file(segment(&node, 10)).unwrap();
+    node.start();
+    wait_until("the verdict", || node.metrics().contains("no_intact_copy"));
+    let admin = node.grpc_address();
+    run_chronik(&["cluster", "accept-loss", "t:0", "--yes", "--admin", &admin]).expect_success();
+    wait_until("the repair", || {
+        !node.metrics().contains("chronik_replica_damage{")
+    });
+    assert!(node.consume_all("t") == (0..15).map(line).collect::<String>());
+}
+
+#[test]
+fn aborted_records_stay_aborted_in_a_repair_from_the_backup() {
+    let store = TestStore::directory();
+    let settings = [("transaction.state.log.num.partitions", "1")];
+    let mut node = Node::start_with(&store.settings_with(&settings));
+    node.create_topic("t", 1, 1);
+    let producer = create_transactional_producer(&node, "app");
+    producer.begin_transaction().unwrap();
+    let record = FutureRecord::<str, str>::to("t").payload("aborted");
+    drop(producer.send_result(record).unwrap());
+    producer.flush(WAIT_TIMEOUT).unwrap();
+    producer.abort_transaction(WAIT_TIMEOUT).unwrap();
+    node.produce("t", "a\n");
+    let committed = |node: &Node| {
+        let flags = ["--read-committed", "--from-beginning", "--exit-at-end"];
+        node.run(&[&["consume", "t"][..], &flags].concat())
+            .expect_success()
+    };
+    wait_until("the marker", || committed(&node) == "a\n");
+    run_chronik(&["backup", "now", "--admin", &node.grpc_address()]).expect_success();
+    node.stop();
+    fs::remove_dir_all(partition_dir(&node)).unwrap();
+    node.start();
+    assert_eq!(committed(&node), "a\n");
+}
+
+#[test]
+fn a_snapshot_of_a_running_node_is_known_as_an_old_copy() {
+    let mut cluster = start(&[]);
+    produce(&cluster[0], 0..15);
+    let backup = tempfile::tempdir().unwrap();
+    let (copy, data_dir) = (backup.path().join("copy"), cluster[0].data_dir().to_owned());
+    cluster[0].kill();
+    copy_dir(&data_dir, &copy);
+    cluster[0].start();
+    produce(&cluster[0], 15..30);
+    stop_all(&mut cluster);
+    fs::remove_dir_all(&data_dir).unwrap();
+    copy_dir(&copy, &data_dir);
+    cluster.start_all();
+    let warnings = cluster[0].log_lines_containing("the data directory is an old copy");
+    assert_eq!(warnings.len(), 1);
+    assert_heals(cluster, 0);
 }

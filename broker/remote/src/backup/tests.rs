@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::{PartitionIndex, TopicPartition};
-use chronik_core::metadata::testing::Cluster;
+use chronik_core::metadata::testing::{Cluster, node};
 use chronik_core::metadata::topic_names::OFFSETS_TOPIC;
-use chronik_core::metadata::{BackupId, Command, MetadataPlane as _, Timeline};
+use chronik_core::metadata::{
+    BackupId, ClusterVersion, Command, MetadataPlane as _, Node, Timeline,
+};
 use chronik_core::planted_bugs::{PlantedBug, plant};
 use proptest::prelude::*;
 use tokio::time::{Instant, sleep};
@@ -17,7 +19,15 @@ use crate::keys;
 use crate::store::Operation;
 
 fn sample() -> Backup {
-    let mut cluster = Cluster::of(1);
+    let newest_version = ClusterVersion::OPERATIONS;
+    let mut cluster = Cluster::at(newest_version, 0);
+    cluster.register(
+        Node {
+            newest_version,
+            ..node(0)
+        },
+        false,
+    );
     cluster.create("orders", 7, &[&[0]], 1);
     let mut backup = Backup::new(Timeline::FIRST, (*cluster.image()).clone(), 1_000_000);
     backup.header.kept = vec![KeptBackup {

@@ -139,6 +139,11 @@ impl AdminService {
             return Err(refusal(&attempt, Refused::NotDamaged));
         }
         let loss = loss(describe_partition(topic, id, partition));
+        if loss.damage.is_empty() && partition.leader.is_none() {
+            return Err(Status::failed_precondition(format!(
+                "{attempt}: it has no leader; if the nodes that have all its records are gone for good, see: chronik cluster elect --unclean"
+            )));
+        }
         if loss.damage.is_empty() {
             return Err(Status::failed_precondition(format!(
                 "{attempt}: there is nothing more to give up; see: chronik cluster status"

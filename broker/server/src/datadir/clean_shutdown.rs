@@ -1,6 +1,7 @@
-//! `clean-shutdown`: the broker epoch of the run that has stopped cleanly.
+//! Files with a broker epoch: `clean-shutdown` has that of the run that has stopped cleanly, and
+//! `last-run` that of the last run that has used the directory.
 //!
-//! Its second line repeats the epoch in binary, as spaces and tabs, so that damage can't turn it into
+//! The second line repeats the epoch in binary, as spaces and tabs, so that damage can't turn it into
 //! another epoch. Earlier releases ignore white space, and write only the first line.
 
 use std::path::Path;
@@ -12,6 +13,7 @@ use super::DataDirError;
 use super::files::read;
 
 pub(super) const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
+pub(super) const LAST_RUN_FILE: &str = "last-run";
 
 pub(super) fn encode(epoch: BrokerEpoch) -> String {
     let binary = format!("{:b}", epoch.get());
@@ -20,8 +22,12 @@ pub(super) fn encode(epoch: BrokerEpoch) -> String {
 }
 
 /// `None` if there is no such file.
-pub(super) fn read_epoch(disk: &dyn Disk, dir: &Path) -> Result<Option<BrokerEpoch>, DataDirError> {
-    let path = dir.join(CLEAN_SHUTDOWN_FILE);
+pub(super) fn read_epoch(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &str,
+) -> Result<Option<BrokerEpoch>, DataDirError> {
+    let path = dir.join(name);
     let Some(bytes) = read(disk, &path)? else {
         return Ok(None);
     };

@@ -26,7 +26,7 @@ use chronik_core::wal::Durability;
 use rustix::io::Errno;
 use uuid::Uuid;
 
-use self::clean_shutdown::CLEAN_SHUTDOWN_FILE;
+use self::clean_shutdown::{CLEAN_SHUTDOWN_FILE, LAST_RUN_FILE};
 use self::files::{is_empty, replace};
 pub use self::identity::{DataDirIdentity, FORMAT_VERSION, raise_format};
 use self::identity::{
@@ -320,7 +320,7 @@ impl DataDir {
             unflushed,
             _lock: lock,
         };
-        match clean_shutdown::read_epoch(dir.disk.as_ref(), path) {
+        match clean_shutdown::read_epoch(dir.disk.as_ref(), path, CLEAN_SHUTDOWN_FILE) {
             Ok(epoch) => dir.clean_shutdown = epoch,
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, "the last shutdown does not count as clean");
@@ -435,6 +435,38 @@ impl DataDir {
             return Ok(());
         }
         self.remove(UNFLUSHED_FILE)
+    }
+
+    /// The broker epoch of the last run that has used this directory, if that is known.
+    pub fn last_run(&self) -> Option<BrokerEpoch> {
+        let read = clean_shutdown::read_epoch(self.disk.as_ref(), &self.path, LAST_RUN_FILE);
+        let epoch = read.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the last run of the data directory is not known");
+            None
+        });
+        epoch.max(self.clean_shutdown)
+    }
+
+    /// To be called before a registration, because the node may end before it knows the new epoch.
+    pub fn forget_last_run(&self) -> Result<(), DataDirError> {
+        let has_file = self.disk.exists(&self.path.join(LAST_RUN_FILE));
+        if has_file.map_err(io_error("look in", &self.path))? {
+            self.remove(LAST_RUN_FILE)?;
+        }
+        Ok(())
+    }
+
+    /// A failure is only logged: the node must also start with a full disk.
+    pub fn set_last_run(&self, epoch: BrokerEpoch) {
+        let text = clean_shutdown::encode(epoch);
+        if let Err(error) = replace(
+            self.disk.as_ref(),
+            &self.path,
+            LAST_RUN_FILE,
+            text.as_bytes(),
+        ) {
+            tracing::warn!(%error, "a copy of the data directory from this run will not be known as old");
+        }
     }
 
     /// Records a clean shutdown in this broker epoch. Must be the last write, after everything was

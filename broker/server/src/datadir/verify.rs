@@ -55,7 +55,7 @@ pub fn verify_node_files(disk: &dyn Disk, path: &Path) -> Vec<Finding> {
     };
     let copies = read_both(disk, path).map(|found| found.finding());
     add(&path.join(IDENTITY_FILE), stored.and(copies));
-    let epoch = read_epoch(disk, path);
+    let epoch = read_epoch(disk, path, CLEAN_SHUTDOWN_FILE);
     let is_clean = matches!(epoch, Ok(Some(_)));
     let unreadable = epoch.err().map(|error| error.to_string());
     add(&path.join(CLEAN_SHUTDOWN_FILE), Ok(unreadable));

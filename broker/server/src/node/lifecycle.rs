@@ -127,6 +127,10 @@ pub(super) async fn register(
         raft.propose(command).await.map_err(failed)?;
     }
     upgrade::raise_version_if_alone(raft, &settings.config().cluster).await?;
+    // After a rollback, an earlier release would leave the file as it is.
+    if raft.image().cluster_version() >= ClusterVersion::INTEGRITY {
+        storage.set_last_run(dir, epoch);
+    }
     Ok(epoch)
 }
 

@@ -224,8 +224,18 @@ impl Storage {
         std::iter::once((&self.logs.dirs()[0], &self.metadata_disk)).chain(further)
     }
 
-    /// Finds the directories that were last shut down before the node's last registration, although the
-    /// node has used them since. They are old copies, such as restored snapshots of their volumes. To be
+    /// The directories that have open logs.
+    fn dirs_with_logs<'a>(
+        &'a self,
+        metadata_dir: &'a DataDir,
+    ) -> impl Iterator<Item = (&'a Arc<LogDir>, &'a DataDir)> {
+        let further = self.further.iter().map(|(dir, data_dir)| (dir, data_dir));
+        let all = std::iter::once((&self.logs.dirs()[0], metadata_dir)).chain(further);
+        all.filter(|(dir, _)| dir.logs().is_some())
+    }
+
+    /// Finds the directories that were last used before the node's last registration, although the
+    /// node has had them since. They are old copies, such as restored snapshots of their volumes. To be
     /// called before the node registers again.
     pub(super) async fn distrust_old_copies(
         &self,
@@ -234,37 +244,42 @@ impl Storage {
     ) -> Result<(), NodeError> {
         let identity = metadata_dir.identity();
         let node = image.node(identity.node);
-        let Some(node) = node.filter(|node| node.directory == identity.directory) else {
-            return Ok(());
-        };
-        let further = self.further.iter().map(|(dir, data_dir)| (dir, data_dir));
-        for (dir, data_dir) in std::iter::once((&self.logs.dirs()[0], metadata_dir)).chain(further)
-        {
-            let Some(logs) = dir.logs().cloned() else {
-                continue;
-            };
+        let node = node.filter(|node| node.directory == identity.directory);
+        for (dir, data_dir) in self.dirs_with_logs(metadata_dir) {
+            let logs = Arc::clone(dir.logs().expect("it has logs"));
             let was_offline = || {
-                let mut replicas = logs
-                    .logs()
-                    .into_iter()
-                    .filter_map(|it| image.partition(&it.id()));
-                replicas.any(|registration| registration.offline.contains(&node.id))
+                let ids = logs.logs().into_iter().map(|it| it.id());
+                let mut replicas = ids.filter_map(|id| image.partition(&id));
+                replicas.any(|registration| registration.offline.contains(&identity.node))
             };
-            if data_dir
-                .clean_shutdown()
-                .is_some_and(|epoch| epoch < node.epoch)
-                && !was_offline()
-            {
+            let last_run = data_dir.last_run();
+            let is_old = last_run
+                .zip(node)
+                .is_some_and(|(run, node)| run < node.epoch);
+            if is_old && !was_offline() {
                 tracing::error!(
                     data_dir = %dir.path().display(),
-                    "the data directory is an old copy: the node has run since it was shut down. Its replicas don't lead before they are compared with the others"
+                    "the data directory is an old copy: the node has run since it was made. Its replicas don't lead before they are compared with the others"
                 );
                 blocking(move || logs.distrust_ends())
                     .await
                     .map_err(failed)?;
             }
+            match data_dir.forget_last_run() {
+                Err(error) if !std::ptr::eq(data_dir, metadata_dir) => {
+                    dir.status().fail(dir.path(), &error)
+                }
+                forgotten => forgotten.map_err(failed)?,
+            }
         }
         Ok(())
+    }
+
+    /// [`DataDir::set_last_run`] of all directories.
+    pub(super) fn set_last_run(&self, metadata_dir: &DataDir, epoch: BrokerEpoch) {
+        for (_, data_dir) in self.dirs_with_logs(metadata_dir) {
+            data_dir.set_last_run(epoch);
+        }
     }
 
     /// [`DataDir::acked_may_be_lost`] of any further directory.

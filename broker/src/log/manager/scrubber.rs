@@ -84,7 +84,8 @@ impl Scrubber {
     pub fn step(&mut self, max_bytes: u64) -> Result<u64, LogError> {
         let log = self.remaining.last().and_then(|id| self.logs.get(id));
         let scrubbed = log.map_or(Ok((true, 0)), |log| {
-            let end = *self.end.get_or_insert_with(|| log.offsets().flushed_end);
+            let flushed_end = log.offsets().flushed_end;
+            let end = flushed_end.min(*self.end.get_or_insert(flushed_end));
             let (next, bytes) = log.scrub(self.offset, max_bytes)?;
             self.offset = next;
             if next >= end {

@@ -13,7 +13,7 @@ use crate::log::context::LogCounters;
 use crate::log::error::LogError;
 use crate::log::health::{EndState, LogDamage};
 use crate::log::producer_state::replay_producer_state;
-use crate::log::segment::{BatchVerifier, Boundary, ReadSource, Segment, SegmentDamage};
+use crate::log::segment::{BatchVerifier, Boundary, Hole, ReadSource, Segment, SegmentDamage};
 
 impl Log {
     /// Whether a segment has a hole or is suspect, or the producer state lacks batches.
@@ -120,6 +120,31 @@ impl Log {
             .try_for_each(|it| self.survey(it));
         self.update_damage();
         surveyed
+    }
+
+    /// Surveys the segments again in which a hole can be read now, as after a passing read error. Blocks.
+    pub fn survey_holes_that_are_gone(&self) -> Result<(), LogError> {
+        let segments = self.state.lock().segments().to_vec();
+        for segment in segments {
+            let is_gone = |hole: &Hole| {
+                let mut at = Boundary {
+                    position: hole.bytes.start.into(),
+                    offset: hole.offsets.start,
+                };
+                let read = self.verify(
+                    &segment,
+                    ReadSource::Disk,
+                    (&[], 0),
+                    &mut at,
+                    hole.bytes.end.into(),
+                );
+                read.is_ok() && at.offset == hole.offsets.end
+            };
+            if segment.holes().iter().any(is_gone) {
+                self.survey(segment.base())?;
+            }
+        }
+        Ok(())
     }
 
     /// Finds the holes of a segment. It stays suspect if it is changed meanwhile.

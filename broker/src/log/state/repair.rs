@@ -48,7 +48,8 @@ impl LogState {
     /// Accounts for a batch that was missing from the segment at `base`.
     pub(crate) fn add_repaired(&mut self, base: Offset, header: &BatchHeader) {
         if header.base() >= self.log_start {
-            self.epochs.insert(header.stored_epoch(), header.base());
+            self.epochs
+                .insert(header.stored_epoch(), header.base()..header.end());
         }
         self.may_have_aborted |= header.is_control();
         if let Some(segment) = self.segment_at_mut(base) {

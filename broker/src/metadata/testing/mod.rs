@@ -142,7 +142,12 @@ pub struct Cluster(pub State);
 impl Cluster {
     /// A cluster with this many nodes, starting at id 0, and without topics.
     pub fn of(nodes: i32) -> Self {
-        let mut cluster = Self(State::new(Image::empty("cluster")));
+        Self::at(ClusterVersion::NEWEST, nodes)
+    }
+
+    /// Like `of`, with this cluster version.
+    pub fn at(version: ClusterVersion, nodes: i32) -> Self {
+        let mut cluster = Self(State::new(Image::empty_at("cluster", version)));
         for id in 0..nodes {
             cluster.register(node(id), false);
         }

@@ -115,6 +115,7 @@ impl Partition {
                     log_start: Offset::FIRST,
                 },
                 has_leader_offsets: false,
+                leader_end: resume_point.leader_log.map_or(Offset::FIRST, |it| it.end),
                 acked_log_start: offsets.log_start,
             };
             // The role cannot have changed: that takes the lock of the session.

@@ -52,7 +52,9 @@ impl Partition {
     ) -> Option<StreamingSession> {
         let session = state.follower_mut()?.streaming.as_ref()?;
         let (leader_offsets, are_known) = (session.leader_offsets, session.has_leader_offsets);
-        if are_known && leader_offsets.high_watermark <= state.flushed_end {
+        // After a crash the leader's high watermark may be below acknowledged records.
+        let needed_end = leader_offsets.high_watermark.max(session.leader_end);
+        if are_known && needed_end <= state.flushed_end {
             self.set_end_verified(state);
         }
         let to = leader_offsets.high_watermark.min(state.flushed_end);

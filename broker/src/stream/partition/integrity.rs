@@ -41,15 +41,14 @@ impl Partition {
         }
         let (integrity, epoch) = (&mut state.integrity, Some(registration.leader_epoch));
         integrity.unclean_epoch = registration.unclean_epoch;
-        let compares = self.signals.reports_damage()
+        let compares = registration.replicas.len() > 1
             && (!integrity.is_end_verified || registration.has_conflict())
             && integrity.checked_epoch != epoch
             && registration.unclean_epoch != epoch;
         let needs_replay = || self.log.is_damaged() && self.log.damage().needs_replay;
-        integrity.awaits_check = is_elected
-            && registration.replicas.len() > 1
-            && self.signals.has_repairs()
-            && (compares || needs_replay());
+        // Before cluster version 5 the other nodes may be unable to answer.
+        integrity.awaits_check =
+            is_elected && self.signals.reports_damage() && (compares || needs_replay());
         if is_elected && !integrity.awaits_check {
             if needs_replay() {
                 self.log.skip_replay();
@@ -102,16 +101,13 @@ impl Partition {
         let offsets = self.log.offsets();
         let lost = offsets.local_start.max(point.start_at)..offsets.high_watermark;
         // A mirror's log has the source's epochs, and a reset drops committed records on purpose.
-        let has_own_epochs = !state
-            .mirror
-            .as_ref()
-            .is_some_and(|it| it.has_source_epochs())
-            && !state.is_stale(self.node);
+        let has_own_epochs = !state.is_mirror() && !state.is_stale(self.node);
+        let takeover = state.mirror.as_ref().and_then(|it| it.marks.takeover);
+        let first_defended = (state.integrity.unclean_epoch).max(takeover.map(|it| it.epoch));
         let is_conflict = self.signals.reports_damage() && has_own_epochs && !lost.is_empty() && {
             let last = Offset::new(lost.end.get() - 1);
-            self.log.epoch_at(last).is_some_and(|epoch| {
-                Some(epoch) >= state.integrity.unclean_epoch && lacks_record(point, last, epoch)
-            })
+            let epoch = self.log.epoch_at(last);
+            epoch >= first_defended && epoch.is_some_and(|epoch| lacks_record(point, last, epoch))
         };
         let is_new = self.set_conflict(&mut state, is_conflict.then(|| lost.clone()));
         if !is_conflict {
@@ -169,7 +165,12 @@ impl Partition {
 
     /// See [`crate::log::Log::replay_repaired`]. A leader's log never needs that. Blocks.
     pub(in crate::stream) fn replay_repaired(&self) -> Result<(), LogError> {
-        let _session = self.session.lock();
+        let mut session = self.session.lock();
+        // The frames of a session would wait for the lock, and with them those of other partitions.
+        session.close();
+        if let Some(follower) = self.state.lock().follower_mut() {
+            follower.streaming = None;
+        }
         self.log.replay_repaired()
     }
 }

@@ -15,7 +15,7 @@ use crate::metadata::{AlterPartition, Image, Node};
 use crate::stream::append_subscribers::{AppendSubscribers, split_batches};
 use crate::stream::replication::{
     AppendSubscriber, FollowerOffsets, FollowerState, LeaderOffsets, LedPartition, LogChunk,
-    NotLeading, RejectReason, RemotePrefix, ReplicatedBatch, ResumePoint,
+    LogExtent, NotLeading, RejectReason, RemotePrefix, ReplicatedBatch, ResumePoint,
 };
 use crate::stream::resume_point::{LeaderLog, resume_point};
 
@@ -96,6 +96,11 @@ impl Partition {
             point.remote_prefix = Some(RemotePrefix {
                 log_start: offsets.log_start,
                 producers: Bytes::new(),
+            });
+        } else if self.signals.reports_damage() {
+            point.leader_log = Some(LogExtent {
+                purged_end: self.log.with_purge_state(|purge| purge.end()),
+                end: offsets.log_end,
             });
         }
         Ok(point)

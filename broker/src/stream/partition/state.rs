@@ -87,6 +87,8 @@ pub(super) struct StreamingSession {
     pub(super) leader_offsets: LeaderOffsets,
     /// Whether the leader has sent them.
     pub(super) has_leader_offsets: bool,
+    /// Where the leader's log ended when the session began. Offset 0 if it has not said so.
+    pub(super) leader_end: Offset,
     /// This replica's log start, as the leader knows it.
     pub(super) acked_log_start: Offset,
 }

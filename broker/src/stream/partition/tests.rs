@@ -10,15 +10,16 @@ use chronik_base::record::{BatchBuilder, Compression};
 
 use super::*;
 use crate::log::{
-    AppendError, AppendOrigin, EpochEntry, FetchIsolation, LogConfig, LogListener, LogReadRequest,
-    ReadError,
+    AppendError, AppendOrigin, EndState, EpochEntry, FetchIsolation, LogConfig, LogListener,
+    LogReadRequest, ReadError,
 };
 use crate::metadata::testing::InMemoryMetadata;
 use crate::metadata::{
     ClusterVersion, Command, MetadataPlane as _, PartitionRegistration, Reassignment,
 };
 use crate::stream::replication::{
-    AckSink, FollowerOffsets, NotLeading, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
+    AckSink, FollowerOffsets, LeaderOffsets, NotLeading, RejectReason, ReplicatedBatch,
+    ResumePoint, SessionId,
 };
 use crate::stream::testing::{
     self, NODE, RecordingWaiter, SentRecords, TestNode, batch, broker_epoch, changed, follow, lead,
@@ -884,6 +885,7 @@ fn a_truncation_warns_only_if_it_removes_committed_records_that_were_not_deleted
             truncate_to: Offset::FIRST,
             start_at: Offset::new(leader_start),
             remote_prefix: None,
+            leader_log: None,
         };
         let log = CapturedLog::json();
         partition
@@ -931,6 +933,7 @@ fn rule_4_a_cut_within_a_hole_takes_what_follows_in_older_epochs() {
                     truncate_to,
                     start_at,
                     remote_prefix: None,
+                    leader_log: None,
                 },
             )
             .expect("truncated");
@@ -999,4 +1002,67 @@ fn a_follower_goes_on_within_a_hole_that_its_leader_has_filled() {
             .is_err(),
         "a batch with records is not split"
     );
+}
+
+/// Opens a session of `leader`, which leads in epoch 7, on `follower`, and resumes it.
+fn resume_with(leader: &Partition, follower: &Partition) -> Result<SessionId, RejectReason> {
+    let (node_1, epoch) = (NodeId::new(1), LeaderEpoch::new(7));
+    let led_by_1 = PartitionRegistration {
+        leader: Some(node_1),
+        ..registration(7, &[0, 1], &[1])
+    };
+    follow(follower, &led_by_1);
+    let session = SessionId { epoch, number: 0 };
+    let acks: Arc<dyn AckSink> = Arc::new(DiscardAcks);
+    let state = follower.open_session(node_1, session, Arc::downgrade(&acks))?;
+    let point = leader.resume_point(epoch, node_1, &state);
+    follower.resume_session(session, &point.expect("it leads"))?;
+    Ok(session)
+}
+
+#[test]
+fn rule_24_a_gap_that_compaction_has_left_in_the_leaders_log_is_no_conflict() {
+    let node = TestNode::running();
+    node.partitions.expect_repairs();
+    let (leader, follower) = (node.partition("t"), node.partition("other"));
+    // The leader has copied a compacted log, so its gap has the epoch of the batch after it.
+    follow_on(&leader, 0, placed(1, 9, 2)).expect("a hole is filled");
+    follow_on(&follower, 0, placed(5, 0, 1)).expect("it continues");
+    node.wal.sync_all().expect("synced");
+    follower.log().advance_high_watermark(Offset::new(5));
+    lead(&leader, &registration(7, &[0, 1], &[0]));
+    resume_with(&leader, &follower).expect("it follows");
+}
+
+#[test]
+fn rule_23_a_follower_is_verified_only_when_it_has_all_that_its_leader_had() {
+    let node = TestNode::running();
+    node.partitions.expect_repairs();
+    let (leader, follower) = (node.partition("t"), node.partition("other"));
+    follow_on(&leader, 0, placed(1, 0, 1)).expect("it continues");
+    node.wal.sync_all().expect("synced");
+    lead(&leader, &registration(7, &[0, 1], &[0, 1]));
+    follower.state.lock().epoch = None;
+    follower.log().set_end_state(EndState::Unverified);
+    let session = resume_with(&leader, &follower).expect("it follows");
+    // After a crash the leader's high watermark is an old one.
+    let offsets = LeaderOffsets {
+        high_watermark: Offset::FIRST,
+        log_start: Offset::FIRST,
+    };
+    (follower.update_leader_offsets(session, offsets)).expect("it streams");
+    assert_eq!(follower.log().end_state(), EndState::Unverified);
+    let batch = ReplicatedBatch {
+        previous: Offset::FIRST,
+        base: Offset::FIRST,
+        end: Offset::new(1),
+        bytes: placed(1, 0, 1),
+    };
+    (follower.append_from_leader(session, batch, Admission::unbounded())).expect("it continues");
+    node.wal.sync_all().expect("synced");
+    assert_eq!(follower.log().end_state(), EndState::Verified);
+
+    // A replay ends the session, because its frames must not wait for the lock.
+    follower.replay_repaired().expect("no faults");
+    assert!(follower.update_leader_offsets(session, offsets).is_err());
 }

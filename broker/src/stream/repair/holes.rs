@@ -6,20 +6,23 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::{Offset, TopicPartition};
+use chronik_base::ids::{NodeId, Offset, TopicPartition};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::time::{Instant, sleep};
 
 use super::sources::{Source, first_lacking, segments_to_replace, source_of};
-use super::{PIECE_BYTES, Repairs, on_disk};
+use super::{PIECE_BYTES, Repairs, is_available, on_disk};
 use crate::log::segment::Hole;
 use crate::log::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
 use crate::stream::{Partition, PartitionError};
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
-/// The copy of a larger hole is not collected in memory.
-const MAX_PATCH_BYTES: usize = 16 << 20;
+/// The copy of a larger hole is not collected in memory. The tests have small segments.
+const MAX_PATCH_BYTES: usize = if cfg!(test) { 500 } else { 16 << 20 };
+
+/// After a loss is accepted, the object store is tried for so long. It may have lost its copy too.
+const STORE_PATIENCE: Duration = Duration::from_mins(1);
 
 static FAILURES: RateLimitedLog = RateLimitedLog::new("failed repairs");
 
@@ -29,6 +32,17 @@ enum RepairError {
     Local(#[from] PartitionError),
     #[error("{0}")]
     Source(String),
+    #[error("{0}")]
+    Store(String),
+}
+
+/// A replica whose last attempt has repaired nothing.
+#[derive(Debug, Clone, Copy)]
+struct Retry {
+    at: Instant,
+    delay: Duration,
+    /// Since when reads from the object store fail.
+    store_fails_since: Option<Instant>,
 }
 
 /// One attempt to repair a replica.
@@ -50,8 +64,7 @@ impl Repairs {
     pub(super) async fn fill_holes(&self) {
         let damaged = self.manager.logs.damaged_logs();
         let mut additions = damaged.additions();
-        // When each replica is tried again, and the delay before that.
-        let mut retries: BTreeMap<TopicPartition, (Instant, Duration)> = BTreeMap::new();
+        let mut retries: BTreeMap<TopicPartition, Retry> = BTreeMap::new();
         loop {
             additions.mark_unchanged();
             let ids = damaged.ids();
@@ -65,11 +78,14 @@ impl Repairs {
                 let retry = retries.get(&id).copied();
                 let partition = self.manager.get(&id).filter(|it| it.log().is_damaged());
                 let Some(partition) =
-                    partition.filter(|_| retry.is_none_or(|it| it.0 <= Instant::now()))
+                    partition.filter(|_| retry.is_none_or(|it| it.at <= Instant::now()))
                 else {
                     continue;
                 };
-                let repaired = Box::pin(self.repair(&partition, retry.is_some())).await;
+                let store_fails_since = retry.and_then(|it| it.store_fails_since);
+                let is_store_lost =
+                    store_fails_since.is_some_and(|it| it.elapsed() >= STORE_PATIENCE);
+                let repaired = Box::pin(self.repair(&partition, is_store_lost)).await;
                 partition.log().update_damage();
                 if let Err(error) = &repaired
                     && let Some(line) = FAILURES.line()
@@ -80,8 +96,16 @@ impl Repairs {
                     has_progressed = true;
                     retries.remove(&id);
                 } else {
-                    let delay = retry.map_or(MIN_RETRY_DELAY, |it| MAX_RETRY_DELAY.min(it.1 * 2));
-                    retries.insert(id, (Instant::now() + delay, delay));
+                    let delay =
+                        retry.map_or(MIN_RETRY_DELAY, |it| MAX_RETRY_DELAY.min(it.delay * 2));
+                    let has_store_failed = matches!(repaired, Err(RepairError::Store(_)));
+                    let retry = Retry {
+                        at: Instant::now() + delay,
+                        delay,
+                        store_fails_since: has_store_failed
+                            .then(|| store_fails_since.unwrap_or_else(Instant::now)),
+                    };
+                    retries.insert(id, retry);
                 }
             }
             if has_progressed {
@@ -96,9 +120,12 @@ impl Repairs {
     async fn repair(
         &self,
         partition: &Arc<Partition>,
-        is_retry: bool,
+        is_store_lost: bool,
     ) -> Result<bool, RepairError> {
         let (id, log, node) = (partition.id(), partition.log(), self.manager.node);
+        if log.is_unrepairable() {
+            on_disk(partition, |it| Ok(it.log().survey_holes_that_are_gone()?)).await?;
+        }
         let is_damaged = |segment: &SegmentHoles| segment.is_unlinked || !segment.holes.is_empty();
         if !log.segment_holes().iter().any(is_damaged) {
             return replay(partition).await;
@@ -115,6 +142,13 @@ impl Repairs {
             .describe(others.map(|other| (*other, vec![id])).collect())
             .await;
         let has_all_answers = summaries.len() + 1 >= registration.replicas.len();
+        let is_awaited = |other: &NodeId| {
+            *other != node
+                && is_available(&image, registration, *other)
+                && !summaries.contains_key(&(id, *other))
+        };
+        // A replica that is merely slow may have most of what would be given up.
+        let may_give_up = !registration.replicas.iter().any(is_awaited);
         let own = on_disk(partition, |it| Ok(it.log().exact_summary())).await?;
         let sources = summaries
             .into_iter()
@@ -122,13 +156,12 @@ impl Repairs {
         let mut sources: Vec<_> = sources.collect();
         let accepted = registration
             .damaged_replica(node)
-            .filter(|it| it.is_loss_accepted);
+            .filter(|it| it.is_loss_accepted && may_give_up);
         let is_compacted = log.config().cleanup_policy.compact
             || own.cleaned_end > Offset::FIRST
             || sources.iter().any(|it| it.log.cleaned_end > Offset::FIRST);
-        // A store that has lost its copy too must not keep a loss from being accepted.
         let uses_store =
-            self.peers.has_store() && !is_compacted && !(is_retry && accepted.is_some());
+            self.peers.has_store() && !is_compacted && !(is_store_lost && accepted.is_some());
         let remote = image.remote_log(&id).filter(|_| uses_store);
         sources.extend(remote.map(|remote| Source::store(&own, remote)));
         let mut repair = Repair {
@@ -281,7 +314,7 @@ impl Repair<'_> {
                     if !used.iter().any(|it| it.node == source.node) {
                         used.push(source);
                     }
-                    self.write(rewrite, move |_, it| Ok(it.add(&piece, false)?))
+                    self.write(rewrite, move |_, it| Ok(it.add_copy(&piece)?))
                         .await?
                 }
                 (None, Some(hole)) => {
@@ -294,15 +327,8 @@ impl Repair<'_> {
                         .await?
                 }
                 (None, None) => {
-                    self.write(rewrite, move |partition, rewrite| {
-                        let mut piece = partition.log().read_piece(start, PIECE_BYTES)?;
-                        if piece.end <= start {
-                            // Compaction has left nothing of the rest.
-                            piece.end = end;
-                        }
-                        Ok(rewrite.add(&piece, true)?)
-                    })
-                    .await?
+                    self.write(rewrite, |_, it| Ok(it.add_own(PIECE_BYTES)?))
+                        .await?
                 }
             };
         }
@@ -337,7 +363,13 @@ impl Repair<'_> {
                 "the object store".to_owned(),
             ),
         };
-        let failed = |why: &str| RepairError::Source(format!("reading from {name}: {why}"));
+        let failed = |why: &str| {
+            let text = format!("reading from {name}: {why}");
+            match source.node {
+                Some(_) => RepairError::Source(text),
+                None => RepairError::Store(text),
+            }
+        };
         let read = read.await;
         let mut piece = read.map_err(|why| failed(&why))?;
         if piece.end <= offsets.start || !piece.has_epochs(&source.log.epochs, offsets.clone()) {

@@ -10,14 +10,15 @@ use chronik_base::io::blocking;
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Repairs, ReplicaSummary};
+use super::{Repairs, ReplicaSummary, is_available};
 use crate::log::{EndState, LogSummary};
 use crate::metadata::{Command, Image, PartitionRegistration};
 use crate::stream::Partition;
 use crate::stream::isr_maintenance::REPLY_TIMEOUT;
 
 /// For how long after its start a node waits for replicas that don't answer, unless it knows of a loss.
-/// The nodes of a cluster that has lost its power don't start at the same moment.
+/// The nodes of a cluster that has lost its power don't start at the same moment. For so long it also waits
+/// for an eligible replica that is alive.
 const START_GRACE: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 const MAX_PROPOSALS: usize = 100;
@@ -28,16 +29,51 @@ struct Waiting<'a> {
     registration: &'a PartitionRegistration,
     /// Whether there is a sign that its log lacks records.
     may_lack_end: bool,
+    since: Instant,
+}
+
+impl Waiting<'_> {
+    fn has_heard_enough(
+        &self,
+        image: &Image,
+        node: NodeId,
+        answers: &[(NodeId, &ReplicaSummary)],
+        is_starting: bool,
+    ) -> bool {
+        let registration = self.registration;
+        let has_answered = |other| answers.iter().any(|it| it.0 == other);
+        let has_heard_eligible = answers.iter().any(|it| is_eligible(registration, it.0));
+        let is_needed = |other: NodeId| {
+            let is_alive = is_available(image, registration, other);
+            let reported = registration.damaged_replica(other);
+            let may_come = is_starting
+                || (is_alive
+                    && is_eligible(registration, other)
+                    && self.since.elapsed() < START_GRACE);
+            self.may_lack_end
+                || (is_alive && reported.is_some_and(|it| it.damage.conflict.is_some()))
+                || (may_come && !has_heard_eligible)
+        };
+        let mut others = registration.replicas.iter().filter(|it| **it != node);
+        others.all(|&other| has_answered(other) || !is_needed(other))
+    }
 }
 
 impl Repairs {
     pub(super) async fn check_leaders(&self) {
         let grace_end = Instant::now() + START_GRACE;
         let mut changes = self.manager.recovery_changes();
+        let mut since: BTreeMap<(TopicPartition, LeaderEpoch), Instant> = BTreeMap::new();
         loop {
             changes.mark_unchanged();
-            let mut waiting = self.manager.all();
-            waiting.retain(|partition| partition.check_epoch().is_some());
+            let before = std::mem::take(&mut since);
+            let waiting = self.manager.all().into_iter().filter_map(|partition| {
+                let key = (partition.id(), partition.check_epoch()?);
+                let began = before.get(&key).copied().unwrap_or_else(Instant::now);
+                since.insert(key, began);
+                Some((partition, began))
+            });
+            let waiting: Vec<_> = waiting.collect();
             let image = self.manager.image.load_full();
             let Some(image) = image.filter(|_| !waiting.is_empty()) else {
                 changes.changed().await.expect("the manager has the sender");
@@ -49,22 +85,26 @@ impl Repairs {
         }
     }
 
-    async fn check(&self, image: &Image, partitions: Vec<Arc<Partition>>, is_starting: bool) {
+    async fn check(
+        &self,
+        image: &Image,
+        partitions: Vec<(Arc<Partition>, Instant)>,
+        is_starting: bool,
+    ) {
         let node = self.manager.node;
-        let waiting = partitions.into_iter().filter_map(|partition| {
+        let waiting = partitions.into_iter().filter_map(|(partition, since)| {
             let registration = image.partition(&partition.id())?;
             let damage = partition.damage();
             let reported = registration.damaged_replica(node).map(|it| &it.damage);
             // The report may get another replica elected.
-            let is_reported = !self.manager.signals.reports_damage()
-                || damage.is_none()
-                || reported == Some(&damage);
+            let is_reported = damage.is_none() || reported == Some(&damage);
             let is_ready = partition.check_epoch() == Some(registration.leader_epoch)
                 && !partition.log().damage().needs_replay;
             (is_reported && is_ready).then(|| Waiting {
                 may_lack_end: partition.log().end_state() == EndState::Unknown,
                 partition,
                 registration,
+                since,
             })
         });
         let waiting: Vec<_> = waiting.collect();
@@ -86,15 +126,12 @@ impl Repairs {
                 (summary.leader_epoch == leader_epoch).then_some((*other, summary))
             });
             let answers: Vec<_> = answers.collect();
-            let has_heard_enough = answers.len() + 1 == registration.replicas.len()
-                || (!it.may_lack_end
-                    && (!is_starting || answers.iter().any(|it| is_eligible(registration, it.0))));
-            if !has_heard_enough {
+            if !it.has_heard_enough(image, node, &answers, is_starting) {
                 continue;
             }
             let own = it.partition.log().summary();
             let better = longer_replica(&own, it.may_lack_end, registration, &answers);
-            if let Some((to, summary)) = better.filter(|_| self.manager.signals.reports_damage()) {
+            if let Some((to, summary)) = better {
                 tracing::info!(
                     topic = %it.partition.topic(), partition = %it.partition.index(), %to, log_end = %own.offsets.end,
                     other_log_end = %summary.log.offsets.end, "another replica has records that this one lacks, and leads instead"
@@ -141,8 +178,9 @@ pub(super) fn longer_replica<'a>(
         return None;
     }
     let own_position = position(own, own.offsets.end);
-    let has_source_epochs =
-        (registration.mirror.as_ref()).is_some_and(|it| it.is_mirror || it.takeover.is_some());
+    // Older epochs are those of a mirror's source, or were given up.
+    let takeover = registration.mirror.as_ref().and_then(|it| it.takeover);
+    let first_trusted = registration.unclean_epoch.max(takeover.map(|it| it.epoch));
     let candidates = others.iter().filter_map(|&(node, summary)| {
         let (log, is_eligible) = (&summary.log, is_eligible(registration, node));
         // Records that it cannot read are no reason to lead.
@@ -165,7 +203,14 @@ pub(super) fn longer_replica<'a>(
             return None;
         }
         let first_epoch = log.epochs.epoch_at(common_end.max(log.log_start));
-        if !is_eligible && (has_source_epochs || first_epoch < registration.unclean_epoch) {
+        if !is_eligible && (registration.is_mirror() || first_epoch < first_trusted) {
+            return None;
+        }
+        // Without a sign of a loss, its further records were probably never acknowledged. They are not
+        // worth a leader that may lack others, or that has deleted records.
+        let is_worse = registration.may_lack_end(node)
+            || (!is_eligible && (by_epochs < common_end || log.log_start < own.log_start));
+        if is_worse && !may_lack_end && log.high_watermark <= common_end {
             return None;
         }
         // A newer last epoch alone proves nothing: a later leader may have committed older records.

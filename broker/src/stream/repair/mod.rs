@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::{Partition, PartitionError, ReplicaManager};
 use crate::log::{LogError, LogPiece, LogSummary, RangeDigest};
-use crate::metadata::MetadataPlane;
+use crate::metadata::{Image, MetadataPlane, PartitionRegistration};
 
 /// The most partitions of one call to `describe`.
 pub const MAX_DESCRIBED: usize = 1000;
@@ -174,6 +174,11 @@ impl Repairs {
         }
         summaries
     }
+}
+
+/// Whether a replica should be able to answer, as far as the metadata knows.
+fn is_available(image: &Image, registration: &PartitionRegistration, node: NodeId) -> bool {
+    image.active_epoch(node).is_some() && !registration.offline.contains(&node)
 }
 
 /// Does work on a thread that may block. Gives up when the replica's data directory goes offline.

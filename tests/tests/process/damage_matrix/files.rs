@@ -6,7 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
-use chronik_tests::{SeededRng, Volume};
+use chronik_tests::SeededRng;
+use chronik_tests::volume::Volume;
 use tempfile::TempDir;
 
 use super::case::{Case, Harm, Target, one_of};

@@ -19,7 +19,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
 use chronik_base::testing::short_or_long;
-use chronik_tests::{SeededRng, Volume, env_number};
+use chronik_tests::volume::Volume;
+use chronik_tests::{SeededRng, env_number};
 
 use self::case::{Case, Harm, Moment, Role, Target};
 use self::files::OlderCopies;

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_tests::{Cluster, Volume, WAIT_TIMEOUT, wait_for};
+use chronik_tests::volume::Volume;
+use chronik_tests::{Cluster, WAIT_TIMEOUT, wait_for};
 
 pub(super) const NODES: usize = 3;
 

@@ -43,6 +43,7 @@ fn one_of_each() -> Vec<Frame> {
         truncate_to: Offset::new(8),
         start_at: Offset::new(9),
         remote_prefix: None,
+        leader_log: None,
     };
     let leader_offsets = LeaderOffsets {
         high_watermark: Offset::new(12),
@@ -63,7 +64,7 @@ fn one_of_each() -> Vec<Frame> {
         Frame::HelloRefused("no".to_owned()),
         Frame::OpenSession(session(2, 5)),
         Frame::FollowerState(session(2, 5), state.clone()),
-        Frame::ResumePoint(session(2, 5), resume_point),
+        Frame::ResumePoint(session(2, 5), resume_point.clone()),
         Frame::Ready(session(2, 5)),
         Frame::Append(session(2, 5), batch),
         Frame::Ack(vec![PartitionAck {
@@ -98,6 +99,16 @@ fn one_of_each() -> Vec<Frame> {
                 ..state
             },
         ),
+        Frame::ResumePoint(
+            session(2, 5),
+            ResumePoint {
+                leader_log: Some(crate::stream::replication::LogExtent {
+                    purged_end: Offset::new(4),
+                    end: Offset::new(12),
+                }),
+                ..resume_point
+            },
+        ),
     ]
 }
 
@@ -111,6 +122,7 @@ fn with_remote_prefix(log_start: i64, producers: Bytes) -> Frame {
             log_start: Offset::new(log_start),
             producers,
         }),
+        leader_log: None,
     };
     Frame::ResumePoint(session(2, 5), point)
 }

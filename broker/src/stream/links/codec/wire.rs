@@ -22,8 +22,8 @@ use crate::stream::links::frame::{
     PartitionProgress, PartitionSession,
 };
 use crate::stream::replication::{
-    FollowerOffsets, FollowerState, LeaderOffsets, RejectReason, RemotePrefix, ReplicatedBatch,
-    ResumePoint, SessionId,
+    FollowerOffsets, FollowerState, LeaderOffsets, LogExtent, RejectReason, RemotePrefix,
+    ReplicatedBatch, ResumePoint, SessionId,
 };
 
 pub(super) const MAX_HEADER_BYTES: usize = 1 << 20;
@@ -80,6 +80,8 @@ enum WireFrame {
         starts_at_remote_end: bool,
         high_watermark: i64,
     },
+    /// With the leader's purged end and log end. Only sent from cluster version 5 on.
+    ResumePointWithExtent(WireSession, WireResumePoint, i64, i64),
 }
 
 #[derive(Encode, Decode)]
@@ -189,11 +191,17 @@ impl From<&Frame> for WireFrame {
                 }
                 None => Self::FollowerState((*session).into(), state.into()),
             },
-            Frame::ResumePoint(session, point) => match &point.remote_prefix {
-                Some(prefix) => {
+            Frame::ResumePoint(session, point) => match (&point.remote_prefix, point.leader_log) {
+                (Some(prefix), _) => {
                     Self::TieredResumePoint((*session).into(), point.into(), prefix.log_start.get())
                 }
-                None => Self::ResumePoint((*session).into(), point.into()),
+                (None, Some(log)) => Self::ResumePointWithExtent(
+                    (*session).into(),
+                    point.into(),
+                    log.purged_end.get(),
+                    log.end.get(),
+                ),
+                (None, None) => Self::ResumePoint((*session).into(), point.into()),
             },
             Frame::Ready(session) => Self::Ready((*session).into()),
             Frame::Append(session, batch) => Self::Append {
@@ -272,6 +280,14 @@ impl WireFrame {
             }
             Self::ResumePoint(session, point) => {
                 Frame::ResumePoint(session.try_into()?, point.into_point(None)?)
+            }
+            Self::ResumePointWithExtent(session, point, purged_end, end) => {
+                let mut point = point.into_point(None)?;
+                point.leader_log = Some(LogExtent {
+                    purged_end: Offset::try_from(purged_end)?,
+                    end: Offset::try_from(end)?,
+                });
+                Frame::ResumePoint(session.try_into()?, point)
             }
             Self::TieredResumePoint(session, point, log_start) => {
                 let prefix = RemotePrefix {
@@ -414,6 +430,7 @@ impl WireResumePoint {
             truncate_to: Offset::try_from(self.truncate_to)?,
             start_at,
             remote_prefix,
+            leader_log: None,
         })
     }
 }

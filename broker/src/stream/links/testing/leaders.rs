@@ -168,6 +168,7 @@ impl LeaderReplicas for FakeLeaders {
             let truncate_to = state.flushed_end.min(log.end());
             ResumePoint {
                 epochs: vec![],
+                leader_log: None,
                 truncate_to,
                 start_at: truncate_to.max(log.local_start),
                 remote_prefix: (truncate_to < log.local_start).then(|| RemotePrefix {

@@ -24,7 +24,7 @@ use crate::log::{
 };
 use crate::metadata::testing::{Cluster as Metadata, InMemoryMetadata, node};
 use crate::metadata::{
-    AlterPartition, Command, MetadataPlane as _, Outcome, PartitionRegistration,
+    AlterPartition, ClusterVersion, Command, MetadataPlane as _, Outcome, PartitionRegistration,
 };
 use crate::stream::testing::{FixedSettings, only_dir, stored_batch, wal_dir, wal_options};
 use crate::stream::{Partition, ReplicaManager, ReplicaPeers, ReplicaSummary, repair_replicas};
@@ -130,7 +130,11 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn start(nodes: usize, config: LogConfig) -> Self {
-        let mut metadata = Metadata::of(nodes as i32);
+        Self::start_at(ClusterVersion::NEWEST, nodes, config).await
+    }
+
+    pub(super) async fn start_at(version: ClusterVersion, nodes: usize, config: LogConfig) -> Self {
+        let mut metadata = Metadata::at(version, nodes as i32);
         let replicas: Vec<i32> = (0..nodes as i32).collect();
         metadata.create("t", 1, &[&replicas], 1);
         let mut cluster = Self {

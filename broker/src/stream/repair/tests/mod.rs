@@ -1,6 +1,7 @@
 //! Damaged replicas, with their repair tasks and a metadata plane.
 
 mod cluster;
+mod elections;
 mod random;
 
 use std::path::{Path, PathBuf};
@@ -11,9 +12,11 @@ use chronik_base::io::disk::sim::Damage;
 use chronik_base::record::{BatchBuilder, Compression, EndTransactionMarker, TransactionResult};
 use cluster::{Cluster, FOLDER, Stop};
 
-use crate::log::{CleanupPolicy, EndState, LogConfig, LogError, ReadError};
+use crate::log::{CleanupPolicy, LogConfig, LogError, ReadError, Scrubber};
 use crate::metadata::testing::ids;
 use crate::metadata::{Command, Outcome};
+use crate::stream::testing::stored_batch;
+use crate::wal::Admission;
 
 /// The size of the batches of `numbered`, and how many of them a segment has.
 const BATCH_BYTES: u64 = 100;
@@ -259,76 +262,6 @@ async fn a_lost_abort_marker_leaves_its_transaction_aborted() {
     assert_eq!(offsets(&cluster, 0, 0).0, [2]);
 }
 
-/// Node 0 leads, and has lost records 20 to 29 without a trace.
-async fn after_a_silent_loss() -> Cluster {
-    let mut cluster = Cluster::start(3, plain()).await;
-    cluster.append(&numbered(0..20));
-    cluster.append_to(&[1, 2], &numbered(20..30));
-    for at in 0..3 {
-        cluster.stop(at, Stop::Crash);
-    }
-    cluster
-}
-
-#[tokio::test(start_paused = true)]
-async fn rule_23_after_a_crash_the_replica_with_more_records_leads() {
-    let mut cluster = after_a_silent_loss().await;
-    cluster.restart(0);
-    assert_eq!(cluster.registration().leader, Some(NodeId::new(0)));
-    cluster.restart(2);
-    cluster.until("leader", |it| it.serving().is_some()).await;
-    assert_eq!(cluster.serving(), Some(2));
-    let registration = cluster.registration();
-    assert_eq!(
-        (registration.isr, registration.elr),
-        (ids(&[1, 2]), ids(&[]))
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn rule_23_a_clean_restart_does_not_verify_the_end() {
-    let mut cluster = after_a_silent_loss().await;
-    cluster.restart(0);
-    cluster.stop(0, Stop::Clean);
-    cluster.restart(0);
-    assert_eq!(cluster.log(0).end_state(), EndState::Unverified);
-}
-
-#[tokio::test(start_paused = true)]
-async fn rule_23_after_a_mere_crash_a_replica_leads_also_if_no_other_answers() {
-    let mut cluster = after_a_silent_loss().await;
-    cluster.restart(0);
-    cluster.until("leader", |it| it.serving() == Some(0)).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn rule_23_the_last_eligible_replica_waits_for_all_others_if_it_may_lack_records() {
-    for is_accepted in [false, true] {
-        let mut cluster = Cluster::start(3, plain()).await;
-        cluster.append(&numbered(0..20));
-        cluster.append_to(&[2], &numbered(20..30));
-        for at in [1, 2] {
-            let (node, image) = (NodeId::new(at as i32), cluster.plane_image());
-            let epoch = image.node(node).expect("registered").epoch;
-            cluster.command(Command::FenceNode { node, epoch });
-            cluster.stop(at, Stop::Clean);
-        }
-        cluster.logs(0).distrust_ends().expect("stored");
-        cluster.stop(0, Stop::Crash);
-        cluster.restart(0);
-        cluster.restart(1);
-        assert!(!cluster.run(|it| it.serving().is_some()).await);
-        assert!(cluster.registration().damaged[0].damage.may_lack_end);
-        if is_accepted {
-            cluster.command(Command::AcceptLoss(cluster.id, None));
-        } else {
-            cluster.restart(2);
-        }
-        cluster.until("leader", |it| it.serving().is_some()).await;
-        assert_eq!(cluster.serving(), Some(if is_accepted { 0 } else { 2 }));
-    }
-}
-
 /// Gives one replica a valid batch with other records at offset 14.
 async fn with_a_wrong_batch(nodes: usize, wrong: usize) -> Cluster {
     let cluster = Cluster::start(nodes, plain()).await;
@@ -374,4 +307,100 @@ async fn rule_22_after_a_crash_a_flipped_bit_beyond_the_checkpoint_does_not_end_
     }
     (0..3).for_each(|at| cluster.restart(at));
     assert_heals(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_accepted_loss_spares_the_records_of_a_replica_that_is_slow_to_answer() {
+    let mut cluster = with_30_records(2).await;
+    cluster.damage(0, &segment(10), &Damage::Zero(0..1000));
+    flip(&cluster, 1, 14, 80, 1);
+    (0..2).for_each(|at| cluster.scrub(at));
+    let is_known = |it: &Cluster| {
+        let damaged = it.registration().damaged;
+        damaged.len() == 2 && damaged.iter().all(|it| it.damage.is_unrepairable)
+    };
+    cluster.until("report", is_known).await;
+    cluster.stop(1, Stop::Clean);
+    cluster.command(Command::AcceptLoss(cluster.id, None));
+    cluster.run(|_| false).await;
+    cluster.restart(1);
+    cluster.until("repair", Cluster::is_intact).await;
+    let expected: Vec<_> = (0..14).chain(15..30).collect();
+    assert_eq!(offsets(&cluster, 0, 0).0, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hole_without_another_copy_ends_when_the_disk_returns_the_right_bytes_again() {
+    let cluster = with_30_records(1).await;
+    flip(&cluster, 0, 14, 80, 1);
+    cluster.scrub(0);
+    cluster
+        .until("verdict", |it| it.log(0).is_unrepairable())
+        .await;
+    flip(&cluster, 0, 14, 80, 1);
+    assert_heals(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scrub_goes_on_after_its_log_was_truncated() {
+    let cluster = with_30_records(1).await;
+    let mut scrubber = Scrubber::new(cluster.logs(0).clone());
+    scrubber.begin_pass();
+    scrubber.step(700).expect("scrubbed");
+    cluster
+        .log(0)
+        .truncate_to(Offset::new(20))
+        .expect("no faults");
+    for _ in 0..10 {
+        scrubber.step(700).expect("scrubbed");
+    }
+    assert!(!scrubber.is_running());
+}
+
+fn keyed(number: i64, key: i64) -> Bytes {
+    let (key, value) = (format!("{key:02}"), format!("{number:030}"));
+    let batch = BatchBuilder::new(Compression::None);
+    batch
+        .record(1000, Some(key.as_bytes()), Some(value.as_bytes()))
+        .build()
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_lost_compacted_log_with_gaps_between_its_segments_is_repaired() {
+    let mut cluster = Cluster::start(2, compacted()).await;
+    // The last two records of each segment are superseded.
+    let key = |number| if number % PER_SEGMENT < 8 { number } else { 99 };
+    let batches: Vec<_> = (0..41).map(|it| keyed(it, key(it))).collect();
+    cluster.append(&batches);
+    (0..2).for_each(|at| cluster.compact(at));
+    cluster.stop(0, Stop::Clean);
+    cluster.damage(0, FOLDER.as_ref(), &Damage::Delete);
+    cluster.restart(0);
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(cluster.consume(0, 0).0, cluster.consume(1, 0).0);
+    assert!(cluster.consume(0, 0).0.len() < batches.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_gap_of_a_later_epoch_is_repaired_with_the_records_that_were_there() {
+    let cluster = Cluster::start(2, compacted()).await;
+    let append = |at, previous, offset, epoch| {
+        let batch = stored_batch(&keyed(offset, offset), offset, epoch);
+        let log = cluster.log(at);
+        (log.append_as_follower(Offset::new(previous), batch, Admission::unbounded()))
+            .expect("appended");
+        cluster.logs(at).wal().sync_all().expect("synced");
+    };
+    // Node 0 has copied a log from which compaction had removed the offsets 1 and 2.
+    append(0, 0, 0, 5);
+    append(0, 1, 3, 6);
+    (0..4).for_each(|it| append(1, it, it, 5 + (it / 3) as i32));
+    cluster.damage(0, &segment(0), &Damage::Zero(116..130));
+    cluster.scrub(0);
+    cluster.until("repair", Cluster::is_intact).await;
+    let (records, error) = cluster.consume(0, 0);
+    assert!(
+        error.is_none() && records.last().is_some_and(|it| it.offset == 3),
+        "{error:?}"
+    );
 }
