@@ -72,7 +72,7 @@ pub(crate) use self::file::MAX_FILES_SYNCED_SINGLY;
 pub use self::file::WalFile;
 use self::messages::{Completion, Operation};
 pub use self::pinned_file::PinnedFile;
-pub use self::recovery::check_journal;
+pub use self::recovery::{JournalFinding, check_journal};
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
 use self::threads::WalThreads;
 

@@ -382,6 +382,22 @@ fn a_damaged_mark_counts_as_a_crash_and_never_as_another_epoch() {
     assert_eq!(open(&disk).expect("its own").clean_shutdown(), None);
 }
 
+#[test]
+fn a_file_that_may_not_be_read_is_unchecked_and_not_damaged() {
+    use chronik_core::log::offline_check::FindingKind;
+    const EACCES: i32 = 13;
+    let disk = SimDisk::new();
+    drop(form(&disk));
+    let name = "replica-dirs.json";
+    replace(&disk, path(), name, b"{}").expect("no faults");
+    // A read that fails is repeated once.
+    disk.fail(Operation::Read, name, 1, EACCES);
+    disk.fail(Operation::Read, name, 2, EACCES);
+    let findings = verify_node_files(&disk, path());
+    let finding = findings.iter().find(|it| it.path.ends_with(name));
+    assert_eq!(finding.map(|it| it.kind), Some(FindingKind::Unchecked));
+}
+
 fn findings_of(disk: &SimDisk, file: &str) -> usize {
     let findings = verify_node_files(disk, path());
     findings.iter().filter(|it| it.path.ends_with(file)).count()

@@ -43,7 +43,18 @@ pub fn verify_node_files(disk: &dyn Disk, path: &Path) -> Vec<Finding> {
     let mut add = |file: &Path, outcome: Result<Option<String>, DataDirError>| match outcome {
         Ok(None) => {}
         Ok(Some(what)) => report.add(Rebuildable, file, what),
-        Err(error) => report.add(Damaged, file, error.to_string()),
+        Err(error) => {
+            let is_io = matches!(
+                error,
+                DataDirError::Io { .. } | DataDirError::Assignments(_)
+            );
+            let kind = if is_io && !error.is_damage() {
+                Unchecked
+            } else {
+                Damaged
+            };
+            report.add(kind, file, error.to_string());
+        }
     };
     let meta_dir = path.join(WAL_DIR).join(META);
     let stored = read_identity(disk, path)
@@ -79,12 +90,17 @@ pub fn verify_node_files(disk: &dyn Disk, path: &Path) -> Vec<Finding> {
         }
     }
     let journal = path.join(WAL_DIR).join(JOURNAL_DIR);
-    // A journal that was shut down is not needed any more.
-    let kind = if is_clean { Rebuildable } else { Damaged };
     match check_journal(disk, &journal, is_clean) {
-        Ok(findings) => findings
-            .into_iter()
-            .for_each(|what| report.add(kind, &journal, what)),
+        Ok(findings) => {
+            for finding in findings {
+                let kind = if finding.is_loss {
+                    Damaged
+                } else {
+                    Rebuildable
+                };
+                report.add(kind, &journal, finding.what);
+            }
+        }
         Err(error) => report.add(Unchecked, &journal, error.to_string()),
     }
     report.findings

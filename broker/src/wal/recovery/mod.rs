@@ -37,20 +37,33 @@ pub(super) struct RecoveredJournal {
     pub(super) had_rounds: bool,
 }
 
-/// Checks the journal in `dir`, which no process may have open, and changes nothing. Returns a
-/// sentence for each damage. What a crash leaves is none. `was_clean_shutdown` is as in
+/// A damage of the journal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JournalFinding {
+    /// A sentence.
+    pub what: String,
+    /// Whether it may have cost acknowledged appends.
+    pub is_loss: bool,
+}
+
+/// Checks the journal in `dir`, which no process may have open, and changes nothing. Returns each
+/// damage. What a crash leaves is none. `was_clean_shutdown` is as in
 /// [`WalOptions`].
 pub fn check_journal(
     disk: &dyn Disk,
     dir: &Path,
     was_clean_shutdown: bool,
-) -> Result<Vec<String>, WalError> {
+) -> Result<Vec<JournalFinding>, WalError> {
     let mut scan = JournalScan::read(disk, dir, was_clean_shutdown)?;
     if scan.progress.may_have_lost_appends {
-        scan.findings.push(format!(
+        let what = format!(
             "{} was damaged before an earlier start; acknowledged appends may be lost",
             dir.display()
-        ));
+        );
+        scan.findings.push(JournalFinding {
+            what,
+            is_loss: true,
+        });
     }
     Ok(scan.findings)
 }
@@ -65,7 +78,7 @@ pub(super) fn recover(
 ) -> Result<RecoveredJournal, WalError> {
     disk.create_dir_all(dir).context("create directory", dir)?;
     let scan = JournalScan::read(disk, dir, options.was_clean_shutdown)?;
-    for finding in &scan.findings {
+    for finding in scan.findings.iter().map(|it| &it.what) {
         if scan.has_loss {
             tracing::error!(%finding, "the commit journal is damaged");
         } else {

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use chronik_base::io::disk::Disk;
 
+use super::JournalFinding;
 use super::file_scan::{Condition, Contents, Mentions, Run, ScannedFile};
 use crate::wal::disk_load::MAX_ROUNDS;
 use crate::wal::journal::progress::{self, Progress};
@@ -36,8 +37,8 @@ pub(super) struct JournalScan {
     pub(super) lost_until: Option<Position>,
     /// Of the generations with live rounds.
     pub(super) mentions: BTreeMap<FileId, Mentions>,
-    /// The damage, as sentences.
-    pub(super) findings: Vec<String>,
+    /// The damage.
+    pub(super) findings: Vec<JournalFinding>,
     /// Whether that damage may have cost acknowledged appends.
     pub(super) has_loss: bool,
 }
@@ -312,8 +313,8 @@ impl JournalScan {
             ""
         };
         self.has_loss |= is_loss;
-        self.findings
-            .push(format!("{} {what}{effect}", path.display()));
+        let what = format!("{} {what}{effect}", path.display());
+        self.findings.push(JournalFinding { what, is_loss });
     }
 }
 

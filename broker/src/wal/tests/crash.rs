@@ -389,7 +389,7 @@ fn reopen(disk: &mut SimDisk, options: &WalOptions, random: &mut SmallRng) -> Op
     loop {
         let was_clean = is_clean(disk);
         let findings = check_journal(disk, Path::new(DIR), false).expect("checked");
-        assert_eq!(findings, [""; 0], "a crash is no damage");
+        assert_eq!(findings, [], "a crash is no damage");
         if random.random_range(0..3) == 0 {
             disk.crash_at(random.random_range(1..60));
         }

@@ -132,7 +132,11 @@ fn damage_in_spent_rounds_costs_nothing() {
             commit_each(&mut f, 5..10);
             let disk = damaged(f.disk.crash(seed), FIRST, &damage);
             let findings = check_journal(&disk, Path::new(DIR), false).expect("checked");
-            assert!(findings.iter().any(|it| it.contains(FIRST)), "{findings:?}");
+            assert!(
+                findings.iter().any(|it| it.what.contains(FIRST)),
+                "{findings:?}"
+            );
+            assert!(findings.iter().all(|it| !it.is_loss), "{findings:?}");
             assert_eq!(recovered(&disk, options()), (expected(10), false));
             assert_eq!(kept_files(&disk), 0);
         }
@@ -163,7 +167,7 @@ fn damage_in_live_rounds_is_reported_and_cuts_nothing() {
         });
         let found = recovered(&disk, options());
         assert_eq!(found, (expected(20), true), "{path}: {damage:?}");
-        assert!(!findings.is_empty(), "{path}: {damage:?}");
+        assert!(findings.iter().any(|it| it.is_loss), "{path}: {damage:?}");
         let is_read = |it: &chronik_base::io::disk::sim::RecordedOperation| {
             it.operation == chronik_base::io::disk::sim::Operation::Read
         };
