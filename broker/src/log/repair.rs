@@ -191,6 +191,7 @@ impl Log {
             handle.write_all_at(&parts, hole.bytes.start.into())?;
             handle.sync_all()
         });
+        file.note_patch();
         for (header, _) in &batches {
             self.state().add_repaired(base, header);
         }

@@ -176,6 +176,11 @@ impl LogCopy {
         if self.is_source_closed() {
             return Err(self.source_offline());
         }
+        if log.is_damaged() {
+            // The copy would have the bad bytes, and would not know of them.
+            let why = "the log is damaged; move it again once it is repaired";
+            return Err(LogError::io("copying", log.folder())(io::Error::other(why)));
+        }
         log.flush()?;
         let (segments, offsets) = {
             let state = log.state();
@@ -225,7 +230,8 @@ impl LogCopy {
         &*self.target_logs.context().disk
     }
 
-    /// How much of the segment's copy is valid. Compaction replaces a file, and truncation changes it.
+    /// How much of the segment's copy is valid. Compaction replaces a file; truncation and
+    /// repair change it.
     fn copied_bytes(&self, segment: &Segment) -> u32 {
         let file = segment.file();
         let copied = self.segments.get(&segment.base());

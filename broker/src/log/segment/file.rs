@@ -136,7 +136,12 @@ impl SegmentFile {
         self.wal_file.path()
     }
 
-    /// How often the file was truncated. While this stays the same, its flushed bytes do too.
+    /// Notes that a repair has written over flushed bytes.
+    pub(crate) fn note_patch(&self) {
+        self.truncations.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// How often the file was truncated or patched. While this stays the same, its flushed bytes do too.
     pub(crate) fn truncations(&self) -> u64 {
         self.truncations.load(Ordering::Relaxed)
     }
