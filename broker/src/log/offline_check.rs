@@ -14,7 +14,7 @@ use super::error::is_lost_content;
 use super::files::{self, LOCAL_START_FILE, METADATA_FILE};
 use super::local_start_file::LocalStartFile;
 use super::manager::loading::{differ_in_one_byte, has_segments};
-use super::manager::{CHECKPOINT_FILE, is_topic_folder};
+use super::manager::{CHECKPOINT_FILE, is_topic_folder, seal};
 use super::producer_state::ProducerStateManager;
 use super::segment::survey::find_holes;
 use super::segment::transaction_index::TransactionIndex;
@@ -156,7 +156,18 @@ impl Check<'_> {
             let what = "missing or damaged; without it, lost files and lost ends of segments are not noticed";
             self.report.add(FindingKind::Rebuildable, path, what);
         }
-        loaded.flatten().unwrap_or_default()
+        let Some(loaded) = loaded.flatten() else {
+            return Checkpoint::new();
+        };
+        if self.is_clean {
+            let is_outdated = seal::is_outdated(&**self.disk, path, &loaded);
+            if self.report.unless_failed(path, is_outdated) == Some(true) {
+                let what = "not that of the last shutdown; without it, lost files and lost ends of segments are not noticed";
+                self.report.add(FindingKind::Rebuildable, path, what);
+                return Checkpoint::new();
+            }
+        }
+        loaded
     }
 
     /// Finds the checkpoint of a directory whose `partition.json` names none, as a start does.

@@ -5,16 +5,20 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use chronik_base::io::disk::{OpenMode, create_dir_durably, remove_if_there};
+use chronik_base::io::disk::{
+    BLOCK_BYTES, DiskFile, OpenMode, create_dir_durably, remove_if_there,
+};
 
 use super::context::LogContext;
 use super::error::is_lost_content;
 
 /// Below the data directory.
 pub(super) const DAMAGED_DIR: &str = "damaged/logs";
-/// The oldest copies are deleted while all have more bytes, or are more files. The newest one stays.
+/// The oldest copies are deleted while all have more bytes, or are more files: first those of torn
+/// tails, because each crash leaves some. The newest one stays.
 const MAX_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 1000;
+const TORN_SUFFIX: &str = ".torn";
 const CHUNK_BYTES: usize = 64 << 10;
 /// Leaves room for the rest of a file name.
 const MAX_TOPIC_BYTES: usize = 150;
@@ -22,8 +26,35 @@ const MAX_TOPIC_BYTES: usize = 150;
 /// Copies these bytes of a segment, unless it has only zeros there. A failure is only
 /// logged, because a node with a full disk must start all the same.
 pub(super) fn keep_copy(context: &LogContext, segment: &Path, bytes: Range<u64>) {
-    let (path, from) = (segment.display(), bytes.start);
-    match copy(context, segment, bytes) {
+    log_outcome(segment, bytes.start, copy(context, segment, bytes, ""));
+}
+
+/// Like [`keep_copy`], for the end of a segment that a crash may have left incomplete.
+pub(super) fn keep_torn_tail(context: &LogContext, segment: &Path, from: u64) {
+    let copied = copy(context, segment, from..u64::MAX, TORN_SUFFIX);
+    log_outcome(segment, from, copied);
+}
+
+/// Moves a whole segment, unless it is empty. That needs no space for its bytes. A failure is only
+/// logged, as in [`keep_copy`]. The caller removes what is left, and syncs the log's directory.
+pub(super) fn move_segment(context: &LogContext, segment: &Path) {
+    let disk = &*context.disk;
+    let moved = || {
+        if disk.open(segment, OpenMode::Read)?.is_empty()? {
+            return Ok(None);
+        }
+        let path = context.damaged_dir.join(copy_name(context, segment, 0));
+        create_dir_durably(disk, &context.damaged_dir)?;
+        disk.rename(segment, &path)?;
+        disk.sync_dir(&context.damaged_dir)?;
+        Ok(Some(path))
+    };
+    log_outcome(segment, 0, moved());
+}
+
+fn log_outcome(segment: &Path, from: u64, kept: io::Result<Option<PathBuf>>) {
+    let path = segment.display();
+    match kept {
         Ok(None) => {}
         Ok(Some(copy)) => {
             tracing::warn!(%path, from, copy = %copy.display(), "bytes that do not continue their log were set aside");
@@ -34,19 +65,23 @@ pub(super) fn keep_copy(context: &LogContext, segment: &Path, bytes: Range<u64>)
     }
 }
 
-fn copy(context: &LogContext, segment: &Path, bytes: Range<u64>) -> io::Result<Option<PathBuf>> {
+fn copy(
+    context: &LogContext,
+    segment: &Path,
+    bytes: Range<u64>,
+    suffix: &str,
+) -> io::Result<Option<PathBuf>> {
     let disk = &*context.disk;
     let source = disk.open(segment, OpenMode::Read)?;
     let (from, length) = (bytes.start, source.len()?.min(bytes.end));
-    let path = context.damaged_dir.join(copy_name(context, segment, from));
+    let path = context
+        .damaged_dir
+        .join(copy_name(context, segment, from) + suffix);
     let mut buffer = vec![0; CHUNK_BYTES];
     let mut target = None;
     let copied = (from..length).step_by(CHUNK_BYTES).try_for_each(|at| {
         let chunk = &mut buffer[..CHUNK_BYTES.min((length - at) as usize)];
-        match source.read_exact_at(chunk, at) {
-            Err(error) if is_lost_content(&error) => return Ok(()),
-            other => other?,
-        }
+        read_what_is_left(&*source, chunk, at)?;
         if chunk.iter().all(|byte| *byte == 0) {
             return Ok(());
         }
@@ -67,6 +102,24 @@ fn copy(context: &LogContext, segment: &Path, bytes: Range<u64>) -> io::Result<O
     }
     disk.sync_dir(&context.damaged_dir)?;
     Ok(Some(path))
+}
+
+/// Fills `buffer`, with zeros for the blocks that the disk cannot read.
+fn read_what_is_left(file: &dyn DiskFile, mut buffer: &mut [u8], mut at: u64) -> io::Result<()> {
+    match file.read_exact_at(buffer, at) {
+        Err(error) if is_lost_content(&error) => {}
+        other => return other,
+    }
+    while !buffer.is_empty() {
+        let in_block = buffer.len().min((BLOCK_BYTES - at % BLOCK_BYTES) as usize);
+        let (block, rest) = buffer.split_at_mut(in_block);
+        match file.read_exact_at(block, at) {
+            Err(error) if is_lost_content(&error) => block.fill(0),
+            other => other?,
+        }
+        (buffer, at) = (rest, at + in_block as u64);
+    }
+    Ok(())
 }
 
 /// `{time}.{topic}.{partition}.{segment}.{position}`, so that the names sort by age.
@@ -93,11 +146,14 @@ fn delete_oldest(context: &LogContext) -> io::Result<()> {
     };
     entries.retain(|entry| !entry.is_dir);
     entries.sort_unstable_by(|one, other| other.name.cmp(&one.name));
+    if let Some((_, older)) = entries.split_first_mut() {
+        older.sort_by_key(|entry| entry.name.ends_with(TORN_SUFFIX));
+    }
     let mut bytes = 0;
-    for (newer, entry) in entries.iter().enumerate() {
+    for (rank, entry) in entries.iter().enumerate() {
         let path = context.damaged_dir.join(&entry.name);
         bytes += disk.open(&path, OpenMode::Read)?.len()?;
-        if newer > 0 && (bytes > MAX_BYTES || newer >= MAX_FILES) {
+        if rank > 0 && (bytes > MAX_BYTES || rank >= MAX_FILES) {
             remove_if_there(disk, &path)?;
         }
     }

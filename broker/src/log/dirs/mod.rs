@@ -70,6 +70,8 @@ struct DirsState {
     preferred: BTreeMap<TopicPartition, usize>,
     /// Logs in directories to which they are not assigned.
     leftovers: BTreeMap<(TopicPartition, usize), Removal>,
+    /// Replicas whose directory is gone, and could not be restored yet. They must not begin as empty.
+    unrestored: BTreeSet<TopicPartition>,
     /// The move that is being copied, with its bytes and its end so far.
     progress: Option<(TopicPartition, u64, chronik_base::ids::Offset)>,
     attempts: u64,
@@ -207,7 +209,8 @@ impl LogDirs {
     }
 
     /// Opens the replicas whose directory is gone although they had records, as logs with holes.
-    /// `topic_of` returns no name for one that the node does not need. Blocks.
+    /// `topic_of` returns no name for one that the node does not need. If the disk is full or the
+    /// directory is offline, `open_or_create` tries again. Blocks.
     pub fn restore_missing(
         &self,
         topic_of: impl Fn(&TopicPartition) -> Option<Arc<str>>,
@@ -216,17 +219,25 @@ impl LogDirs {
             for id in dir.logs().into_iter().flat_map(|logs| logs.missing_logs()) {
                 let belongs_here = self.index_of(&self.state.lock(), &id) == Some(at);
                 if let Some(topic) = topic_of(&id).filter(|_| belongs_here) {
-                    ignore_retriable(dir.run(move |logs| logs.restore_missing(&topic, id)))?;
+                    self.state.lock().unrestored.insert(id);
+                    ignore_retriable(self.restore(topic, id, at))?;
                 }
             }
         }
         Ok(())
     }
 
+    fn restore(&self, topic: Arc<str>, id: TopicPartition, at: usize) -> Result<(), LogError> {
+        self.dirs[at].run(move |logs| logs.restore_missing(&topic, id))?;
+        self.state.lock().unrestored.remove(&id);
+        Ok(())
+    }
+
     /// See [`super::LogManager::finish_start`].
     pub fn finish_start(&self) {
+        let unrestored = self.state.lock().unrestored.clone();
         for logs in self.dirs.iter().filter_map(|dir| dir.online_logs().ok()) {
-            logs.finish_start();
+            logs.finish_start(&unrestored);
         }
     }
 
@@ -257,7 +268,7 @@ impl LogDirs {
                 }
                 other => other.is_some(),
             };
-            if !exists {
+            if !exists && !state.unrestored.contains(id) {
                 let preferred = state.preferred.remove(id).filter(|at| free_bytes[*at] > 0);
                 let chosen = self.kept_log(&state, id).or(preferred);
                 let chosen = chosen.or_else(|| state.placement.next(&free_bytes));
@@ -280,6 +291,7 @@ impl LogDirs {
             return Err(LogError::DirOffline(state.assignments.path_of(directory)));
         };
         let is_unsaved = state.unsaved.contains_key(&id);
+        let is_unrestored = state.unrestored.contains(&id);
         let leftover = state.leftovers.get(&(id, at)).copied();
         drop(state);
         let logs = self.dirs[at].online_logs()?;
@@ -288,6 +300,9 @@ impl LogDirs {
         }
         if is_unsaved {
             self.save()?;
+        }
+        if is_unrestored {
+            self.restore(Arc::clone(topic), id, at)?;
         }
         if let Some(log) = logs.get(&id).filter(|log| !log.state().is_closed()) {
             log.set_config(config);
@@ -318,6 +333,7 @@ impl LogDirs {
             state.changes += 1;
         }
         state.unsaved.remove(&id);
+        state.unrestored.remove(&id);
         // Its removal would wait for a target that may hang.
         if let Some(at) = at.filter(|_| state.finishing == Some(id)) {
             state.leftovers.insert((id, at), removal);

@@ -96,7 +96,8 @@ impl LogManager {
             is_synced: true,
             is_tail_durable: false,
         };
-        let (state, maintenance) = recover(context, folder, &listener, checkpoint.as_ref(), mode)?;
+        let (state, maintenance, end_state) =
+            recover(context, folder, &listener, checkpoint.as_ref(), mode)?;
         if let Some(checkpoint) = checkpoint {
             context.checkpoints.current().set(id, checkpoint);
             context.checkpoints.store(&*context.disk)?;
@@ -121,6 +122,7 @@ impl LogManager {
             config,
             parts,
         );
+        log.set_end_state(log.end_state().max(end_state));
         self.logs.write().insert(Arc::clone(&log));
         Ok(log)
     }

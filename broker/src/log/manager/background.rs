@@ -69,8 +69,13 @@ impl LogManager {
     /// Writes a checkpoint with everything, after the WAL has synced. The next start need not read
     /// any log. Blocks.
     pub fn close(&self) -> Result<(), LogError> {
+        for log in self.logs() {
+            // The next start removes those that are left.
+            postpone_if_full(log.remove_orphans())?;
+        }
         self.store_end_state(true)?;
-        self.checkpoint(true)
+        self.checkpoint(true)?;
+        self.seal_checkpoint()
     }
 
     pub(super) fn monotonic_ms(&self) -> u64 {

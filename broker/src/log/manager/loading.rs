@@ -237,7 +237,7 @@ pub(super) fn open_log(
 ) -> Result<Arc<Log>, LogError> {
     let (id, path) = (folder.id(topic_id), &folder.path);
     let listener = Arc::new(SegmentListenerCell::default());
-    let (state, maintenance) = recover(context, path, &listener, checkpoint, mode)?;
+    let (state, maintenance, end_state) = recover(context, path, &listener, checkpoint, mode)?;
     let metadata_file =
         PartitionMetadataFile::existing(&context.wal, path, topic_id, Arc::clone(&listener));
     let parts = LogParts {
@@ -246,12 +246,14 @@ pub(super) fn open_log(
         metadata_file,
         segment_listener: listener,
     };
-    Ok(Log::new(
+    let log = Log::new(
         Arc::clone(context),
         &folder.topic,
         id,
         path.clone(),
         Arc::new(LogConfig::before_metadata()),
         parts,
-    ))
+    );
+    log.set_end_state(log.end_state().max(end_state));
+    Ok(log)
 }

@@ -1,6 +1,7 @@
 //! Logs that may have lost records while the node was down: those whose directory is gone, and those
 //! whose end is not verified.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::ids::TopicPartition;
@@ -37,6 +38,14 @@ pub(super) fn stored_end_state(
     } else {
         EndState::Unknown
     })
+}
+
+/// Records, durably, that a log which is being recovered may lack acknowledged records at its end.
+pub(in crate::log) fn store_unknown_ends(context: &LogContext) -> Result<(), LogError> {
+    // Logs are recovered on several threads.
+    let _writing = context.end_state.lock();
+    let path = context.stray_dir.with_file_name(UNVERIFIED_FILE);
+    files::replace_file(&*context.disk, &path, UNKNOWN).map_err(LogError::io("writing", &path))
 }
 
 impl LogManager {
@@ -88,6 +97,10 @@ impl LogManager {
     /// Opens a missing log. It has the offsets of its checkpoint, and holes for all records. Blocks.
     pub fn restore_missing(&self, topic: &str, id: TopicPartition) -> Result<(), LogError> {
         let _changing = self.changing.lock();
+        // An earlier call may have ended after its caller had stopped waiting.
+        if self.get(&id).is_some() {
+            return Ok(());
+        }
         let path = self.partition_folder(topic, id.partition)?;
         if let Some(other) = { self.logs.read().by_folder.get(&path).copied() } {
             let why = "its partition.json names another topic";
@@ -116,12 +129,12 @@ impl LogManager {
         Ok(())
     }
 
-    /// To be called when the node has opened its replicas. Forgets the logs that are still missing, and
-    /// logs that are created from now on are new.
-    pub fn finish_start(&self) {
+    /// To be called when the node has opened its replicas. Forgets the logs that are still missing,
+    /// except the `needed` ones. Logs that are created from now on are new.
+    pub fn finish_start(&self, needed: &BTreeSet<TopicPartition>) {
         let _changing = self.changing.lock();
-        for id in self.missing_logs() {
-            self.context.checkpoints.current().remove(&id);
+        for id in self.missing_logs().iter().filter(|id| !needed.contains(id)) {
+            self.context.checkpoints.current().remove(id);
         }
         *self.context.end_state.lock() = EndState::Verified;
     }

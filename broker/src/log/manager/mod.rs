@@ -5,8 +5,9 @@ mod background;
 mod checkpoints;
 mod cleaner;
 pub(super) mod loading;
-mod lost_logs;
+pub(super) mod lost_logs;
 mod scrubber;
+pub(super) mod seal;
 mod stray;
 
 use std::collections::{BTreeMap, HashMap};
@@ -26,7 +27,7 @@ pub use scrubber::Scrubber;
 use stray::{STRAY_DIR, StrayFolder};
 
 use super::broker_topic_stats::TopicTotals;
-use super::checkpoint::{self, CheckpointFile, CurrentCheckpoint};
+use super::checkpoint::{CheckpointFile, CurrentCheckpoint};
 use super::config::{LogConfig, LogManagerOptions};
 use super::context::{LogContext, LogCounters};
 use super::dir_status::DirStatus;
@@ -117,7 +118,7 @@ impl LogManager {
             .exists(&in_capitals)
             .map_err(LogError::io("looking for", &in_capitals))?;
         let path = data_dir.join(CHECKPOINT_FILE);
-        let loaded = checkpoint::load(&*disk, &path).map_err(LogError::io("reading", &path))?;
+        let loaded = seal::load_checkpoint(&*disk, &path, clean_shutdown)?;
         let checkpoint_status = match loaded {
             None => CheckpointStatus::Missing,
             Some(_) if clean_shutdown => CheckpointStatus::CleanShutdown,
@@ -171,6 +172,8 @@ impl LogManager {
         for log in open_logs(&context, &folders, &loaded, mode, options.recovery_threads)? {
             logs.insert(log);
         }
+        // Recovery may have written the file.
+        let stored_end_state = lost_logs::stored_end_state(&context, &root)?;
         set_aside::enforce_limits(&context);
         *context.checkpoints.current() = CurrentCheckpoint::loaded(loaded);
         let manager = Arc::new(Self {
@@ -266,7 +269,7 @@ impl LogManager {
             .checkpoints
             .remove_durably(&*self.context.disk, &id)?;
         let listener = Arc::new(SegmentListenerCell::default());
-        let (state, maintenance) = recover(
+        let (state, maintenance, end_state) = recover(
             &self.context,
             &folder,
             &listener,
@@ -286,6 +289,7 @@ impl LogManager {
             segment_listener: listener,
         };
         let log = Log::new(Arc::clone(&self.context), topic, id, folder, config, parts);
+        log.set_end_state(log.end_state().max(end_state));
         self.logs.write().insert(Arc::clone(&log));
         Ok(log)
     }

@@ -10,7 +10,7 @@ use chronik_base::ids::{LeaderEpoch, Offset};
 
 use super::Log;
 use crate::log::context::LogCounters;
-use crate::log::error::LogError;
+use crate::log::error::{LogError, ReadError};
 use crate::log::health::{EndState, LogDamage};
 use crate::log::producer_state::replay_producer_state;
 use crate::log::segment::{BatchVerifier, Boundary, ReadSource, Segment, SegmentDamage};
@@ -97,6 +97,25 @@ impl Log {
     /// Has the segments surveyed that have any of these offsets.
     pub fn suspect_offsets(&self, offsets: &Range<Offset>) {
         self.suspect(|segment, _| segment.base() < offsets.end && offsets.start < segment.end());
+    }
+
+    /// Takes the epoch in which this replica is to lead. If only the last batch has a higher one, that
+    /// is damage which recovery could not see: the epoch is forgotten, and the batch becomes a hole.
+    /// Blocks only then.
+    pub fn check_last_epoch(&self, epoch: LeaderEpoch) -> Result<(), ReadError> {
+        let offsets = {
+            let state = self.state.lock();
+            let entries = state.epochs().entries();
+            match entries[entries.partition_point(|it| it.epoch <= epoch)..] {
+                [only] => only.start.max(state.local_start())..state.log_end(),
+                _ => return Ok(()),
+            }
+        };
+        if !offsets.is_empty() && self.read_piece(offsets.start, 1)?.end == offsets.end {
+            self.state.lock().forget_epochs_from(offsets.start);
+            self.suspect_offsets(&offsets);
+        }
+        Ok(())
     }
 
     fn suspect(&self, selects: impl Fn(&Segment, &SegmentDamage) -> bool) {

@@ -1,7 +1,7 @@
 //! Recovery of a log whose files lack batches that were durable. Such a part becomes a hole: the log
 //! keeps its offsets and everything after it, and is repaired later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use chronik_base::ids::Offset;
@@ -13,10 +13,20 @@ use super::{CheckpointStatus, Recovery};
 use crate::log::checkpoint::SegmentCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files;
+use crate::log::health::EndState;
 use crate::log::segment::{Boundary, Hole, Segment, SegmentFile, first_hole};
 
 /// A disk writes this much completely or not at all.
 const SECTOR_BYTES: u64 = 512;
+
+/// What the attempts to recover a log have found so far.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub suspects: Suspects,
+    /// The bases of the batches whose epochs are out of order.
+    pub wrong_epochs: BTreeSet<Offset>,
+    pub end_state: EndState,
+}
 
 /// The segments that an earlier attempt could not read, by base offset.
 pub(super) type Suspects = BTreeMap<Offset, Failure>;
@@ -80,7 +90,7 @@ impl Recovery<'_> {
         let is_sealed = self.newest_in_checkpoint() != Some(known);
         let (length, size) = (file.length()?, u64::from(known.size));
         let has_its_length = length == size || (length > size && !is_sealed);
-        if known.size > 0 && (!has_its_length || self.suspects.contains_key(&known.base)) {
+        if known.size > 0 && (!has_its_length || self.found.suspects.contains_key(&known.base)) {
             let epochs = |offset| self.epochs.span_at(offset);
             let end = Boundary {
                 position: size,
@@ -94,15 +104,16 @@ impl Recovery<'_> {
     }
 
     /// Finds the holes after the known part of a suspect segment. A bad batch that a crash may have
-    /// left is none: the log ends before it.
+    /// left is none: the log ends before it. So it does before unreadable bytes whose offsets are not
+    /// known. Returns the position of those.
     pub(super) fn survey_tail(
         &self,
         segment: &Segment,
         length: u32,
         next: Option<Offset>,
-    ) -> Result<(), LogError> {
-        let Some(failure) = self.suspects.get(&segment.base()) else {
-            return Ok(());
+    ) -> Result<Option<u32>, LogError> {
+        let Some(failure) = self.found.suspects.get(&segment.base()) else {
+            return Ok(None);
         };
         let from = Boundary {
             position: segment.size().into(),
@@ -128,11 +139,11 @@ impl Recovery<'_> {
             if hole.offsets.is_empty()
                 || (!was_durable && may_be_torn(segment.file(), &hole, length)?)
             {
-                break;
+                return Ok((*failure == Failure::ReadError).then_some(hole.bytes.start));
             }
             segment.file().add_hole(hole);
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Makes a hole of the rest of a segment, up to the offset `end`.

@@ -8,6 +8,7 @@
 //! truncated: see `damage`.
 
 mod damage;
+mod epochs;
 mod folder;
 mod log_start;
 mod tail;
@@ -19,13 +20,14 @@ use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::disk::{OpenMode, remove_if_there};
-use damage::{Suspects, add_suspect};
+use damage::{Findings, add_suspect};
 use folder::{FolderContent, clean_up_folder, split_deleted};
 
 use super::checkpoint::{LogCheckpoint, SegmentCheckpoint};
 use super::context::LogContext;
 use super::error::LogError;
 use super::files;
+use super::health::EndState;
 use super::leader_epochs::LeaderEpochCache;
 use super::producer_state::{
     ProducerSnapshots, ProducerStateManager, SnapshotCoverage, load_snapshot, replay_producer_state,
@@ -33,7 +35,7 @@ use super::producer_state::{
 use super::segment::{
     DEFAULT_INDEX_INTERVAL_BYTES, Segment, SegmentFile, SegmentListenerCell, remove_segment_files,
 };
-use super::set_aside::keep_copy;
+use super::set_aside::move_segment;
 use super::state::{LogState, MaintenanceState, PurgeState, RecoveredState};
 
 /// What is known about the checkpoint of all logs.
@@ -68,17 +70,19 @@ impl RecoveryMode {
     };
 }
 
-/// Opens the log in `folder`. All its files report to `listener`.
+/// Opens the log in `folder`. All its files report to `listener`. The end state is the best that the
+/// log may have.
 pub(super) fn recover(
     context: &LogContext,
     folder: &Path,
     listener: &Arc<SegmentListenerCell>,
     checkpoint: Option<&LogCheckpoint>,
     mode: RecoveryMode,
-) -> Result<(LogState, MaintenanceState), LogError> {
-    // Each attempt knows of one more damaged segment, and skips its holes.
-    let mut suspects = Suspects::new();
+) -> Result<(LogState, MaintenanceState, EndState), LogError> {
+    // Each attempt knows of one more damaged segment or batch, and skips it.
+    let mut found = Findings::default();
     loop {
+        let wrong_epochs = found.wrong_epochs.len();
         let content = clean_up_folder(&*context.disk, folder)?;
         let mut recovery = Recovery {
             context,
@@ -86,7 +90,7 @@ pub(super) fn recover(
             listener,
             checkpoint,
             mode,
-            suspects: &suspects,
+            found: &mut found,
             contiguous_from: match checkpoint {
                 Some(checkpoint) => Some(checkpoint.recovery_point),
                 None => {
@@ -98,6 +102,7 @@ pub(super) fn recover(
                 .map(|checkpoint| checkpoint.epochs.clone())
                 .unwrap_or_default(),
             newest_epoch: -1,
+            last_batch: None,
             producers: ProducerStateManager::default(),
             recovery_point: checkpoint.map_or(Offset::FIRST, |it| it.recovery_point),
             has_lost_producers: false,
@@ -107,8 +112,10 @@ pub(super) fn recover(
             end: None,
         };
         match recovery.run(content) {
-            Err(error) if add_suspect(&mut suspects, &error) => {}
-            outcome => return outcome,
+            Ok((state, maintenance)) => return Ok((state, maintenance, found.end_state)),
+            Err(_) if found.wrong_epochs.len() > wrong_epochs => {}
+            Err(error) if add_suspect(&mut found.suspects, &error) => {}
+            Err(error) => return Err(error),
         }
     }
 }
@@ -119,13 +126,15 @@ struct Recovery<'a> {
     listener: &'a Arc<SegmentListenerCell>,
     checkpoint: Option<&'a LogCheckpoint>,
     mode: RecoveryMode,
-    suspects: &'a Suspects,
+    found: &'a mut Findings,
     /// From here on nothing was compacted, so offsets are contiguous. `None` if that is not known
     /// for any part of the log.
     contiguous_from: Option<Offset>,
     segments: Vec<Segment>,
     epochs: LeaderEpochCache,
     newest_epoch: i32,
+    /// The base of the batch that was read last, and the newest epoch before it.
+    last_batch: Option<(Offset, i32)>,
     producers: ProducerStateManager,
     /// The checkpoint's; the first offset without one.
     #[expect(clippy::struct_field_names, reason = "it is Kafka's term")]
@@ -161,11 +170,7 @@ impl Recovery<'_> {
             if is_intact {
                 is_intact = self.open_segment(*base, bases.get(at + 1).copied())?;
             } else {
-                keep_copy(
-                    self.context,
-                    &files::segment_path(self.folder, *base),
-                    0..u64::MAX,
-                );
+                move_segment(self.context, &files::segment_path(self.folder, *base));
                 unneeded.push(*base);
             }
         }
@@ -291,11 +296,7 @@ impl Recovery<'_> {
     fn open_segment(&mut self, base: Offset, next: Option<Offset>) -> Result<bool, LogError> {
         let expected = self.end.unwrap_or(base);
         if !self.may_follow(expected, base) || self.has_lost_beginning(base) {
-            keep_copy(
-                self.context,
-                &files::segment_path(self.folder, base),
-                0..u64::MAX,
-            );
+            move_segment(self.context, &files::segment_path(self.folder, base));
             self.remove_segments(&[base])?;
             return Ok(false);
         }
@@ -330,7 +331,9 @@ impl Recovery<'_> {
             other => other.is_some(),
         };
         let is_intact = is_trusted || self.read_tail(&mut segment, next)?;
-        if let Some(next) = next.filter(|next| is_intact && *next > segment.end())
+        // A file after the end of a clean shutdown has appends that a full disk has refused.
+        let is_last = is_trusted && known == self.newest_in_checkpoint();
+        if let Some(next) = next.filter(|next| is_intact && !is_last && *next > segment.end())
             && self.mode.is_tail_durable
             && !self.may_follow(segment.end().max(expected), next)
         {

@@ -7,9 +7,11 @@ use chronik_base::record::batch::BatchHeader;
 
 use super::Recovery;
 use crate::log::error::LogError;
+use crate::log::health::EndState;
+use crate::log::manager::lost_logs::store_unknown_ends;
 use crate::log::segment::scan::ScanError;
 use crate::log::segment::{DEFAULT_INDEX_INTERVAL_BYTES, Segment};
-use crate::log::set_aside::keep_copy;
+use crate::log::set_aside::{keep_copy, keep_torn_tail};
 
 impl Recovery<'_> {
     /// Reads the batches after the known part of a segment, and truncates the file after the last
@@ -32,14 +34,11 @@ impl Recovery<'_> {
             evicted.map_err(LogError::io("evicting", path))?;
         }
         segment_file.load_index(disk, known_size, DEFAULT_INDEX_INTERVAL_BYTES)?;
-        self.survey_tail(segment, length, next)?;
-        let parts = segment_file.damage().split(known_size..length);
-        let mut read_error = None;
+        let unreadable_from = self.survey_tail(segment, length, next)?;
+        let readable = known_size..unreadable_from.unwrap_or(length);
+        let parts = segment_file.damage().split(readable);
         for (part, hole) in parts {
-            match self.read_batches(segment, part.clone(), next) {
-                Err(error) if error.is_unreadable() => read_error = Some(error),
-                other => other?,
-            }
+            self.read_batches(segment, part.clone(), next)?;
             match hole {
                 Some(hole) if segment.size() == part.end => self.skip_hole(segment, &hole),
                 _ => break,
@@ -52,21 +51,26 @@ impl Recovery<'_> {
             .retain(|it| it.bytes.end <= size);
         segment.set_all_flushed();
         if size < length {
-            let was_complete = self.was_complete(segment, known_size);
-            match (read_error, self.suspects.get(&segment.base())) {
-                (Some(error), None | Some(super::damage::Failure::BadBatch)) => return Err(error),
+            if !self.found.suspects.contains_key(&segment.base()) {
                 // The next attempt surveys the segment, and tells damage from a torn write.
-                (_, None) => return Err(segment_file.corrupt(size.into(), "a batch is not valid")),
-                (_, Some(_)) if was_complete => {
-                    self.end_with_hole(segment, length, next.unwrap_or(self.recovery_point));
-                }
-                _ => {}
+                return Err(segment_file.corrupt(size.into(), "a batch is not valid"));
+            }
+            if self.was_complete(segment, known_size) {
+                self.end_with_hole(segment, length, next.unwrap_or(self.recovery_point));
             }
         }
         let is_torn = segment.size() < length;
         if is_torn {
-            tracing::warn!(path = %path.display(), from = size, to = length, "the incomplete end of a segment is truncated");
-            keep_copy(self.context, path, size.into()..u64::MAX);
+            if unreadable_from.is_some() {
+                tracing::error!(path = %path.display(), from = size, to = length, "the unreadable end of a segment is truncated; acknowledged records may be lost");
+                // First, because the truncation removes the only sign of the loss.
+                store_unknown_ends(self.context)?;
+                self.found.end_state = EndState::Unknown;
+                keep_copy(self.context, path, size.into()..u64::MAX);
+            } else {
+                tracing::warn!(path = %path.display(), from = size, to = length, "the incomplete end of a segment is truncated");
+                keep_torn_tail(self.context, path, size.into());
+            }
             file.set_len(size.into())
                 .map_err(LogError::io("truncating", path))?;
             segment_file.truncate_index(disk, size)?;
@@ -93,6 +97,14 @@ impl Recovery<'_> {
                 Err(error @ ScanError::Io { .. }) => return Err(segment.file().scan_error(error)),
             };
             let header = &batch.header;
+            if self.found.wrong_epochs.contains(&header.base()) {
+                self.skip_batch(segment, header);
+                continue;
+            }
+            if header.leader_epoch < self.newest_epoch {
+                return self.find_wrong_epochs(segment, header, next);
+            }
+            self.last_batch = Some((header.base(), self.newest_epoch));
             segment.grow_and_index(header, DEFAULT_INDEX_INTERVAL_BYTES);
             self.newest_epoch = header.leader_epoch;
             if header.has_gaps() && self.must_be_contiguous(header.base()) {
@@ -114,7 +126,7 @@ impl Recovery<'_> {
                 .is_some_and(|checkpoint| segment.end() < checkpoint.recovery_point)
     }
 
-    /// Whether a batch may follow the segment's last one.
+    /// Whether a batch may follow the segment's last one, apart from the order of their epochs.
     fn continues_log(&self, header: &BatchHeader, segment: &Segment, next: Option<Offset>) -> bool {
         let is_before_next =
             self.must_be_contiguous(header.base()) || next.is_none_or(|next| header.end() <= next);
@@ -125,7 +137,6 @@ impl Recovery<'_> {
         self.may_follow(segment.end(), header.base())
             && known_epoch.is_none_or(|epoch| epoch == header.stored_epoch())
             && is_before_next
-            && header.leader_epoch >= self.newest_epoch
             && header.last_offset() - segment.base().get() <= i64::from(i32::MAX)
     }
 }

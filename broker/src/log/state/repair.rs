@@ -45,6 +45,11 @@ impl LogState {
         self.producers_version += 1;
     }
 
+    /// Removes the epochs that begin at this offset or later.
+    pub(crate) fn forget_epochs_from(&mut self, start: Offset) {
+        self.epochs.truncate_from_end(start);
+    }
+
     /// Accounts for a batch that was missing from the segment at `base`.
     pub(crate) fn add_repaired(&mut self, base: Offset, header: &BatchHeader) {
         if header.base() >= self.log_start {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronik_base::ids::TopicPartition;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk as _;
-use chronik_base::io::disk::sim::{Operation, SimDisk};
+use chronik_base::io::disk::sim::{Damage, Operation, SimDisk};
 use chronik_base::testing::short_or_long;
 use uuid::Uuid;
 
@@ -465,4 +465,55 @@ fn a_move_that_is_cancelled_or_finds_no_room_leaves_nothing_behind() {
         []
     );
     assert_eq!(logs_in_each(&dirs), [1, 0]);
+}
+
+#[test]
+fn a_missing_log_that_cannot_be_restored_at_the_start_does_not_begin_again_as_empty() {
+    let disks = new_disks(2);
+    let dirs = start(&disks);
+    write(&create_in(&dirs, id(1, 0), 0), 5).expect("written");
+    dirs.dirs()[0].close().expect("closed");
+    let disks = after_power_loss(&disks, 1);
+    disks[0].damage(folder(), &Damage::Delete).expect("deleted");
+    let dirs = start(&disks);
+    let fill_disk = || disks[0].fail(Operation::Create, "wal/topic", 1, background::ENOSPC);
+    fill_disk();
+    dirs.restore_missing(|_| Some("topic".into()))
+        .expect("postponed");
+    let preferred = dirs.request_move(id(1, 0), &path_of(1));
+    assert_eq!(preferred, Err(MoveError::NoReplica));
+    dirs.place(&[id(1, 0)]);
+    dirs.finish_start();
+    fill_disk();
+    assert!(open(&dirs, id(1, 0)).is_err_and(|error| error.is_retriable()));
+    let log = open(&dirs, id(1, 0)).expect("restored");
+    let lost = offset(0)..offset(5);
+    assert_eq!(log.damage().ranges, std::slice::from_ref(&lost));
+}
+
+#[test]
+fn a_move_does_not_forget_damage() {
+    for is_repaired in [true, false] {
+        let disks = new_disks(2);
+        let dirs = start(&disks);
+        let log = create_in(&dirs, id(1, 0), 0);
+        write(&log, 60).expect("written");
+        let intact = log.read_piece(offset(0), 1).expect("intact");
+        let first = crate::log::files::segment_path(folder(), offset(0));
+        let flipped = disks[0].damage(&first, &Damage::FlipBit(65 * 8));
+        flipped.expect("damaged");
+        let mut copy = begin(&dirs, 1).expect("begun");
+        catch_up(&dirs, &mut copy).expect("copied");
+        log.suspect_offsets(&(offset(0)..offset(1)));
+        log.survey_suspects().expect("surveyed");
+        if is_repaired {
+            let hole = log.segment_holes().remove(0).holes.remove(0);
+            assert!(log.patch(offset(0), &hole, &[intact]).expect("patched"));
+            log.update_damage();
+            assert_eq!(values(&finish(&dirs, copy).expect("moved")).len(), 60);
+        } else {
+            assert!(finish(&dirs, copy).is_err());
+            assert_eq!(logs_in_each(&dirs), [1, 0]);
+        }
+    }
 }

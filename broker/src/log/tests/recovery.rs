@@ -2,13 +2,13 @@
 
 use std::io::IoSlice;
 
-use chronik_base::io::disk::sim::Operation;
+use chronik_base::io::disk::sim::{Damage, Operation};
 use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
 use chronik_base::record::batch;
 
 use super::*;
 use crate::log::files::{self, METADATA_FILE};
-use crate::log::{LogError, LogOffsets, ReadError};
+use crate::log::{EndState, LogError, LogOffsets, ReadError};
 
 const EIO: i32 = 5;
 
@@ -664,5 +664,183 @@ fn segments_whose_beginning_was_never_durable_are_removed() {
         );
         append_flushed(&node, &log, batch(&["again"]));
         assert_eq!(values(&log), ["again"]);
+    }
+}
+
+/// The disk after a crash, with a batch of each epoch. Neither the checkpoint nor the journal has them.
+fn died_with_epochs(epochs: &[i32], value: &str, segment_bytes: u32) -> SimDisk {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(LogConfig {
+        segment_bytes,
+        ..small_segments()
+    });
+    for epoch in epochs {
+        append(&log, batch(&[value]), *epoch).expect("appended");
+    }
+    node.wal.sync_all().expect("synced");
+    node.wal.shutdown().expect("shut down");
+    node.disk.kill()
+}
+
+#[test]
+fn a_batch_whose_epoch_is_out_of_order_becomes_a_hole() {
+    let size = batch(&["a"]).len() as u64;
+    for (epochs, at, wrong, hole) in [
+        ([4, 4, 4, 4], 1, 68, (1, 2)),
+        ([4, 4, 4, 4], 0, 68, (0, 1)),
+        ([4, 4, 4, 4], 2, 0, (2, 3)),
+        // Either of the two may be wrong.
+        ([4, 4, 4, 4], 2, 68, (2, 4)),
+        ([4, 5, 5, 5], 2, 4, (1, 3)),
+    ] {
+        for per_segment in [1, 4] {
+            let disk = died_with_epochs(&epochs, "a", (size * per_segment) as u32);
+            let path = segment((at - at % per_segment) as i64);
+            let position = at % per_segment * size + 12;
+            write(&disk, &path, &i32::to_be_bytes(wrong), position);
+            let log = Node::start(disk).log(small_segments());
+            let case = format!("{epochs:?} with {wrong} at {at}, {per_segment} in a segment");
+            let found = (holes(&log), log.offsets().log_end);
+            assert_eq!(found, (vec![hole], offset(4)), "{case}");
+            for intact in (0..hole.0).chain(hole.1..4) {
+                assert_eq!(read_value(&log, intact).expect(&case), "a");
+            }
+            append(&log, batch(&["b"]), 6).expect(&case);
+        }
+    }
+}
+
+#[test]
+fn an_unreadable_end_costs_only_its_batches_and_is_remembered() {
+    let value = "x".repeat(10_000);
+    let disk = died_with_epochs(&[0; 5], &value, 1 << 20);
+    let end = length(&disk, &segment(0));
+    disk.damage(&segment(0), &Damage::Unreadable(end - 1..end))
+        .expect("damaged");
+    let mut node = Node::start(disk);
+    for seed in 0..2 {
+        let log = node.log(LogConfig::default());
+        let found = (log.offsets().log_end, log.end_state());
+        assert_eq!(found, (offset(4), EndState::Unknown));
+        assert_eq!(read_value(&log, 3).expect("intact"), value);
+        let kept = node.disk.files(Path::new("data/damaged"));
+        assert!(matches!(kept[..], [(_, 4096..)]), "{kept:?}");
+        node = node.crash(seed);
+    }
+}
+
+#[test]
+fn an_older_copy_of_the_checkpoint_is_not_used_after_a_clean_shutdown() {
+    let expiring = LogConfig {
+        retention_bytes: Some(3000),
+        ..small_segments()
+    };
+    let compacting = LogConfig {
+        min_cleanable_dirty_ratio: 0.0,
+        ..compacted()
+    };
+    for config in [expiring, compacting] {
+        for known in [0, 10, 40] {
+            let node = Node::start(SimDisk::new());
+            node.manager.write_format_4();
+            let fill = |count| {
+                for _ in 0..count {
+                    let log = node.log(config.clone());
+                    append_flushed(&node, &log, batch(&[&"x".repeat(300)]));
+                }
+            };
+            fill(known);
+            node.manager.checkpoint(false).expect("checkpointed");
+            let older = Damage::Restore(node.disk.copy());
+            fill(40 - known);
+            node.maintain();
+            let expected = read_all(&node.log(config.clone()));
+            assert!(expected.len() < 40);
+            node.manager.close().expect("closed");
+            node.wal.shutdown().expect("shut down");
+            let disk = node.disk.kill();
+            disk.damage(Path::new("data/log-checkpoint"), &older)
+                .expect("restored");
+            let node = Node::try_start(disk, true).expect("starts");
+            let log = node.log(config.clone());
+            assert_eq!(holes(&log), [], "{known} known");
+            assert_eq!(read_all(&log), expected, "{known} known");
+            assert_eq!(log.end_state(), EndState::Unverified);
+
+            node.manager.write_format_4();
+            let log = node.restart().log(config.clone());
+            assert_eq!(read_all(&log), expected, "{known} known");
+        }
+    }
+}
+
+#[test]
+fn whole_segments_are_set_aside_without_free_space() {
+    let value = "x".repeat(100_000);
+    let disk = died_with_epochs(&[0; 3], &value, 150_000);
+    let size = length(&disk, &segment(0));
+    disk.remove_file(&segment(1)).expect("removed");
+    disk.fail(Operation::Write, "damaged/logs", 1, background::ENOSPC);
+    let node = Node::start(disk);
+    assert_eq!(node.log(LogConfig::default()).offsets().log_end, offset(1));
+    let kept = node.disk.crash(1).files(Path::new("data/damaged"));
+    assert!(
+        matches!(kept[..], [(_, bytes)] if bytes == size),
+        "{kept:?}"
+    );
+}
+
+#[test]
+fn torn_tails_do_not_displace_other_bytes_that_were_set_aside() {
+    let disk = stopped_with(&["a"]);
+    write(&disk, &segment(0), b"no batch", length(&disk, &segment(0)));
+    let disk = Node::start(disk).disk.kill();
+    let kept = |disk: &SimDisk| disk.files(Path::new("data/damaged"));
+    let (torn, _) = kept(&disk).remove(0);
+    let name = torn.file_name().expect("named").to_string_lossy();
+    for number in 0..1000 {
+        let other = name.replace("topic", &format!("topic{number}"));
+        write(&disk, &torn.with_file_name(other), b"torn", 0);
+    }
+    let older = torn.with_file_name("0000000000001.topic.0.00000000000000000007.log.0");
+    write(&disk, &older, b"records", 0);
+    let kept = kept(&Node::start(disk).disk);
+    assert_eq!(kept.len(), 1000);
+    assert!(kept.iter().any(|it| it.0 == older));
+}
+
+#[test]
+fn a_segment_after_a_refused_append_is_no_damage_after_a_clean_shutdown() {
+    for is_left in [false, true] {
+        let node = Node::start(SimDisk::new());
+        let log = node.log(LogConfig {
+            segment_bytes: 50_000,
+            ..small_segments()
+        });
+        let large = || batch(&[&"x".repeat(20_000)]);
+        append_flushed(&node, &log, large());
+        let first = "00000000000000000000.log";
+        let blocked = node.disk.block(Operation::Write, first);
+        node.disk
+            .fail(Operation::Write, first, 1, background::ENOSPC);
+        append(&log, large(), 0).expect("taken");
+        append(&log, large(), 0).expect("taken");
+        blocked.wait_until_reached();
+        drop(blocked);
+        node.wal.sync_all().expect("synced");
+        assert_eq!(log.state().orphans().len(), 1);
+        node.manager.close().expect("closed");
+        node.wal.shutdown().expect("shut down");
+        let disk = node.disk.kill();
+        assert!(!disk.exists(&segment(2)).expect("looked"));
+        if is_left {
+            // As releases up to 0.2 leave it.
+            let mut orphan = bytes::BytesMut::from(&large()[..]);
+            batch::set_offset_and_epoch(&mut orphan, offset(2), LeaderEpoch::FIRST);
+            write(&disk, &segment(2), &orphan, 0);
+        }
+        let node = Node::try_start(disk, true).expect("starts");
+        let log = node.log(small_segments());
+        assert_eq!((holes(&log), log.offsets().log_end), (vec![], offset(1)));
     }
 }

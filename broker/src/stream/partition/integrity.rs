@@ -39,6 +39,13 @@ impl Partition {
             self.recall_damage(registration);
             state.integrity.is_end_verified = self.log.end_state() == EndState::Verified;
         }
+        // A mirror has the epochs of another cluster.
+        if is_elected
+            && registration.mirror.is_none()
+            && let Err(error) = self.log.check_last_epoch(registration.leader_epoch)
+        {
+            tracing::warn!(topic = %self.topic, partition = %self.index(), %error, "cannot check the epoch of the last batch");
+        }
         let (integrity, epoch) = (&mut state.integrity, Some(registration.leader_epoch));
         integrity.unclean_epoch = registration.unclean_epoch;
         let compares = self.signals.reports_damage()

@@ -170,6 +170,34 @@ async fn rule_22_three_replicas_that_are_damaged_in_different_places_become_whol
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_raised_epoch_in_the_last_batch_does_not_block_appends() {
+    for nodes in [1, 3] {
+        let mut cluster = with_30_records(nodes).await;
+        cluster.stop(0, Stop::Clean);
+        // So that the start takes the epochs from the batches.
+        cluster.damage(0, Path::new("data/log-checkpoint"), &Damage::Delete);
+        flip(&cluster, 0, 29, 14, 0);
+        cluster.restart(0);
+        if nodes == 1 {
+            let is_reported = |it: &Cluster| !it.registration().damaged.is_empty();
+            cluster.until("report", is_reported).await;
+            cluster.until("leader", |it| it.serving().is_some()).await;
+            cluster.append(&numbered(30..31));
+            assert_eq!(offsets(&cluster, 0, 0).0, (0..29).collect::<Vec<_>>());
+            assert_eq!(offsets(&cluster, 0, 30).0, [30]);
+        } else {
+            cluster.until("leader", |it| it.serving().is_some()).await;
+            let has_its_epoch = |it: &Cluster| {
+                let [own, other] = [0, 1].map(|at| it.log(at).epoch_at(Offset::new(29)));
+                own == other
+            };
+            cluster.until("epoch", has_its_epoch).await;
+            assert_heals(&cluster).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_22_only_the_damaged_segment_is_copied() {
     let cluster = with_30_records(3).await;
     flip(&cluster, 2, 19, 80, 1);
