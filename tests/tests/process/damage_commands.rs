@@ -104,7 +104,7 @@ fn a_record_without_an_intact_copy_is_named_everywhere_until_its_loss_is_accepte
     let replication = console.get("/api/v1/replication").json();
     assert_eq!(
         replication["cluster"]["damage"][0]["offsets"],
-        json!([[1, 1]])
+        json!([["1", "1"]])
     );
     assert!(console.get("/replication").body.contains("no intact copy"));
     assert!(console.get("/").body.contains("1 partition is damaged"));

@@ -30,7 +30,7 @@ pub fn verify(
         Ok(_) | Err(DataDirError::Damaged { .. }) => {}
         Err(error) => return Err(error),
     }
-    let is_clean = matches!(read_epoch(&*disk, path), Ok(Some(_)));
+    let is_clean = matches!(read_epoch(&*disk, path, CLEAN_SHUTDOWN_FILE), Ok(Some(_)));
     let mut report = check_logs(&disk, path, is_clean, progress);
     report.findings.extend(verify_node_files(&*disk, path));
     Ok(Some(report))

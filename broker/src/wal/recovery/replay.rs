@@ -9,7 +9,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
+use chronik_base::io::disk::{BLOCK_BYTES, Disk, DiskFile, OpenMode};
 
 use super::file_scan::{Contents, ScannedFile, unless_damaged};
 use super::scan::JournalScan;
@@ -132,6 +132,22 @@ fn agrees(file: &dyn DiskFile, length: u64, position: u64, data: &[u8]) -> io::R
     Ok(read.is_some() && agrees)
 }
 
+/// Overwrites the block with this byte if the device works, but can't read it. Its new bytes are not
+/// zeros, so that they count as damage, and not as a torn write.
+fn replace_if_unreadable(file: &dyn DiskFile, path: &Path, byte: u64) -> io::Result<()> {
+    let (start, length) = (byte - byte % BLOCK_BYTES, file.len()?);
+    let mut block = [0; BLOCK_BYTES as usize];
+    let used = length.saturating_sub(start).min(BLOCK_BYTES) as usize;
+    file.sync_all()?;
+    if unless_damaged(file.read_exact_at(&mut block[..used], start))?.is_some() {
+        return Ok(());
+    }
+    tracing::error!(path = %path.display(), position = start, "a block cannot be read, and is overwritten");
+    block.fill(0xff);
+    file.write_all_at(&[IoSlice::new(&block)], start)?;
+    file.set_len(length)
+}
+
 /// The files to which the replay writes.
 struct ReplayTargets<'a> {
     disk: &'a dyn Disk,
@@ -205,9 +221,16 @@ impl ReplayTargets<'_> {
     }
 
     fn write(&mut self, path: &Path, position: u64, data: &[u8]) -> Result<(), WalError> {
-        self.open(path)?
-            .write_all_at(&[IoSlice::new(data)], position)
-            .context("replay to", path)
+        let file = self.open(path)?;
+        let write = || file.write_all_at(&[IoSlice::new(data)], position);
+        if unless_damaged(write()).context("replay to", path)?.is_some() {
+            return Ok(());
+        }
+        // The kernel reads a block before it changes a part of it.
+        for byte in [position, position + data.len() as u64 - 1] {
+            replace_if_unreadable(file, path, byte).context("replace a block of", path)?;
+        }
+        write().context("replay to", path)
     }
 
     fn sync_all(&self) -> Result<(), WalError> {

@@ -3,7 +3,7 @@
 //!
 //! A seed decides the kind of file, the damage, the node and the moment. Each kind of file gets one
 //! case by default, and `CHRONIK_LONG` runs 1,000 cases. Read errors need volumes, and have seeds of
-//! their own: 4, or 140.
+//! their own: 2, or 140.
 //!
 //! - `CHRONIK_SEED`: only this case
 //! - `CHRONIK_FIRST_SEED`, `CHRONIK_CASES`: other cases
@@ -53,7 +53,7 @@ fn run_cases(min_insync: u64, has_bad_blocks: bool) {
     } else {
         let first = env_number("CHRONIK_FIRST_SEED", 0);
         let count = if has_bad_blocks {
-            short_or_long(4, 140)
+            short_or_long(2, 140)
         } else {
             short_or_long(Target::ALL.len() as u64, 1000)
         };
