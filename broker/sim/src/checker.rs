@@ -6,7 +6,8 @@
 //! - There is one leader in each leader epoch.
 //! - Each replica that can be elected has all committed records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
@@ -39,9 +40,8 @@ impl RecordValue {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let number = |range: std::ops::Range<usize>| {
-            Some(u64::from_be_bytes(bytes.get(range)?.try_into().ok()?))
-        };
+        let number =
+            |range: Range<usize>| Some(u64::from_be_bytes(bytes.get(range)?.try_into().ok()?));
         Some(Self {
             producer: number(0..8)?,
             number: number(8..16)?,
@@ -66,6 +66,8 @@ struct PartitionHistory {
     offsets: BTreeMap<RecordValue, i64>,
     /// The highest high watermark of any replica.
     high_watermark: i64,
+    /// Damaged offsets that were not committed when an administrator gave them up.
+    given_up: BTreeSet<i64>,
 }
 
 #[derive(Default)]
@@ -170,6 +172,7 @@ impl Checker {
             read: BTreeMap::new(),
             offsets: BTreeMap::new(),
             high_watermark: 0,
+            given_up: BTreeSet::new(),
         };
         self.history.lock().partitions.insert(partition, history);
     }
@@ -185,6 +188,17 @@ impl Checker {
     pub(super) fn record_deletion(&self, partition: TopicPartition, end: i64) {
         self.with_partition(partition, |partition| {
             partition.deleted_end = partition.deleted_end.max(end);
+        });
+    }
+
+    /// Records that an administrator gives up these offsets. That excuses only the loss of those that
+    /// no client knows of, and that no replica has committed.
+    pub(super) fn record_accepted_loss(&self, partition: TopicPartition, offsets: &Range<Offset>) {
+        let acked_end = self.acked_end(partition);
+        self.with_partition(partition, |partition| {
+            let read_end = partition.read.last_key_value().map_or(0, |it| it.0 + 1);
+            let committed_end = partition.high_watermark.max(acked_end).max(read_end);
+            (partition.given_up).extend(offsets.start.get().max(committed_end)..offsets.end.get());
         });
     }
 
@@ -284,7 +298,10 @@ impl Checker {
             };
             let mut next = from;
             for (offset, value) in records {
-                if *offset != next && partition.cleanup != CleanupPolicy::Compaction {
+                let is_given_up = || (next..*offset).all(|it| partition.given_up.contains(&it));
+                if (*offset < next || !is_given_up())
+                    && partition.cleanup != CleanupPolicy::Compaction
+                {
                     return Err(format!(
                         "{} at node {node} lacks the records from offset {next} to {offset}",
                         partition.name
@@ -382,7 +399,10 @@ impl PartitionHistory {
                     && newest_by_key
                         .get(&value.key)
                         .is_some_and(|newest| newest > offset);
-                if log.get(offset) != Some(value) && !is_compacted {
+                if log.get(offset) != Some(value)
+                    && !is_compacted
+                    && !self.given_up.contains(offset)
+                {
                     return Err(format!(
                         "{name} at node {node}: {value:?} was {event} at offset {offset} and is lost (the log has the offsets from {start} to {end})"
                     ));

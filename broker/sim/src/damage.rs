@@ -278,12 +278,20 @@ pub(super) async fn accept_losses(cluster: &Cluster) {
         return;
     };
     for (id, _) in cluster.partitions() {
-        let mut damaged = image
-            .partition(&id)
-            .into_iter()
-            .flat_map(|it| it.damaged.iter());
-        if damaged.any(|it| it.damage.is_unrepairable && !it.is_loss_accepted) {
-            let outcome = cluster.propose(Command::AcceptLoss(id, None)).await;
+        let Some(partition) = image.partition(&id) else {
+            continue;
+        };
+        // With another leader, the replica will be truncated.
+        if partition
+            .leader
+            .is_some_and(|it| partition.is_unrepairable(it))
+        {
+            for hole in partition.damaged.iter().flat_map(|it| &it.damage.holes) {
+                cluster.checker.record_accepted_loss(id, hole);
+            }
+            let outcome = cluster
+                .propose(Command::AcceptLoss(id, Some(partition.partition_epoch)))
+                .await;
             note!(
                 cluster.env.trace,
                 "the loss in {id:?} is accepted: {outcome:?}"

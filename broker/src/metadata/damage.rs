@@ -62,6 +62,12 @@ impl PartitionRegistration {
             .is_some_and(|it| it.damage.may_lack_end)
     }
 
+    /// Whether a replica has found no copy of records that it can't read, and has to keep their offsets.
+    pub fn is_unrepairable(&self, node: NodeId) -> bool {
+        let damaged = self.damaged_replica(node);
+        damaged.is_some_and(|it| it.damage.is_unrepairable && !it.is_loss_accepted)
+    }
+
     /// Whether a follower has committed records that the leader lacks.
     pub fn has_conflict(&self) -> bool {
         self.damaged.iter().any(|it| it.damage.conflict.is_some())

@@ -257,7 +257,31 @@ pub(super) fn exclude_damaged(
         .leader
         .is_some_and(|it| !partition.isr.contains(&it))
     {
-        elect(partition, minimum, alive);
+        elect(partition, minimum, &alive);
+    }
+    if partition
+        .leader
+        .is_some_and(|it| partition.is_unrepairable(it))
+    {
+        elect_intact_from_elr(partition, minimum, alive);
+    }
+}
+
+/// An eligible replica has all committed records. If it is intact, and yet lacks what the leader can't
+/// read, those records were never committed, and go as in any failover.
+fn elect_intact_from_elr(
+    partition: &mut PartitionRegistration,
+    minimum: usize,
+    alive: impl Fn(NodeId) -> Option<Candidate>,
+) {
+    let is_intact =
+        |it: &&NodeId| partition.damaged_replica(**it).is_none() && !partition.offline.contains(it);
+    let mut intact = partition.elr.iter().filter(is_intact);
+    if let Some(elected) = intact.find_map(|&it| Some((it, alive(it)?.epoch))) {
+        let former = partition.isr.clone();
+        lead(partition, Some(elected));
+        partition.elr.extend(former);
+        clear_elr_if_unneeded(partition, minimum);
     }
 }
 

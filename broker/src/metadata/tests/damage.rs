@@ -248,3 +248,22 @@ fn a_node_is_not_safe_to_stop_while_another_replica_may_need_its_records() {
         "waiting would not help"
     );
 }
+
+#[test]
+fn rule_21_a_leader_whose_uncommitted_records_have_no_copy_gives_way_to_an_eligible_replica() {
+    let mut cluster = cluster(2);
+    cluster.set_isr("t", &[0, 1]);
+    cluster.set_isr("t", &[0]);
+    reported(&mut cluster, 0, hole(5, 9));
+    assert_roles(&cluster, 0, &[0], &[1]);
+    let without_copy = Damage {
+        is_unrepairable: true,
+        ..hole(5, 9)
+    };
+    reported(&mut cluster, 1, hole(0, 2));
+    reported(&mut cluster, 0, without_copy);
+    assert_roles(&cluster, 0, &[0], &[1]);
+    reported(&mut cluster, 1, Damage::default());
+    assert_roles(&cluster, 1, &[1], &[0]);
+    assert_eq!(cluster.partition("t").unclean_epoch, None);
+}

@@ -207,8 +207,9 @@ pub(super) fn longer_replica<'a>(
             return None;
         }
         // Without a sign of a loss, its further records were probably never acknowledged. They are not
-        // worth a leader that may lack others, or that has deleted records.
+        // worth a leader that may lack others, can't send them, or has deleted records.
         let is_worse = registration.may_lack_end(node)
+            || registration.is_unrepairable(node)
             || (!is_eligible && (by_epochs < common_end || log.log_start < own.log_start));
         if is_worse && !may_lack_end && log.high_watermark <= common_end {
             return None;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_base::io::disk::{BLOCK_BYTES, Disk, DiskFile, OpenMode};
+use rustix::io::Errno;
 
 use super::file_scan::{Contents, ScannedFile, unless_damaged};
 use super::scan::JournalScan;
@@ -223,11 +224,12 @@ impl ReplayTargets<'_> {
     fn write(&mut self, path: &Path, position: u64, data: &[u8]) -> Result<(), WalError> {
         let file = self.open(path)?;
         let write = || file.write_all_at(&[IoSlice::new(data)], position);
-        if unless_damaged(write()).context("replay to", path)?.is_some() {
-            return Ok(());
+        match write() {
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {}
+            written => return written.context("replay to", path),
         }
         // The kernel reads a block before it changes a part of it.
-        for byte in [position, position + data.len() as u64 - 1] {
+        for byte in [position, position + data.len().saturating_sub(1) as u64] {
             replace_if_unreadable(file, path, byte).context("replace a block of", path)?;
         }
         write().context("replay to", path)
