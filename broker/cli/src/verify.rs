@@ -78,7 +78,7 @@ pub(super) fn run(args: &VerifyArgs, global: &GlobalArgs) -> Result<(), Failure>
         DataDirError::InUse(_) => Failure::Usage(format!(
             "{why}; stop its node, or check that with `chronik cluster scrub`"
         )),
-        DataDirError::Io { .. } => Failure::Failed(why.to_string()),
+        DataDirError::Io { .. } if path.is_dir() => Failure::Failed(why.to_string()),
         _ => Failure::Usage(why.to_string()),
     })?;
     let checked = checked

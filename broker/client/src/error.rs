@@ -354,7 +354,7 @@ fn explain(code: i16) -> String {
         ),
         (
             ErrorCode::KafkaStorageError,
-            "the broker's disk is full or failed, or it cannot read the object store; its log has the cause",
+            "the broker's disk is full or failed, the records are being repaired, or it cannot read the object store; its log has the cause",
         ),
         (
             ErrorCode::UnknownMemberId,

@@ -408,7 +408,13 @@ impl Machine {
         let is_expected =
             result.is_ok() || has_lost_power || is_id_in_use || is_backup_damaged || is_disk_full;
         // If no later start succeeds, the run fails because the node does not serve.
-        let causes = ["damaged", "old copy", "Input/output error"];
+        let causes = [
+            "damaged",
+            "old copy",
+            "Input/output error",
+            "entity not found",
+            "the WAL has ended",
+        ];
         let is_due_to_damage = self.is_damaged() && causes.iter().any(|it| outcome.contains(it));
         if !is_expected && !is_due_to_damage {
             self.env

@@ -5,9 +5,10 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
-use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::{Disk, remove_if_there};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::codec::{Reader, Writer};
@@ -233,6 +234,11 @@ pub fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<Checkpoint>> {
     Ok(checkpoint)
 }
 
+/// The copy is removed whenever the file is replaced, and written afterwards. So it is the same, or missing.
+pub(super) fn copy_path(path: &Path) -> PathBuf {
+    path.with_extension("copy")
+}
+
 /// The checkpoint in memory, which will replace the file.
 #[derive(Debug, Default)]
 pub struct CurrentCheckpoint {
@@ -280,6 +286,21 @@ impl CurrentCheckpoint {
         }
     }
 
+    /// Adds a segment that has replaced others, if the log's checkpoint reaches beyond it.
+    pub fn insert_segment(&mut self, id: &TopicPartition, segment: SegmentCheckpoint) {
+        let log = self.logs.get_mut(id);
+        let is_followed =
+            |log: &&mut LogCheckpoint| log.segments.last().is_some_and(|it| it.base > segment.base);
+        if let Some(log) = log.filter(is_followed)
+            && let Err(at) = log
+                .segments
+                .binary_search_by_key(&segment.base, |it| it.base)
+        {
+            log.segments.insert(at, segment);
+            self.changes += 1;
+        }
+    }
+
     /// Lowers the end of a log's last compaction. It must be saved before keys occur twice above.
     pub fn lower_cleaned_end(&mut self, id: &TopicPartition, end: Offset) {
         if let Some(log) = self.logs.get_mut(id).filter(|log| log.cleaned_end > end) {
@@ -321,6 +342,7 @@ pub struct CheckpointFile {
     /// Locked while the file is written, and before `current`.
     path: Mutex<PathBuf>,
     current: Mutex<CurrentCheckpoint>,
+    has_copy: AtomicBool,
 }
 
 impl CheckpointFile {
@@ -328,7 +350,17 @@ impl CheckpointFile {
         Self {
             path: Mutex::new(path),
             current: Mutex::default(),
+            has_copy: AtomicBool::new(false),
         }
+    }
+
+    /// Writes a copy of the file from now on. Releases before cluster version 5 would let it get outdated.
+    pub fn keep_copy(&self) {
+        self.has_copy.store(true, Ordering::Release);
+    }
+
+    pub fn has_copy(&self) -> bool {
+        self.has_copy.load(Ordering::Acquire)
     }
 
     /// Locks the checkpoint in memory. The other methods must not be called meanwhile.
@@ -357,7 +389,19 @@ impl CheckpointFile {
             let current = self.current();
             (encode(&current.logs), current.changes)
         };
+        let copy = self.has_copy().then(|| copy_path(path));
+        if let Some(copy) = &copy {
+            remove_if_there(disk, copy).map_err(LogError::io("removing", copy))?;
+        }
         replace_file(disk, path, &bytes).map_err(LogError::io("writing", path))?;
+        if let Some(copy) = &copy {
+            match replace_file(disk, copy, &bytes).map_err(LogError::io("writing", copy)) {
+                Err(error) if error.is_retriable() => {
+                    tracing::debug!(%error, "the log checkpoint gets no copy")
+                }
+                written => written?,
+            }
+        }
         let mut current = self.current();
         current.saved_changes = changes;
         current.deleted.retain(|_, change| *change > changes);

@@ -1,5 +1,6 @@
 //! What all logs of a data directory share.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,6 +31,8 @@ pub(super) struct LogContext {
     pub checkpoints: CheckpointFile,
     /// Directory for the logs of partitions that this node should not have.
     pub stray_dir: PathBuf,
+    /// Where this start has moved the directories that had no topic id, by their former paths.
+    pub unidentified: Mutex<BTreeMap<PathBuf, PathBuf>>,
     /// Directory for the bytes that recovery removes from logs.
     pub damaged_dir: PathBuf,
     /// What a log gets that is opened or created now.

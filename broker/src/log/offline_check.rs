@@ -152,6 +152,19 @@ impl Check<'_> {
     fn checkpoint(&mut self, path: &Path, has_logs: bool) -> Checkpoint {
         let loaded = checkpoint::load(&**self.disk, path);
         let loaded = self.report.unless_failed(path, loaded);
+        let copy_path = checkpoint::copy_path(path);
+        if matches!(loaded, Some(None))
+            && let Some(Some(copy)) = self
+                .report
+                .unless_failed(&copy_path, checkpoint::load(&**self.disk, &copy_path))
+        {
+            self.report.add(
+                FindingKind::Rebuildable,
+                path,
+                "missing or damaged; its copy is intact",
+            );
+            return copy;
+        }
         if matches!(loaded, Some(None)) && (has_logs || self.is_clean) {
             let what = "missing or damaged; without it, lost files and lost ends of segments are not noticed";
             self.report.add(FindingKind::Rebuildable, path, what);

@@ -485,7 +485,9 @@ impl SegmentRewrite {
         let old = std::slice::from_ref(&self.old);
         replace_group(log, old, self.new.clone(), purged_end, self.output.path())?;
         maintenance.is_unreadable = false;
-        log.note_repair(&(base..end), self.copied_bytes);
+        if self.first_lost.is_none() || self.copied_bytes > 0 {
+            log.note_repair(&(base..end), self.copied_bytes);
+        }
         Ok(())
     }
 }

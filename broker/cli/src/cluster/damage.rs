@@ -98,7 +98,7 @@ fn consequences(loss: &DamagedPartition) -> String {
                 "  node {node} deletes the committed offsets {offsets}, which its leader lacks\n"
             ),
             _ => format!(
-                "  node {node} gives up the offsets {offsets}, except those that it can copy from another replica\n"
+                "  node {node} gives up the offsets {offsets}, except those of which it still finds a copy\n"
             ),
         }
     });

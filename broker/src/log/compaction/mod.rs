@@ -379,10 +379,22 @@ pub(super) fn replace_group(
     let swap = files::swap_path(log.folder(), base, end);
     disk.rename(written, &swap)
         .map_err(LogError::io("renaming", written))?;
+    let new = compacted.checkpoint();
     // If this fails, the node must end. The next start replaces everything from `base` to `end`
     // with the swap file, so nothing newer may be written there.
     finish_replacement(log, context, &replaced, compacted, purged_end, end)
-        .map_err(|error| context.fail_half_done(&error))
+        .map_err(|error| context.fail_half_done(&error))?;
+    // Until the checkpoint has the segment, its loss would look like the work of compaction.
+    if context.checkpoints.has_copy() && !log.damage().needs_replay {
+        context.checkpoints.current().insert_segment(&log.id(), new);
+        match context.checkpoints.save_changes(disk) {
+            Err(error) if error.is_retriable() => {
+                tracing::debug!(%error, "the next checkpoint gets the segment")
+            }
+            saved => saved?,
+        }
+    }
+    Ok(())
 }
 
 /// The steps after the compacted segment is complete under its swap name.

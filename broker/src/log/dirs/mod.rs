@@ -422,6 +422,13 @@ impl LogDirs {
         }
     }
 
+    /// See [`super::LogManager::write_format_5`].
+    pub fn write_format_5(&self) {
+        for logs in self.dirs.iter().filter_map(|dir| dir.logs()) {
+            logs.write_format_5();
+        }
+    }
+
     /// Makes running compactions end soon, because the node stops.
     pub fn stop_background(&self) {
         for logs in self.dirs.iter().filter_map(|dir| dir.logs()) {

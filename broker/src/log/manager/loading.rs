@@ -224,7 +224,9 @@ fn remove_unknown_folder(context: &LogContext, folder: &PartitionFolder) -> Resu
         topic_id: None,
     };
     let why = "it has records, but no valid partition.json";
-    stray.move_to(disk, &context.stray_dir, why)
+    let moved_to = stray.move_to(disk, &context.stray_dir, why)?;
+    context.unidentified.lock().insert(path.clone(), moved_to);
+    Ok(())
 }
 
 /// Opens the log in a directory.

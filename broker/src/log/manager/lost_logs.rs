@@ -111,6 +111,16 @@ impl LogManager {
         };
         tracing::error!(folder = %path.display(), "the directory of a log is missing");
         let disk = &*self.context.disk;
+        // The replay of the journal creates the directory again, with only the newest records.
+        let replayed = self.context.unidentified.lock().get(&path).cloned();
+        if let Some(replayed) = replayed {
+            let parent = path.parent().expect("it is in its topic's directory");
+            create_dir_durably(disk, parent)
+                .and_then(|()| disk.rename(&replayed, &path))
+                .and_then(|()| disk.sync_dir(parent))
+                .map_err(LogError::io("moving back", &replayed))?;
+            self.context.unidentified.lock().remove(&path);
+        }
         create_dir_durably(disk, &path).map_err(LogError::io("creating", &path))?;
         files::replace_metadata(disk, &path, id.topic)?;
         let folder = PartitionFolder {
@@ -124,7 +134,14 @@ impl LogManager {
             is_tail_durable: false,
         };
         let log = open_log(&self.context, &folder, id.topic, Some(&checkpoint), mode)?;
-        log.set_end_state(log.end_state().max(EndState::Unverified));
+        log.suspect_offsets(&(checkpoint.local_start..checkpoint.recovery_point));
+        // Only after a clean shutdown does the checkpoint have the log's end.
+        let end_state = if self.was_shut_down_cleanly {
+            EndState::Unverified
+        } else {
+            EndState::Unknown
+        };
+        log.set_end_state(log.end_state().max(end_state));
         self.logs.write().insert(Arc::clone(&log));
         Ok(())
     }

@@ -68,6 +68,7 @@ pub struct LogManager {
     cleaner: Mutex<Cleaner>,
     /// What the next start would find. Held while that is changed.
     stored_end_state: Mutex<EndState>,
+    was_shut_down_cleanly: bool,
 }
 
 /// The logs, with an index by directory.
@@ -125,6 +126,10 @@ impl LogManager {
             Some(_) => CheckpointStatus::Valid,
         };
         let loaded = loaded.unwrap_or_default();
+        let copy_path = super::checkpoint::copy_path(&path);
+        let has_copy = disk
+            .exists(&copy_path)
+            .map_err(LogError::io("looking for", &copy_path))?;
         adoption::remove_unfinished_copies(&*disk, &data_dir)?;
         let folders = find_partition_folders(&*disk, &root)?;
         let context = Arc::new(LogContext {
@@ -136,6 +141,7 @@ impl LogManager {
             status,
             checkpoints: CheckpointFile::new(path),
             stray_dir: data_dir.join(STRAY_DIR),
+            unidentified: Mutex::default(),
             damaged_dir: data_dir.join(DAMAGED_DIR),
             end_state: Mutex::default(),
             delayed_deletions: Mutex::default(),
@@ -145,6 +151,9 @@ impl LogManager {
             writes_format_4: AtomicBool::default(),
             read_ahead: Arc::new(ReadAheadPool::new(options.read_ahead_bytes)),
         });
+        if has_copy {
+            context.checkpoints.keep_copy();
+        }
         context.set_compaction_rate(options.cleaner_io_bytes_per_second);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;
         if is_synced && !folders.is_empty() {
@@ -187,6 +196,7 @@ impl LogManager {
             schedule: Mutex::default(),
             cleaner: Mutex::default(),
             stored_end_state: Mutex::new(stored_end_state),
+            was_shut_down_cleanly: checkpoint_status == CheckpointStatus::CleanShutdown,
         });
         if has_journal_loss {
             manager.distrust_ends()?;

@@ -108,10 +108,17 @@ impl Scrubber {
     fn scrub_checkpoint(&self) -> Result<(), LogError> {
         let context = &self.logs.context;
         let path = self.logs.root.with_file_name(CHECKPOINT_FILE);
-        match checkpoint::load(&*context.disk, &path).map_err(LogError::io("reading", &path))? {
-            Some(_) => Ok(()),
-            None => context.checkpoints.store(&*context.disk),
+        let copy = context
+            .checkpoints
+            .has_copy()
+            .then(|| checkpoint::copy_path(&path));
+        for path in std::iter::once(path).chain(copy) {
+            let loaded = checkpoint::load(&*context.disk, &path);
+            if loaded.map_err(LogError::io("reading", &path))?.is_none() {
+                return context.checkpoints.store(&*context.disk);
+            }
         }
+        Ok(())
     }
 
     pub fn save(&self) -> Result<(), LogError> {

@@ -40,21 +40,26 @@ pub(in crate::log) fn is_outdated(
     Ok(seal.is_some_and(|seal| seal != seal_of(checkpoint)))
 }
 
-/// Loads the checkpoint. One that is outdated is removed, so that no start after a crash trusts it.
+/// Loads the checkpoint, or else its copy. One that is outdated is removed, so that no start after a
+/// crash trusts it.
 pub(super) fn load_checkpoint(
     disk: &dyn Disk,
     path: &Path,
     clean_shutdown: bool,
 ) -> Result<Option<Checkpoint>, LogError> {
-    let loaded = checkpoint::load(disk, path).map_err(LogError::io("reading", path))?;
-    if let Some(checkpoint) = loaded.as_ref().filter(|_| clean_shutdown)
-        && is_outdated(disk, path, checkpoint).map_err(LogError::io("reading the seal of", path))?
-    {
-        tracing::warn!(path = %path.display(), "the log checkpoint is not that of the last shutdown, so all logs are read");
+    for path in [path, &checkpoint::copy_path(path)] {
+        let loaded = checkpoint::load(disk, path).map_err(LogError::io("reading", path))?;
+        let Some(checkpoint) = loaded else { continue };
+        let is_outdated = clean_shutdown
+            && is_outdated(disk, path, &checkpoint)
+                .map_err(LogError::io("reading the seal of", path))?;
+        if !is_outdated {
+            return Ok(Some(checkpoint));
+        }
+        tracing::warn!(path = %path.display(), "the log checkpoint is not that of the last shutdown");
         remove_durably(disk, path)?;
-        return Ok(None);
     }
-    Ok(loaded)
+    Ok(None)
 }
 
 fn remove_durably(disk: &dyn Disk, path: &Path) -> Result<(), LogError> {

@@ -24,13 +24,14 @@ pub(super) struct StrayFolder<'a> {
 
 impl StrayFolder<'_> {
     /// Moves the directory to `{stray_dir}/{topic}/{partition}.{topic id}`, durably. Replaces nothing
-    /// that exists there. Nothing may write to the directory any more. `why` is logged.
+    /// that exists there. Nothing may write to the directory any more. `why` is logged. Returns the
+    /// new path.
     pub(super) fn move_to(
         &self,
         disk: &dyn Disk,
         stray_dir: &Path,
         why: &str,
-    ) -> Result<(), LogError> {
+    ) -> Result<PathBuf, LogError> {
         let new_parent = stray_dir.join(self.topic);
         create_dir_durably(disk, &new_parent).map_err(LogError::io("creating", &new_parent))?;
         let new_path = self.unused_path(disk, &new_parent)?;
@@ -45,7 +46,7 @@ impl StrayFolder<'_> {
                 .map_err(LogError::io("syncing", changed))?;
         }
         tracing::warn!(folder = %self.path.display(), moved_to = %new_path.display(), why, "a stray directory was moved aside");
-        Ok(())
+        Ok(new_path)
     }
 
     fn unused_path(&self, disk: &dyn Disk, parent: &Path) -> Result<PathBuf, LogError> {

@@ -199,6 +199,10 @@ impl Log {
             LogCounters::add(&self.context.counters.holes_found, 1);
             file.log_hole(hole);
         }
+        if is_unlinked && !damage.is_unlinked {
+            LogCounters::add(&self.context.counters.holes_found, 1);
+            tracing::error!(path = %file.path().display(), "a segment was deleted while it was open, and is written again");
+        }
         *damage = SegmentDamage {
             holes,
             is_suspect: false,

@@ -492,6 +492,35 @@ fn a_missing_log_that_cannot_be_restored_at_the_start_does_not_begin_again_as_em
 }
 
 #[test]
+fn records_that_were_written_to_a_deleted_directory_are_kept() {
+    let disks = new_disks(1);
+    let dirs = start(&disks);
+    write(&create_in(&dirs, id(1, 0), 0), 5).expect("written");
+    dirs.dirs()[0].close().expect("closed");
+    let disks = after_power_loss(&disks, 1);
+    let dirs = start(&disks);
+    let log = open(&dirs, id(1, 0)).expect("opened");
+    for sequence in 5..10 {
+        append(&log, idempotent_batch(sequence), 0).expect("appended");
+    }
+    let deadline = std::time::Instant::now() + std::time::Duration::from_mins(1);
+    while log.offsets().flushed_end < offset(10) {
+        assert!(std::time::Instant::now() < deadline, "the journal has them");
+        std::thread::yield_now();
+    }
+    disks[0].damage(folder(), &Damage::Delete).expect("deleted");
+    let dirs = start(&after_power_loss(&disks, 1));
+    dirs.restore_missing(|_| Some("topic".into()))
+        .expect("restored");
+    let log = open(&dirs, id(1, 0)).expect("opened");
+    log.survey_suspects().expect("no faults");
+    let lost = offset(0)..offset(5);
+    assert_eq!(log.offsets().log_end, offset(10));
+    assert_eq!(log.damage().ranges, std::slice::from_ref(&lost));
+    assert_eq!(log.end_state(), crate::log::EndState::Unknown);
+}
+
+#[test]
 fn a_move_does_not_forget_damage() {
     for is_repaired in [true, false] {
         let disks = new_disks(2);

@@ -161,7 +161,7 @@ impl RaftWalStorage {
         let later = self.entries.iter().filter(|entry| entry.index > index);
         let record = self.record(later);
         self.segments.replace_all(record)?;
-        self.note_end()?;
+        self.note_end(false)?;
         self.compact(index, members)
     }
 }

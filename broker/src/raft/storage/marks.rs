@@ -21,8 +21,8 @@ pub(super) const END_FILE: &str = "metadata-end";
 const CATCH_UP_FILE: &str = "catch-up";
 const FILE_BYTES: usize = 20;
 
-/// The file with the end of the log. It is overwritten after each sync of the log, without a sync of
-/// its own. So it is exact after the end of a process, may be behind after a power loss, and is never
+/// The file with the end of the log. It is overwritten after each sync of the log, and synced only
+/// for a vote or a change of members. So it is exact after the end of a process, may be behind after a power loss, and is never
 /// ahead.
 pub(super) struct EndMark {
     path: PathBuf,
@@ -58,8 +58,16 @@ impl EndMark {
     }
 
     /// The log must be durable up to `end`.
-    pub(super) fn set(&self, end: LogPosition) -> Result<(), RaftError> {
-        match write(self.file.as_ref(), &self.path, [end.segment, end.byte]) {
+    pub(super) fn set(&self, end: LogPosition, must_sync: bool) -> Result<(), RaftError> {
+        let mut written = write(self.file.as_ref(), &self.path, [end.segment, end.byte]);
+        if must_sync {
+            written = written.and_then(|()| {
+                self.file
+                    .sync_data()
+                    .map_err(RaftError::io("sync", &self.path))
+            });
+        }
+        match written {
             Err(error) if error.is_storage_full() => {
                 tracing::debug!(%error, "the end of the metadata log is noted with its next record");
                 Ok(())

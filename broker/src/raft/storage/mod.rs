@@ -142,12 +142,18 @@ impl RaftWalStorage {
         hard_state: Option<&HardState>,
         entries: Vec<Entry>,
     ) -> Result<(), RaftError> {
+        // A node that forgets these may make a second leader, so their loss must never pass for a torn write.
+        let is_decisive = hard_state
+            .is_some_and(|it| (it.term, it.vote) != (self.hard_state.term, self.hard_state.vote))
+            || entries
+                .iter()
+                .any(|it| it.get_entry_type() != raft::eraftpb::EntryType::EntryNormal);
         if let Some(hard_state) = hard_state {
             self.hard_state = hard_state.clone();
         }
         let record = self.record(entries.iter());
         self.segments.append(record)?;
-        self.note_end()?;
+        self.note_end(is_decisive)?;
         if let Some(first) = entries.first() {
             let keep = first
                 .index
@@ -177,9 +183,9 @@ impl RaftWalStorage {
         }
     }
 
-    fn note_end(&self) -> Result<(), RaftError> {
+    fn note_end(&self, must_sync: bool) -> Result<(), RaftError> {
         let mark = self.end_mark.as_ref();
-        mark.map_or(Ok(()), |mark| mark.set(self.segments.end()))
+        mark.map_or(Ok(()), |mark| mark.set(self.segments.end(), must_sync))
     }
 
     /// Whether the log lacks entries that this node may have acknowledged before it lost an earlier

@@ -177,7 +177,9 @@ impl LogSegments {
         }
         let payload = record.encode_to_vec();
         let header = record::header(active.number, active.end, &payload);
-        let parts = [IoSlice::new(&header), IoSlice::new(&payload)];
+        // In one piece, because recovery expects each sector to be written whole or not at all.
+        let bytes = [&header[..], &payload].concat();
+        let parts = [IoSlice::new(&bytes)];
         self.reserve_file.make_room_for(|| {
             let written = active.file.write_all_at(&parts, active.end);
             written.map_err(RaftError::io("write", &path))

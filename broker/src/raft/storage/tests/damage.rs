@@ -63,6 +63,19 @@ fn start_over(disk: &SimDisk) -> Result<(), RaftError> {
 }
 
 #[test]
+fn a_lost_vote_does_not_pass_for_a_torn_write_after_a_power_loss() {
+    for seed in 0..8 {
+        let disk = written().0.crash(seed);
+        let mut logs = names(&disk, dir());
+        logs.retain(|name| name.contains(".log"));
+        let newest = logs.iter().max().expect("there is one");
+        let bytes = contents(&disk, newest);
+        put(&disk, newest, Some(&bytes[..bytes.len() - 1]));
+        assert!(check(&disk).is_err_and(|it| it.is_damage()), "seed {seed}");
+    }
+}
+
+#[test]
 fn each_flip_cut_and_deletion_is_noticed_after_a_kill_and_while_running() {
     let (disk, _, storage) = written();
     check(&disk).expect("intact");

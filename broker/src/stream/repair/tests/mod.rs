@@ -178,7 +178,9 @@ async fn a_raised_epoch_in_the_last_batch_does_not_block_appends() {
         let mut cluster = with_30_records(nodes).await;
         cluster.stop(0, Stop::Clean);
         // So that the start takes the epochs from the batches.
-        cluster.damage(0, Path::new("data/log-checkpoint"), &Damage::Delete);
+        for file in ["data/log-checkpoint", "data/log-checkpoint.copy"] {
+            cluster.damage(0, Path::new(file), &Damage::Delete);
+        }
         flip(&cluster, 0, 29, 14, 0);
         cluster.restart(0);
         if nodes == 1 {
@@ -215,6 +217,8 @@ async fn a_segment_that_is_deleted_while_it_is_open_is_written_again() {
     cluster.damage(0, &segment(20), &Damage::Delete);
     cluster.scrub(0);
     assert_heals(&cluster).await;
+    let found = &cluster.logs(0).counters().holes_found;
+    assert_eq!(found.load(std::sync::atomic::Ordering::Relaxed), 1);
     cluster.stop(0, Stop::Clean);
     cluster.restart(0);
     assert_heals(&cluster).await;
@@ -431,4 +435,31 @@ async fn rule_22_a_gap_of_a_later_epoch_is_repaired_with_the_records_that_were_t
         error.is_none() && records.last().is_some_and(|it| it.offset == 3),
         "{error:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_lost_segment_is_noticed_also_if_the_checkpoint_is_lost_with_it() {
+    for base in [0, 10] {
+        let mut cluster = with_30_records(2).await;
+        cluster.stop(0, Stop::Clean);
+        cluster.damage(0, "data/log-checkpoint".as_ref(), &Damage::Delete);
+        cluster.damage(0, &segment(base), &Damage::Delete);
+        cluster.restart(0);
+        assert_heals(&cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_segment_that_is_lost_right_after_its_compaction_is_noticed() {
+    let mut cluster = Cluster::start(2, compacted()).await;
+    let batches: Vec<_> = (0..41).map(|it| keyed(it, it % 35)).collect();
+    cluster.append(&batches);
+    cluster.compact(1);
+    cluster.logs(0).close().expect("checkpointed");
+    cluster.logs(0).compact_due().expect("compacted");
+    cluster.stop(0, Stop::Crash);
+    cluster.damage(0, &segment(0), &Damage::Delete);
+    cluster.restart(0);
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(cluster.consume(0, 0).0, cluster.consume(1, 0).0);
 }

@@ -373,7 +373,7 @@ impl State {
         let mut hit = None;
         for (index, fault) in self.faults.iter_mut().enumerate() {
             if fault.operation == operation && text.contains(&fault.path) {
-                fault.countdown -= 1;
+                fault.countdown = fault.countdown.saturating_sub(1);
                 if fault.countdown == 0 {
                     hit = Some(index);
                 }
