@@ -66,7 +66,8 @@ struct PartitionHistory {
     offsets: BTreeMap<RecordValue, i64>,
     /// The highest high watermark of any replica.
     high_watermark: i64,
-    /// Damaged offsets that were not committed when an administrator gave them up.
+    /// Offsets that a repair may leave out: deleted ones, and those that were not committed when an
+    /// administrator gave them up.
     given_up: BTreeSet<i64>,
 }
 
@@ -200,6 +201,11 @@ impl Checker {
             let committed_end = partition.high_watermark.max(acked_end).max(read_end);
             (partition.given_up).extend(offsets.start.get().max(committed_end)..offsets.end.get());
         });
+    }
+
+    /// A repair drops deleted records that are damaged, and a crash may then take the log start back.
+    pub(super) fn allow_gaps_below(&self, partition: TopicPartition, end: i64) {
+        self.with_partition(partition, |partition| partition.given_up.extend(0..end));
     }
 
     /// Records the high watermark of a replica.

@@ -410,6 +410,7 @@ impl Machine {
         // If no later start succeeds, the run fails because the node does not serve.
         let causes = [
             "damaged",
+            "corrupt",
             "old copy",
             "Input/output error",
             "entity not found",

@@ -294,6 +294,9 @@ impl Nemesis {
             let end =
                 log_start.get() + cluster.rng.below(high_watermark.since(log_start) + 1) as i64;
             cluster.checker.record_deletion(id, end);
+            if cluster.env.scenario.damage.is_some() {
+                cluster.checker.allow_gaps_below(id, end);
+            }
             Some((
                 end,
                 partition

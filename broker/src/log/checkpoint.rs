@@ -286,12 +286,13 @@ impl CurrentCheckpoint {
         }
     }
 
-    /// Adds a segment that has replaced others, if the log's checkpoint reaches beyond it.
-    pub fn insert_segment(&mut self, id: &TopicPartition, segment: SegmentCheckpoint) {
-        let log = self.logs.get_mut(id);
-        let is_followed =
-            |log: &&mut LogCheckpoint| log.segments.last().is_some_and(|it| it.base > segment.base);
-        if let Some(log) = log.filter(is_followed)
+    /// Adds a segment that was replaced or truncated, unless it reaches beyond the recovery point.
+    fn insert_segment(&mut self, id: &TopicPartition, segment: SegmentCheckpoint) {
+        let fits = |log: &&mut LogCheckpoint| {
+            let is_followed = log.segments.last().is_some_and(|it| it.base > segment.base);
+            is_followed || segment.end == log.recovery_point
+        };
+        if let Some(log) = self.logs.get_mut(id).filter(fits)
             && let Err(at) = log
                 .segments
                 .binary_search_by_key(&segment.base, |it| it.base)
@@ -432,6 +433,27 @@ impl CheckpointFile {
     ) -> Result<(), LogError> {
         self.current().set(id, log);
         self.save_changes(disk)
+    }
+
+    /// Adds a synced segment that has taken the place of invalidated ones. Until the file has it, its
+    /// loss would look like a gap. Does nothing before cluster version 5.
+    pub fn add_segment(
+        &self,
+        disk: &dyn Disk,
+        id: &TopicPartition,
+        segment: SegmentCheckpoint,
+    ) -> Result<(), LogError> {
+        if !self.has_copy() {
+            return Ok(());
+        }
+        self.current().insert_segment(id, segment);
+        match self.save_changes(disk) {
+            Err(error) if error.is_retriable() => {
+                tracing::debug!(%error, "the next checkpoint gets the segment");
+                Ok(())
+            }
+            saved => saved,
+        }
     }
 
     /// Removes segments from the file, and everything from `end` on. Needed before segments are

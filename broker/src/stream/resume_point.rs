@@ -22,6 +22,8 @@ pub(super) struct LeaderLog {
     pub(super) remote_end: Option<Offset>,
     pub(super) high_watermark: Offset,
     pub(super) end: Offset,
+    /// Whether the log was never compacted, so that its history shows every difference from its start on.
+    pub(super) has_exact_epochs: bool,
 }
 
 impl LeaderLog {
@@ -50,8 +52,13 @@ pub(super) fn resume_point(
 ) -> ResumePoint {
     let mut truncate_to = common_end(leader, follower);
     if is_eligible {
-        let committed = leader
-            .high_watermark
+        // An old copy of a data directory may have other records below the high watermark.
+        let unproven_end = if leader.has_exact_epochs {
+            leader.start
+        } else {
+            leader.high_watermark
+        };
+        let committed = unproven_end
             .max(follower.local_start)
             .min(follower.flushed_end);
         truncate_to = truncate_to.max(committed.min(leader.end));
@@ -133,6 +140,7 @@ mod tests {
             epochs,
             start,
             high_watermark: start,
+            has_exact_epochs: false,
             end,
         }
     }

@@ -384,17 +384,11 @@ pub(super) fn replace_group(
     // with the swap file, so nothing newer may be written there.
     finish_replacement(log, context, &replaced, compacted, purged_end, end)
         .map_err(|error| context.fail_half_done(&error))?;
-    // Until the checkpoint has the segment, its loss would look like the work of compaction.
-    if context.checkpoints.has_copy() && !log.damage().needs_replay {
-        context.checkpoints.current().insert_segment(&log.id(), new);
-        match context.checkpoints.save_changes(disk) {
-            Err(error) if error.is_retriable() => {
-                tracing::debug!(%error, "the next checkpoint gets the segment")
-            }
-            saved => saved?,
-        }
+    if log.damage().needs_replay {
+        // Its aborted transactions are not known yet.
+        return Ok(());
     }
-    Ok(())
+    context.checkpoints.add_segment(disk, &log.id(), new)
 }
 
 /// The steps after the compacted segment is complete under its swap name.

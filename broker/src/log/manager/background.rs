@@ -57,7 +57,7 @@ impl LogManager {
         self.context.writes_format_4.store(true, Ordering::Release);
     }
 
-    /// Keeps a copy of the checkpoint from now on, and adds compacted segments to it at once.
+    /// Keeps a copy of the checkpoint from now on, and adds compacted and truncated segments to it at once.
     pub fn write_format_5(&self) {
         self.context.checkpoints.keep_copy();
     }

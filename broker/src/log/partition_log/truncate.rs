@@ -71,6 +71,7 @@ impl Log {
         self.truncate_files(&mut maintenance, removed, &last, &*file, to)
             .map_err(|error| self.context.fail_half_done(&error))?;
 
+        let truncated = last.checkpoint();
         let mut state = self.state.lock();
         let unreplayed_from = state.unreplayed_from().into_iter().chain(skipped).min();
         state.set_unreplayed_from(unreplayed_from);
@@ -78,7 +79,10 @@ impl Log {
         self.reopen(&mut state);
         drop(state);
         self.update_damage();
-        Ok(())
+        if self.is_damaged() || truncated.size == 0 {
+            return Ok(());
+        }
+        (self.context.checkpoints).add_segment(&*self.context.disk, &self.id, truncated)
     }
 
     /// Makes sure that `partition.json` is durable. After a truncation everything that is left counts

@@ -2,11 +2,13 @@
 //! keeps its offsets and everything after it, and is repaired later.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::Path;
 
 use chronik_base::ids::Offset;
-use chronik_base::io::disk::OpenMode;
-use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
+use chronik_base::io::disk::{DiskFile, OpenMode};
+use chronik_base::record::batch::{ATTRIBUTES_AT, BatchHeader, HEADER_BYTES};
+use crc_fast::{CrcAlgorithm, Digest};
 
 use super::folder::FolderContent;
 use super::{CheckpointStatus, Recovery};
@@ -184,14 +186,19 @@ fn may_be_torn(file: &SegmentFile, hole: &Hole, length: u32) -> Result<bool, Log
         (handle.read_exact_at(bytes, at)).map_err(LogError::io("reading", file.path()))
     };
     let mut buffer = [0; SECTOR_BYTES as usize];
-    if hole.bytes.end == length {
-        let header = &mut buffer[..HEADER_BYTES.min(hole.bytes.len())];
-        read(header, start)?;
-        if !BatchHeader::read(header).is_ok_and(|it| it.size() == hole.bytes.len()) {
-            return Ok(true);
-        }
+    if hole.bytes.end == length
+        && is_cut_short(&*handle, hole).map_err(LogError::io("reading", file.path()))?
+    {
+        return Ok(true);
     }
-    let mut at = start;
+    // These bytes of the base offset are zeros anyway.
+    let zeros = u64::from(hole.offsets.start.get().leading_zeros() / 8);
+    let sector_end = (start + 1).next_multiple_of(SECTOR_BYTES);
+    let mut at = if sector_end - start <= zeros {
+        sector_end
+    } else {
+        start
+    };
     while at < end {
         let part = &mut buffer[..((at + 1).next_multiple_of(SECTOR_BYTES).min(end) - at) as usize];
         read(part, at)?;
@@ -201,6 +208,29 @@ fn may_be_torn(file: &SegmentFile, hole: &Hole, length: u32) -> Result<bool, Log
         at += part.len() as u64;
     }
     Ok(false)
+}
+
+/// Whether a hole at the end of a file is the beginning of a batch, and not one with a damaged length.
+fn is_cut_short(file: &dyn DiskFile, hole: &Hole) -> io::Result<bool> {
+    let mut header = [0; HEADER_BYTES];
+    if hole.bytes.len() < HEADER_BYTES {
+        return Ok(true);
+    }
+    file.read_exact_at(&mut header, hole.bytes.start.into())?;
+    let Some(header) = BatchHeader::read(&header)
+        .ok()
+        .filter(|it| it.size() > hole.bytes.len())
+    else {
+        return Ok(false);
+    };
+    let mut checksum = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    let mut buffer = vec![0; 64 << 10];
+    for at in (hole.bytes.start + ATTRIBUTES_AT as u32..hole.bytes.end).step_by(buffer.len()) {
+        let bytes = buffer.len().min((hole.bytes.end - at) as usize);
+        file.read_exact_at(&mut buffer[..bytes], at.into())?;
+        checksum.update(&buffer[..bytes]);
+    }
+    Ok(checksum.finalize() as u32 != header.crc)
 }
 
 fn create_file(recovery: &Recovery<'_>, path: &Path) -> Result<(), LogError> {

@@ -61,6 +61,37 @@ impl Recovery<'_> {
         Ok(following.map(|it| it.leader_epoch))
     }
 
+    /// Lets an epoch begin with a hole, if its header has that epoch and the next one no lower. Otherwise
+    /// other records of the epoch before, which another replica may have, would pass for the lost ones.
+    pub(super) fn take_epoch_of_hole(
+        &mut self,
+        segment: &Segment,
+        hole: &Hole,
+    ) -> Result<(), LogError> {
+        let file = segment.file();
+        let handle = file.handle()?;
+        let epoch_at = |position: u32, offset: Offset| {
+            let mut bytes = [0; HEADER_BYTES];
+            match handle.read_exact_at(&mut bytes, position.into()) {
+                Err(error) if is_lost_content(&error) => return Ok(None),
+                other => other.map_err(LogError::io("reading", file.path()))?,
+            }
+            let header = BatchHeader::read(&bytes).ok();
+            Ok::<_, LogError>(
+                header
+                    .filter(|it| it.base_offset == offset.get())
+                    .and_then(|it| it.epoch()),
+            )
+        };
+        if let Some(epoch) = epoch_at(hole.bytes.start, hole.offsets.start)?
+            && hole.offsets.start >= self.recovery_point
+            && epoch_at(hole.bytes.end, hole.offsets.end)? >= Some(epoch)
+        {
+            self.epochs.assign(epoch, hole.offsets.start);
+        }
+        Ok(())
+    }
+
     /// Makes a hole of the segment's next batch.
     pub(super) fn skip_batch(&mut self, segment: &mut Segment, header: &BatchHeader) {
         let hole = Hole {

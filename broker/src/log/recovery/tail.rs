@@ -40,7 +40,10 @@ impl Recovery<'_> {
         for (part, hole) in parts {
             self.read_batches(segment, part.clone(), next)?;
             match hole {
-                Some(hole) if segment.size() == part.end => self.skip_hole(segment, &hole),
+                Some(hole) if segment.size() == part.end => {
+                    self.take_epoch_of_hole(segment, &hole)?;
+                    self.skip_hole(segment, &hole);
+                }
                 _ => break,
             }
         }

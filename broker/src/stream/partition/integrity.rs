@@ -20,6 +20,8 @@ pub(super) struct IntegrityState {
     checked_epoch: Option<LeaderEpoch>,
     /// A copy of what the log says, because each commit round of a follower asks.
     is_end_verified: bool,
+    /// Whether the whole log is being read, because a follower is to drop its own.
+    is_verifying: bool,
     /// The registration's.
     unclean_epoch: Option<LeaderEpoch>,
     /// Committed records that the leader lacks.
@@ -40,7 +42,7 @@ impl Partition {
             state.integrity.is_end_verified = self.log.end_state() == EndState::Verified;
         }
         // A mirror has the epochs of another cluster.
-        if is_elected
+        if (is_elected || state.epoch.is_none())
             && registration.mirror.is_none()
             && let Err(error) = self.log.check_last_epoch(registration.leader_epoch)
         {
@@ -91,6 +93,21 @@ impl Partition {
         if !std::mem::replace(&mut state.integrity.is_end_verified, true) {
             self.log.set_end_state(EndState::Verified);
         }
+    }
+
+    /// Whether a follower may drop its log and copy this one. The first call has all of this one read, and
+    /// repaired, because the follower may have the last intact copy of a record.
+    pub(super) fn is_log_verified(&self, state: &mut ReplicaState) -> bool {
+        if !self.signals.reports_damage() {
+            return true;
+        }
+        if !state.integrity.is_verifying {
+            let offsets = self.log.offsets();
+            self.log
+                .suspect_offsets(&(offsets.local_start..offsets.log_end));
+        }
+        state.integrity.is_verifying = self.log.is_damaged();
+        !state.integrity.is_verifying
     }
 
     fn set_conflict(&self, state: &mut ReplicaState, conflict: Option<Range<Offset>>) -> bool {

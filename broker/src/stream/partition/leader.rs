@@ -47,6 +47,7 @@ impl Partition {
         let mut state = self.state.lock();
         let high_watermark = state.high_watermark;
         let log_start = self.log.offsets().log_start;
+        let is_or_was_mirror = state.mirror.is_some();
         let mirror_limit = state.mirror_limit(follower, follower_state, log_start);
         let leader = state.leader_for(epoch, follower)?;
         if !leader
@@ -66,7 +67,12 @@ impl Partition {
             .filter(|base| *base < offsets.log_start && offsets.log_start == offsets.local_start);
         // A remote end at the log start may be within a batch.
         let remote_end = self.tiered_end().filter(|end| *end > offsets.log_start);
+        let purged_end = self.log.with_purge_state(|purge| purge.end());
         let leader_log = LeaderLog {
+            has_exact_epochs: self.signals.reports_damage()
+                && !is_or_was_mirror
+                && !self.log.config().cleanup_policy.compact
+                && purged_end == Offset::FIRST,
             epochs: self.log.epochs_below(offsets.log_end),
             start: batch_at_log_start.unwrap_or(offsets.local_start),
             remote_end,
@@ -84,6 +90,10 @@ impl Partition {
         let mut point = resume_point(&leader_log, follower_state, is_eligible);
         let new_start = leader_log.start_for(follower_state);
         if !self.begin_purge_hold(leader, follower, &point, new_start) {
+            let has_records = follower_state.flushed_end > follower_state.local_start;
+            if has_records && !self.is_log_verified(&mut state) {
+                return Err(NotLeading);
+            }
             if point.truncate_to > follower_state.local_start {
                 tracing::warn!(
                     topic = %self.topic, partition = %self.index(), %follower, log_end = %point.truncate_to,
@@ -99,7 +109,7 @@ impl Partition {
             });
         } else if self.signals.reports_damage() {
             point.leader_log = Some(LogExtent {
-                purged_end: self.log.with_purge_state(|purge| purge.end()),
+                purged_end,
                 end: offsets.log_end,
             });
         }

@@ -1006,17 +1006,19 @@ fn a_follower_goes_on_within_a_hole_that_its_leader_has_filled() {
 
 /// Opens a session of `leader`, which leads in epoch 7, on `follower`, and resumes it.
 fn resume_with(leader: &Partition, follower: &Partition) -> Result<SessionId, RejectReason> {
+    static NUMBERS: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
     let (node_1, epoch) = (NodeId::new(1), LeaderEpoch::new(7));
     let led_by_1 = PartitionRegistration {
         leader: Some(node_1),
         ..registration(7, &[0, 1], &[1])
     };
     follow(follower, &led_by_1);
-    let session = SessionId { epoch, number: 0 };
+    let number = NUMBERS.fetch_add(1, Ordering::Relaxed);
+    let session = SessionId { epoch, number };
     let acks: Arc<dyn AckSink> = Arc::new(DiscardAcks);
     let state = follower.open_session(node_1, session, Arc::downgrade(&acks))?;
     let point = leader.resume_point(epoch, node_1, &state);
-    follower.resume_session(session, &point.expect("it leads"))?;
+    follower.resume_session(session, &point.map_err(|_| RejectReason::NotYetKnown)?)?;
     Ok(session)
 }
 
@@ -1031,6 +1033,12 @@ fn rule_24_a_gap_that_compaction_has_left_in_the_leaders_log_is_no_conflict() {
     node.wal.sync_all().expect("synced");
     follower.log().advance_high_watermark(Offset::new(5));
     lead(&leader, &registration(7, &[0, 1], &[0]));
+    // The follower has to drop its log, so the leader first makes sure that it can read its own.
+    assert_eq!(
+        resume_with(&leader, &follower),
+        Err(RejectReason::NotYetKnown)
+    );
+    leader.log().survey_suspects().expect("no faults");
     resume_with(&leader, &follower).expect("it follows");
 }
 
@@ -1065,4 +1073,25 @@ fn rule_23_a_follower_is_verified_only_when_it_has_all_that_its_leader_had() {
     // A replay ends the session, because its frames must not wait for the lock.
     follower.replay_repaired().expect("no faults");
     assert!(follower.update_leader_offsets(session, offsets).is_err());
+}
+
+#[test]
+fn rule_3_an_eligible_follower_drops_records_that_an_old_copy_has_brought_back() {
+    let node = TestNode::running();
+    node.partitions.expect_repairs();
+    let (leader, follower) = (node.partition("t"), node.partition("other"));
+    let without_leader = PartitionRegistration {
+        leader: None,
+        ..registration(6, &[0, 1], &[0, 1])
+    };
+    follow(&follower, &without_leader);
+    for (partition, second_epoch) in [(&leader, 2), (&follower, 1)] {
+        follow_on(partition, 0, placed(1, 0, 1)).expect("it continues");
+        follow_on(partition, 1, placed(1, 1, second_epoch)).expect("it continues");
+    }
+    node.wal.sync_all().expect("synced");
+    leader.log().advance_high_watermark(Offset::new(2));
+    lead(&leader, &registration(7, &[0, 1], &[0, 1]));
+    resume_with(&leader, &follower).expect("it follows");
+    assert_eq!(follower.offsets().log_end, Offset::new(1));
 }

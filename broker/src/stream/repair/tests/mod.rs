@@ -1,6 +1,7 @@
 //! Damaged replicas, with their repair tasks and a metadata plane.
 
 mod cluster;
+mod crashes;
 mod elections;
 mod random;
 
@@ -325,20 +326,6 @@ async fn rule_25_two_replicas_that_differ_both_keep_their_records() {
     assert!(!cluster.run(|it| !it.is_intact()).await);
     assert_eq!(cluster.mismatches(1), 1);
     assert_ne!(cluster.consume(0, 0).0, cluster.consume(1, 0).0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn rule_22_after_a_crash_a_flipped_bit_beyond_the_checkpoint_does_not_end_the_log() {
-    let mut cluster = with_30_records(3).await;
-    for (at, offset) in [5, 19, 25].into_iter().enumerate() {
-        // After this start the journal no longer has the records.
-        cluster.stop(at, Stop::Crash);
-        cluster.restart(at);
-        cluster.stop(at, Stop::Crash);
-        flip(&cluster, at, offset, 80, 0);
-    }
-    (0..3).for_each(|at| cluster.restart(at));
-    assert_heals(&cluster).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,101 @@
+//! Damage that a start finds after a crash, where the checkpoint does not know the batches.
+
+use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::io::disk::sim::Damage;
+use chronik_base::record::{BatchBuilder, Compression};
+
+use super::cluster::{Cluster, Stop};
+use super::{assert_heals, flip, numbered, plain, segment, with_30_records};
+use crate::stream::testing::stored_batch;
+use crate::wal::Admission;
+
+/// Afterwards the journal no longer has the records.
+fn crash_twice(cluster: &mut Cluster, at: usize) {
+    cluster.stop(at, Stop::Crash);
+    cluster.restart(at);
+    cluster.stop(at, Stop::Crash);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_after_a_crash_a_flipped_bit_beyond_the_checkpoint_does_not_end_the_log() {
+    let mut cluster = with_30_records(3).await;
+    for (at, offset) in [5, 19, 25].into_iter().enumerate() {
+        crash_twice(&mut cluster, at);
+        flip(&cluster, at, offset, 80, 0);
+    }
+    (0..3).for_each(|at| cluster.restart(at));
+    assert_heals(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_zeros_of_a_base_offset_are_no_sign_of_a_torn_write() {
+    let mut cluster = Cluster::start(1, plain()).await;
+    // The batch after it begins two bytes before the end of a sector.
+    let larger = BatchBuilder::new(Compression::None).record(1000, None, Some(&[1; 42]));
+    cluster.append(&[numbered(0..4), vec![larger.build()], numbered(5..8)].concat());
+    crash_twice(&mut cluster, 0);
+    cluster.damage(0, &segment(0), &Damage::FlipBit((510 + 80) * 8));
+    cluster.restart(0);
+    assert_eq!(cluster.log(0).offsets().log_end, Offset::new(8));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_flipped_bit_in_the_last_header_of_a_sealed_segment_ends_the_log() {
+    for byte in 0..61 {
+        let mut cluster = with_30_records(1).await;
+        crash_twice(&mut cluster, 0);
+        flip(&cluster, 0, 19, byte, 2);
+        cluster.restart(0);
+        assert_eq!(
+            cluster.log(0).offsets().log_end,
+            Offset::new(30),
+            "byte {byte}"
+        );
+    }
+}
+
+/// Appends three batches of each epoch to the replica on node 1.
+fn append_epochs(cluster: &Cluster, epochs: &[i32]) {
+    let log = cluster.log(1);
+    for epoch in epochs.iter().flat_map(|epoch| [*epoch; 3]) {
+        let end = log.offsets().log_end;
+        let batch = stored_batch(&numbered(0..1)[0], end.get(), epoch);
+        (log.append_as_follower(end, batch, Admission::unbounded())).expect("appended");
+    }
+    cluster.logs(1).wal().sync_all().expect("synced");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_batch_that_begins_an_epoch_is_not_taken_for_one_of_the_epoch_before() {
+    let mut cluster = Cluster::start(2, plain()).await;
+    append_epochs(&cluster, &[5, 6]);
+    crash_twice(&mut cluster, 1);
+    flip(&cluster, 1, 3, 80, 0);
+    cluster.restart(1);
+    let epoch = cluster.log(1).epoch_at(Offset::new(3));
+    assert_eq!(epoch, Some(LeaderEpoch::new(6)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_raised_epoch_in_the_last_batch_does_not_keep_a_follower_from_appending() {
+    let mut cluster = with_30_records(2).await;
+    crash_twice(&mut cluster, 1);
+    flip(&cluster, 1, 29, 14, 0);
+    cluster.restart(1);
+    cluster.append(&numbered(30..31));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_segment_that_is_lost_right_after_its_truncation_is_noticed() {
+    let mut cluster = with_30_records(2).await;
+    cluster.logs(1).close().expect("checkpointed");
+    cluster
+        .log(1)
+        .truncate_to(Offset::new(25))
+        .expect("no faults");
+    cluster.stop(1, Stop::Crash);
+    cluster.damage(1, &segment(20), &Damage::Delete);
+    cluster.restart(1);
+    let lost = Offset::new(20)..Offset::new(25);
+    assert_eq!(cluster.log(1).damage().ranges, std::slice::from_ref(&lost));
+}
