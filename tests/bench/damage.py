@@ -111,7 +111,9 @@ def start() -> None:
             for data in sorted(times, reverse=number % 2 == 1):
                 times[data].append(timed_start(baseline if data == old else BINARY, data, PORT, partitions))
     ratios = [ours / theirs for theirs, ours in zip(times[old], times[new], strict=True)]
-    print(f"start: {spread(times[new], 2)} s, baseline {spread(times[old], 2)} s, ratio {spread(ratios, 2)}", flush=True)
+    print(
+        f"start: {spread(times[new], 2)} s, baseline {spread(times[old], 2)} s, ratio {spread(ratios, 2)}", flush=True
+    )
     record("start", "s", *times[new])
 
 

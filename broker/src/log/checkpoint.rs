@@ -398,7 +398,7 @@ impl CheckpointFile {
         if let Some(copy) = &copy {
             match replace_file(disk, copy, &bytes).map_err(LogError::io("writing", copy)) {
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(%error, "the log checkpoint gets no copy")
+                    tracing::debug!(%error, "the log checkpoint gets no copy");
                 }
                 written => written?,
             }

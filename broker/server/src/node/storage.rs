@@ -267,7 +267,7 @@ impl Storage {
             }
             match data_dir.forget_last_run() {
                 Err(error) if !std::ptr::eq(data_dir, metadata_dir) => {
-                    dir.status().fail(dir.path(), &error)
+                    dir.status().fail(dir.path(), &error);
                 }
                 forgotten => forgotten.map_err(failed)?,
             }
