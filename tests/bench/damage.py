@@ -49,7 +49,7 @@ def is_in_sync() -> bool:
 
 
 def repair_once(brokers: Cluster, node: int, segment: Path) -> tuple[float, float]:
-    """Flips a bit, and lets a scrub find it. Returns the seconds until all is well again, and the MiB copied."""
+    """Flips a bit, and lets a scrub find it. Returns the seconds until all is well again, and the KiB copied."""
     found, copied = counter(node, "chronik_log_holes_found"), counter(node, "chronik_log_repair_bytes")
     position = segment.stat().st_size // 2
     with segment.open("r+b", buffering=0) as file:
@@ -68,7 +68,7 @@ def repair_once(brokers: Cluster, node: int, segment: Path) -> tuple[float, floa
         wait_until("the repair", is_repaired, 0.02)
         seconds = time.perf_counter() - start
     assert command.returncode == 0, f"the scrub of {brokers.bootstrap} has failed"
-    return seconds, (counter(node, "chronik_log_repair_bytes") - copied) / (1 << 20)
+    return seconds, (counter(node, "chronik_log_repair_bytes") - copied) / 1024
 
 
 def repair() -> None:
@@ -82,8 +82,8 @@ def repair() -> None:
             replica = replicas[number % 2]
             segments = sorted(replica.glob("*.log"))
             results.append(repair_once(brokers, int(replica.parents[3].name), segments[number % len(segments)]))
-    seconds, mebibytes = zip(*results, strict=True)
-    print(f"repair: {spread(seconds, 2)} s, {spread(mebibytes, 1)} MiB copied", flush=True)
+    seconds, kibibytes = zip(*results, strict=True)
+    print(f"repair: {spread(seconds, 2)} s, {spread(kibibytes, 0)} KiB copied", flush=True)
     record("repair", "s", *seconds)
 
 
