@@ -73,7 +73,9 @@ fn a_partition_folder_that_nothing_identifies_is_moved_aside_with_its_records() 
     let mut node = stopped_node_with_two_batches();
     let records = fs::read(partition_dir(&node).join(FIRST_SEGMENT)).unwrap();
     fs::remove_file(partition_dir(&node).join("partition.json")).unwrap();
-    fs::remove_file(node.data_dir().join("log-checkpoint")).unwrap();
+    for file in ["log-checkpoint", "log-checkpoint.copy"] {
+        fs::remove_file(node.data_dir().join(file)).unwrap();
+    }
     node.start();
     let moved = node.data_dir().join("stray/t/0.unknown");
     assert_eq!(fs::read(moved.join(FIRST_SEGMENT)).unwrap(), records);
