@@ -34,10 +34,16 @@ pub struct CheckedJson {
 impl CheckedJson {
     /// A file that the disk can't read is damaged. Other errors are returned.
     pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
+        let (mut file, copy) = (read_one(disk, path)?, read_one(disk, &copy_path(path))?);
+        if let (JsonContents::Unchecked(bytes), JsonContents::Intact(sealed)) = (&file, &copy)
+            && has_checksum_field_of(bytes, sealed)
+        {
+            file = JsonContents::Damaged("the name of its checksum has changed".to_owned());
+        }
         Ok(Self {
             path: path.to_owned(),
-            file: read_one(disk, path)?,
-            copy: read_one(disk, &copy_path(path))?,
+            file,
+            copy,
         })
     }
 
@@ -119,6 +125,14 @@ fn checksum_field(fields: &[u8]) -> String {
     format!(",\n  \"checksum\": \"{checksum:08x}\"\n}}\n")
 }
 
+/// Whether a file ends with a checksum like its copy, apart from a few bytes. That of an earlier release
+/// has none.
+fn has_checksum_field_of(file: &[u8], sealed: &[u8]) -> bool {
+    let field_bytes = checksum_field(b"").len();
+    let pairs = file.iter().rev().zip(sealed.iter().rev()).take(field_bytes);
+    file.len() == sealed.len() && pairs.filter(|(one, other)| one != other).count() <= 4
+}
+
 fn read_one(disk: &dyn Disk, path: &Path) -> io::Result<JsonContents> {
     let bytes = match read_small(disk, path, u64::MAX) {
         Ok(Some(bytes)) => bytes,
@@ -151,4 +165,25 @@ fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 fn sync_parent(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::io::disk::sim::{Damage, SimDisk};
+
+    use super::*;
+
+    #[test]
+    fn damage_to_the_name_of_the_checksum_does_not_hide_other_damage() {
+        let (disk, path) = (SimDisk::new(), Path::new("/node.json"));
+        let sealed = CheckedJson::seal(br#"{"id": "a"}"#);
+        CheckedJson::write(&disk, path, &sealed).expect("no faults");
+        for letter in [b'a', b'k'] {
+            let at = sealed.iter().position(|it| *it == letter).expect("there");
+            let flip = Damage::FlipBit(at as u64 * 8 + 1);
+            disk.damage(path, &flip).expect("it exists");
+        }
+        let found = CheckedJson::read(&disk, path).expect("no faults");
+        assert!(matches!(found.file, JsonContents::Damaged(_)));
+    }
 }
