@@ -229,7 +229,7 @@ async fn a_rolling_upgrade_from_the_previous_release_loses_no_record_and_no_offs
     }
     assert_eq!(
         block_in_place(|| cluster.administer(&["upgrade"]).expect_success()),
-        "the cluster has version 5, the newest that its nodes support\n"
+        "raised the cluster version from 4 to 5\n"
     );
     assert_new_apis_work(&cluster).await;
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
