@@ -27,6 +27,11 @@ pub(super) fn wait_until_identical(cluster: &mut Supervised, load: &Load) {
             if topic == Topic::Compacted || logs.iter().all(|log| *log == logs[0]) {
                 return Ok(());
             }
+            // A repair may seal a segment of an internal topic, which only that replica then compacts.
+            let has_same_keys = |log: &Vec<u8>| newest_records(log) == newest_records(&logs[0]);
+            if load.ledger(topic).is_none() && logs.iter().all(has_same_keys) {
+                return Ok(());
+            }
             let sizes: Vec<usize> = logs.iter().map(Vec::len).collect();
             Err(format!("the replicas of {name} differ: {sizes:?} bytes"))
         });
@@ -40,6 +45,21 @@ fn read_log(dir: &Path) -> Result<Vec<u8>, String> {
         log.extend(fs::read(&path).map_err(|why| format!("{}: {why}", path.display()))?);
     }
     Ok(log)
+}
+
+/// The offset and value of the last record of each key, in a log that has passed `check_log`.
+fn newest_records(mut log: &[u8]) -> BTreeMap<&[u8], (i64, Option<&[u8]>)> {
+    let mut newest = BTreeMap::new();
+    while let Ok(header) = BatchHeader::read_stored(log) {
+        let (batch, rest) = log.split_at(header.size());
+        for record in Records::new(&batch[HEADER_BYTES..], header.count) {
+            let record = record.expect("its batch is intact");
+            let offset = header.base_offset + i64::from(record.offset_delta);
+            newest.insert(record.key.unwrap_or_default(), (offset, record.value));
+        }
+        log = rest;
+    }
+    newest
 }
 
 fn check_log(mut log: &[u8], ledger: Option<&Ledger>) -> Result<(), String> {
