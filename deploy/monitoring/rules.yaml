@@ -167,6 +167,31 @@ groups:
           description: >-
             A restore may lose all that was written since. `chronik cluster status` says why: the object store fails, or
             partitions are offline or have a long transaction.
+      - alert: ChronikBackupDamaged
+        expr: max by (namespace, chronik_cluster) (chronik_backup_lost_objects) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The object store of {{ $labels.namespace }}/{{ $labels.chronik_cluster }} has lost {{ $value }} objects'
+          description: >-
+            New backups don't restore whole, and the leaders have not replaced the objects. `chronik backup verify` names
+            them, and `chronik cluster status` the last backup that is known to restore.
+      - alert: ChronikBackupUnverified
+        expr: >-
+          max by (namespace, chronik_cluster) (chronik_backup_verified_age_seconds) > 900
+          and max by (namespace, chronik_cluster) (chronik_backup_verified_age_seconds / chronik_backup_check_interval_seconds) > 3
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.chronik_cluster }} has verified no backup for {{ $value | humanizeDuration }}'
+          description: No newer backup is known to restore. `chronik cluster status` says why.
+      - alert: ChronikObjectDeletionFailing
+        expr: max by (namespace, chronik_cluster) (chronik_remote_deletion_failing) > 0
+        for: 3h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.chronik_cluster }} cannot delete expired objects'
+          description: The bucket grows, and deleted records stay in it. `chronik cluster status` says why.
       - alert: ChronikUploadsBehind
         expr: max by (namespace, chronik_cluster, pod) (chronik_remote_pending_bytes) > 10 * 1073741824
         for: 15m

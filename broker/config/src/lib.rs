@@ -63,7 +63,7 @@ pub use offset_reset::OffsetReset;
 pub use pools::{COORDINATOR_LOAD_BYTES, MAX_BLOCKING_THREADS, PoolSettings, PoolSizes, Resources};
 pub use remote::{
     BackupChoice, BackupConfig, CloudConfig, CloudCredentials, CloudService, RemoteConfig,
-    RestoreConfig, StoreConfig, StoreLocation,
+    RestoreConfig, S3Checksum, StoreConfig, StoreLocation,
 };
 pub use sasl::{EnabledMechanism, JwksConfig, JwksEndpoint, JwksTrust, SaslConfig};
 pub use security_settings::{ListenerSettings, SecuritySettings};

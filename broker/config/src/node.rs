@@ -362,9 +362,17 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         synonyms: &[],
     },
     NodeSetting {
+        name: "chronik.backup.check.bytes",
+        default: "4294967296",
+        documentation: "About how many bytes of records each [check of the \
+                        backups](../operate/backup.md#checks-and-repairs) downloads to compare their checksums. With \
+                        0 it finds only objects that are missing or too short, and damaged manifests.",
+        synonyms: &[],
+    },
+    NodeSetting {
         name: "chronik.backup.deletion.interval.ms",
         default: "3600000",
-        documentation: "How often expired backups, and the objects that no backup needs, are deleted from the store.",
+        documentation: "How often backups are checked, and expired ones deleted with the objects that no backup needs.",
         synonyms: &[],
     },
     NodeSetting {
@@ -383,7 +391,7 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "chronik.backup.retention.ms",
         default: "86400000",
-        documentation: "How long backups are kept. The newest one is always kept.",
+        documentation: "How long backups are [kept](../operate/backup.md#expiry). Only time with backups counts.",
         synonyms: &[],
     },
     NodeSetting {
@@ -462,6 +470,13 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         synonyms: &[],
     },
     NodeSetting {
+        name: "chronik.remote.checksum",
+        default: "",
+        documentation: "The checksum of uploads to S3: `crc64nvme`, `sha256` or `none`. Object Lock needs one. The \
+                        default is `crc64nvme`, or `sha256` if `chronik.remote.endpoint` is set.",
+        synonyms: &[],
+    },
+    NodeSetting {
         name: "chronik.remote.credentials",
         default: "",
         documentation: "Where the store's credentials come from: `keys`, `web-identity`, `pod-identity` or `instance`. \
@@ -483,6 +498,12 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         synonyms: &[],
     },
     NodeSetting {
+        name: "chronik.remote.kms.key",
+        default: "",
+        documentation: "Id, alias or ARN of the key with which S3 is asked to encrypt each object (SSE-KMS).",
+        synonyms: &[],
+    },
+    NodeSetting {
         name: "chronik.remote.memory.bytes",
         default: "",
         documentation: "Memory for the store, in bytes, at least 4 MiB: half for uploads, half for reads. The default \
@@ -494,6 +515,13 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "33554432",
         documentation: "A partition is uploaded as soon as this many bytes are waiting, in objects of at most this \
                         size. With little memory they are smaller.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.remote.proxy",
+        default: "",
+        documentation: "HTTP proxy for all requests with TLS, to the store and to its token service: \
+                        `http://HOST[:PORT]`.",
         synonyms: &[],
     },
     NodeSetting {

@@ -24,6 +24,8 @@ pub struct BackupConfig {
     pub retention: Duration,
     /// How often expired backups, and objects that no backup needs, are deleted.
     pub deletion_interval: Duration,
+    /// About the most bytes of records that one check of the backups downloads.
+    pub check_bytes: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,14 +70,30 @@ pub struct CloudConfig {
     pub endpoint: Option<String>,
     /// Replaces the system's CAs for the store.
     pub ca_file: Option<PathBuf>,
+    /// The HTTP proxy for all requests with TLS, as `http://HOST[:PORT]`.
+    pub proxy: Option<String>,
     pub credentials: CloudCredentials,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CloudService {
-    S3 { region: String },
+    S3 {
+        region: String,
+        checksum: Option<S3Checksum>,
+        /// The key with which the store is asked to encrypt objects.
+        kms_key: Option<String>,
+    },
     Gcs,
-    Azure { account: String },
+    Azure {
+        account: String,
+    },
+}
+
+/// The checksum that each put has. A bucket with Object Lock demands one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum S3Checksum {
+    Crc64Nvme,
+    Sha256,
 }
 
 /// Where the credentials come from. There is no default, and no search through several sources.

@@ -50,7 +50,13 @@ pub fn log_object(data: &[u8]) {
             let (blocks, transactions) = rest.split_at(rest.len().min(at.into()));
             index(&[part(*b"INDX", blocks), part(*b"TXNS", transactions)].concat());
         }
-        1 => manifest(&part(*b"MNFT", rest)),
+        1 => {
+            manifest(&part(*b"MNFT", rest));
+            // That of a manifest in a pack.
+            let mut packed = Writer::new(*b"MNFT", 2);
+            packed.raw(rest);
+            manifest(&packed.finish());
+        }
         2 => page(&part(*b"PAGE", rest)),
         3 => drop(Footer::decode(&part(*b"CHRK", rest))),
         4 => {
@@ -69,6 +75,7 @@ pub fn log_object(data: &[u8]) {
             manifest(rest);
             page(rest);
             drop(Footer::decode(rest));
+            drop(chronik_remote::manifest::unpack(rest));
         }
     }
 }
@@ -117,6 +124,7 @@ const ID: ObjectId = ObjectId {
     timeline: Timeline::FIRST,
     leader_epoch: LeaderEpoch::FIRST,
     sequence: 1,
+    slot: None,
 };
 const EXTENT: Extent = Extent {
     position: 100,

@@ -15,11 +15,16 @@ impl Backoff {
     /// The delay after so many failures in a row. Up to half of it is left out at random, so that
     /// the partitions don't all come back to the store at the same moment.
     pub(crate) fn delay(self, failures: u32, rng: &Rng) -> Duration {
-        let doublings = failures.saturating_sub(1).min(20);
-        let delay = self.min.saturating_mul(1 << doublings).min(self.max);
+        let delay = self.full_delay(failures);
         delay.saturating_sub(Duration::from_micros(
             rng.below(delay.as_micros() as u64 / 2),
         ))
+    }
+
+    /// The same, with nothing left out.
+    pub(crate) fn full_delay(self, failures: u32) -> Duration {
+        let doublings = failures.saturating_sub(1).min(20);
+        self.min.saturating_mul(1 << doublings).min(self.max)
     }
 }
 

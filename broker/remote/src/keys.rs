@@ -4,17 +4,19 @@
 //! timelines/{timeline}
 //! backups/{timeline}-{Raft index}
 //! logs/{topic id}/{partition}/{timeline}-{leader epoch}-{sequence}
+//! logs/packs/{timeline}-{Raft index}-{node}-{number}
 //! ```
 //!
 //! Numbers have a fixed width, so keys sort by age. A bucket may contain other people's files, so a
 //! key is only recognised in exactly the spelling that is written here.
 
-use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
-use chronik_core::metadata::{BackupId, ObjectId, Timeline};
+use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
+use chronik_core::metadata::{BackupId, ObjectId, PackId, Timeline};
 
 pub const TIMELINES: &str = "timelines/";
 pub const BACKUPS: &str = "backups/";
 pub const LOGS: &str = "logs/";
+pub const PACKS: &str = "logs/packs/";
 
 /// The key of the object that names a timeline's owner.
 pub fn timeline(timeline: Timeline) -> String {
@@ -41,8 +43,31 @@ pub fn partition_prefix(partition: TopicPartition) -> String {
     format!("{LOGS}{topic}/{index:010}/")
 }
 
-/// The key of an object of a partition. Keys are in the order of the partition, then of the id.
+pub fn pack(timeline: Timeline, id: PackId) -> String {
+    let (timeline, node) = (timeline.get(), id.node.get());
+    format!(
+        "{PACKS}{timeline:06}-{:016}-{node:010}-{:010}",
+        id.index, id.number
+    )
+}
+
+pub fn parse_pack(key: &str) -> Option<(Timeline, PackId)> {
+    let mut numbers = key.strip_prefix(PACKS)?.split('-');
+    let timeline = Timeline::new(numbers.next()?.parse().ok()?)?;
+    let id = PackId {
+        index: numbers.next()?.parse().ok()?,
+        node: NodeId::try_from(numbers.next()?.parse::<i32>().ok()?).ok()?,
+        number: numbers.next()?.parse().ok()?,
+    };
+    (pack(timeline, id) == key).then_some((timeline, id))
+}
+
+/// The key of an object of a partition, or of the pack that has it. Other keys are in the order of the
+/// partition, then of the id.
 pub fn log_object(partition: TopicPartition, id: ObjectId) -> String {
+    if let Some(slot) = id.slot {
+        return pack(id.timeline, slot.pack);
+    }
     format!(
         "{}{:06}-{:010}-{:016}",
         partition_prefix(partition),
@@ -65,6 +90,7 @@ pub fn parse_log_object(key: &str) -> Option<(TopicPartition, ObjectId)> {
         timeline: Timeline::new(timeline.parse().ok()?)?,
         leader_epoch: LeaderEpoch::try_from(epoch.parse::<i32>().ok()?).ok()?,
         sequence: sequence.parse().ok()?,
+        slot: None,
     };
     (log_object(partition, id) == key).then_some((partition, id))
 }
@@ -86,6 +112,7 @@ mod tests {
             timeline: Timeline::new(timeline).expect("not 0"),
             leader_epoch: LeaderEpoch::new(epoch),
             sequence,
+            slot: None,
         };
         (partition, id)
     }
@@ -104,6 +131,15 @@ mod tests {
             log_object(partition, id),
             "logs/00000000-0000-0000-0000-0000000000ab/0000000007/000001-0000000012-0000000000000345"
         );
+        let id = PackId {
+            index: 4711,
+            node: NodeId::new(2),
+            number: 9,
+        };
+        let key = "logs/packs/000001-0000000000004711-0000000002-0000000009";
+        assert_eq!(pack(Timeline::FIRST, id), key);
+        assert_eq!(parse_pack(key), Some((Timeline::FIRST, id)));
+        assert_eq!(parse_pack(&format!("{key}-copy")), None);
         assert_eq!(timeline(Timeline::FIRST), "timelines/000001");
         assert_eq!(parse_timeline("timelines/000001"), Some(Timeline::FIRST));
         let id = BackupId {

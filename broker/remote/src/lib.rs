@@ -5,6 +5,7 @@
 
 mod backoff;
 pub mod backup;
+pub mod check;
 mod commit;
 mod context;
 pub mod deletion;
@@ -19,6 +20,8 @@ pub mod restore;
 mod retention;
 mod service;
 pub mod store;
+#[cfg(test)]
+mod test_cluster;
 #[cfg(test)]
 mod test_leader;
 #[cfg(test)]

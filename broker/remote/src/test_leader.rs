@@ -94,6 +94,7 @@ pub(crate) struct TestLeader {
     pub ownership: watch::Sender<OwnershipState>,
     pub uploader: Arc<Uploader>,
     pub recovery: Arc<Recovery>,
+    pub settings: Arc<Settings>,
     setup: LeaderSetup,
     _tasks: JoinSet<()>,
 }
@@ -109,12 +110,13 @@ impl TestLeader {
         let settings = settings.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let config = chronik_config::load(None, [], settings).expect("the settings are valid");
         let ownership = watch::Sender::new(Ok(Timeline::FIRST));
+        let settings = Arc::new(Settings::new(config));
         let context = RemoteContext {
             node: NODE,
             store: bucket.store(),
             metadata: node.plane.clone(),
             partitions: node.partitions.clone(),
-            settings: Arc::new(Settings::new(config)),
+            settings: settings.clone(),
             clock: Arc::new(SystemClock::start()),
             rng: Rng::seeded(1),
             ownership: ownership.subscribe(),
@@ -152,6 +154,7 @@ impl TestLeader {
             ownership,
             uploader,
             recovery,
+            settings,
             setup,
             _tasks: tasks,
         }

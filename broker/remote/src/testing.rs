@@ -83,6 +83,7 @@ pub(crate) async fn put_log(
         timeline: Timeline::FIRST,
         leader_epoch: last_epoch.expect("there is a batch"),
         sequence,
+        slot: None,
     });
     let mut next_id = || ids.next().expect("the numbers don't end");
     let put = async |id, chunks| {

@@ -174,6 +174,8 @@ pub struct SegmentSummary {
     pub bytes: u64,
     /// The age of the record with the largest timestamp.
     pub newest_age_ms: u64,
+    /// The time since the last append. A restart may make it shorter.
+    pub appended_age_ms: u64,
 }
 
 /// A transaction that has records below some offset, and its marker at or above it.

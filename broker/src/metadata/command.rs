@@ -10,6 +10,7 @@ use chronik_base::security::quota::QuotaAlteration;
 use chronik_base::security::scram::{MockSaltKey, ScramAlteration};
 use uuid::Uuid;
 
+use super::backup_check::BackupCheck;
 use super::damage::Damage;
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
@@ -229,6 +230,8 @@ pub enum Command {
     CommitRemoteLogs(Vec<RemoteCommit>),
     /// Notes a backup that is in the store, so that every node can show it.
     RecordBackup(BackupRecord),
+    /// Replaces the result of the last check of the backups.
+    RecordBackupCheck(BackupCheck),
     /// Changes the cluster's claim to its prefix in the object store.
     Timeline(TimelineCommand),
     /// Gives topics of a restored cluster their replicas and leaders.
@@ -325,10 +328,14 @@ impl Command {
     pub fn since(&self) -> ClusterVersion {
         match self {
             Self::UnderLease { command, .. } => command.since(),
-            Self::ReportDamage { .. } | Self::HandOver { .. } | Self::AcceptLoss(..) => {
+            Self::RecordBackupCheck(_)
+            | Self::ReportDamage { .. }
+            | Self::HandOver { .. }
+            | Self::AcceptLoss(..) => ClusterVersion::INTEGRITY,
+            Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
+            Self::CommitRemoteLogs(commits) if commits.iter().any(RemoteCommit::names_pack) => {
                 ClusterVersion::INTEGRITY
             }
-            Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::SetEndpoints {
                 awaits_addresses: true,
                 ..
@@ -363,7 +370,7 @@ impl Command {
                     RemoteChange::Upload { .. } | RemoteChange::LogStart(_)
                 )
             }),
-            Self::RecordBackup(_) => true,
+            Self::RecordBackup(_) | Self::RecordBackupCheck(_) => true,
             _ => false,
         }
     }

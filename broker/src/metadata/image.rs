@@ -14,6 +14,7 @@ use chronik_base::security::scram::ScramUsers;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet, Vector};
 
+use super::backup_check::BackupCheck;
 use super::command::Command;
 use super::election::Candidate;
 use super::endpoints::ListenerEndpoints;
@@ -74,6 +75,7 @@ pub struct Image {
     pub(super) claim: Option<TimelineClaim>,
     pub(super) last_backup: Option<BackupRecord>,
     pub(super) last_complete_backup: Option<BackupRecord>,
+    pub(super) backup_check: Option<Arc<BackupCheck>>,
     pub(super) restore: Restore,
     pub(super) mirrors: Mirrors,
     /// The members of the Raft group, and those that are joining or leaving.
@@ -131,6 +133,7 @@ impl Image {
             claim: None,
             last_backup: None,
             last_complete_backup: None,
+            backup_check: None,
             restore: Restore::default(),
             mirrors: Mirrors::default(),
             members: OrdMap::new(),

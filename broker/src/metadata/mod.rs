@@ -16,6 +16,7 @@
 //! - [`membership`] and [`quorum`]: the members of the Raft group
 //! - [`timeline`], [`remote`] and [`restore`]: backups, the logs in the object store, and the image
 //!   that is made from a backup
+//! - `backup_check`: what the last check of the backups has found
 //! - [`mirror`]: the topics that copy another cluster
 //! - [`codec`] and [`snapshot`]: the encoding of commands and of the whole state
 //! - [`safety`], [`placement`] and [`fill`]: decisions that are made before a command is proposed
@@ -31,6 +32,7 @@ use std::sync::Arc;
 use chronik_base::ids::NodeId;
 
 pub mod audit;
+mod backup_check;
 pub mod balance;
 pub mod codec;
 pub mod command;
@@ -65,6 +67,7 @@ pub mod timeline;
 pub mod topic_names;
 pub mod topology;
 
+pub use backup_check::{BackupCheck, LostObject};
 pub use command::{
     AlterPartition, Command, ConfigChange, DirectoryReport, ElectionKind, Move, NewTopic,
     TopicPlacement,
@@ -82,8 +85,8 @@ pub use membership::{
 };
 pub use outcome::{Outcome, Refused};
 pub use remote::{
-    LeaderRecovery, MAX_REMOTE_COMMITS, ManifestLocation, ObjectId, RemoteChange, RemoteCommit,
-    RemoteLog,
+    LeaderRecovery, MAX_REMOTE_COMMITS, ManifestLocation, ObjectId, PackId, PackSlot, RemoteChange,
+    RemoteCommit, RemoteLog,
 };
 pub use safety::{QuorumSafety, StopSafety, is_safe_to_stop, leaders_left};
 pub use state::State;

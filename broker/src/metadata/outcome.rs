@@ -153,6 +153,9 @@ pub enum Refused {
     /// `CommitRemoteLogs`: the upload has no manifest, an older one, or a lower remote end.
     #[error("the upload does not continue the remote log")]
     InvalidRemoteLog,
+    /// `CommitRemoteLogs`: the upload is in a pack that was written before the last backup.
+    #[error("a backup has overtaken the upload")]
+    PackTooOld,
     /// The cluster may not write in the command's timeline, or has another claim by now.
     #[error("the cluster does not have that timeline in the object store")]
     WrongTimeline,

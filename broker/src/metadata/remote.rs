@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset, TopicPartition};
 use imbl::ordmap::DiffItem;
 
 use super::image::Image;
@@ -25,6 +25,29 @@ pub struct ObjectId {
     pub timeline: Timeline,
     pub leader_epoch: LeaderEpoch,
     pub sequence: u64,
+    /// `None` if it has a key of its own.
+    pub slot: Option<PackSlot>,
+}
+
+/// Identifies a pack, in which small objects of many partitions share one key (rule 25), among those of
+/// its timeline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PackId {
+    /// The Raft index of its node's image when it was written.
+    pub index: u64,
+    pub node: NodeId,
+    pub number: u32,
+}
+
+/// The place of an object in a pack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PackSlot {
+    pub pack: PackId,
+    pub pack_bytes: u32,
+    /// Positions in the object count from here.
+    pub position: u32,
+    /// The lowest [`PackId::index`] among the objects that this object's manifest names.
+    pub oldest_index: u64,
 }
 
 /// The object and the range of bytes that hold a partition's manifest.
@@ -83,6 +106,15 @@ pub struct RemoteCommit {
     /// The epoch in which the proposer leads. The change is refused in any other.
     pub leader_epoch: LeaderEpoch,
     pub change: RemoteChange,
+}
+
+impl RemoteCommit {
+    pub(super) fn names_pack(&self) -> bool {
+        let RemoteChange::Upload { log, .. } = self.change else {
+            return false;
+        };
+        log.manifest_object().is_some_and(|it| it.slot.is_some())
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

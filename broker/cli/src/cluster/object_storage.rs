@@ -21,6 +21,10 @@ pub(super) struct ObjectStorageStatus {
     backup_retention_ms: u64,
     last_backup: Option<BackupRow>,
     last_complete_backup: Option<BackupRow>,
+    last_verified_backup: Option<BackupRow>,
+    checked_time_ms: Option<i64>,
+    lost_objects: u32,
+    damaged_backups: Vec<String>,
     pending_bytes: u64,
     remote_bytes: u64,
     tiered_topics: u32,
@@ -68,6 +72,10 @@ impl From<ObjectStorage> for ObjectStorageStatus {
             backup_retention_ms: it.backup_retention_ms,
             last_backup: it.last_backup.map(BackupRow::from),
             last_complete_backup: it.last_complete_backup.map(BackupRow::from),
+            last_verified_backup: it.last_verified_backup.map(BackupRow::from),
+            checked_time_ms: it.checked_time_ms,
+            lost_objects: it.lost_objects,
+            damaged_backups: it.damaged_backups,
             pending_bytes: it.pending_bytes,
             remote_bytes: it.remote_bytes,
             tiered_topics: it.tiered_topics,
@@ -106,6 +114,21 @@ impl ObjectStorageStatus {
             let time = format_time(backup.time_ms);
             format!("last complete backup: {} of {time}", backup.name)
         }));
+        lines.extend(self.last_backup.as_ref().map(|_| {
+            let verified = self.last_verified_backup.as_ref();
+            let verified = verified.map(|it| format!("{} of {}", it.name, format_time(it.time_ms)));
+            format!(
+                "last verified backup: {}",
+                verified.as_deref().unwrap_or("none")
+            )
+        }));
+        lines.extend(self.damaged_backups.last().map(|newest| {
+            let count = self.damaged_backups.len();
+            format!(
+                "damaged backups: {count}, of which the newest is {}",
+                escape(newest)
+            )
+        }));
         let deletion = self.deletion_error.as_deref();
         lines.extend(deletion.map(|why| format!("expired objects remain: {}", escape(why))));
         lines
@@ -139,6 +162,19 @@ mod tests {
                 "object store s3://b/p: 1.00 GiB uploaded, 0 B waiting, 1 tiered topic",
                 "backups: healthy, every 5m, kept for 1d",
                 "last complete backup: 1-7 of 1970-01-01T00:01:00Z",
+            ]
+        );
+        let damaged = ObjectStorage {
+            last_backup: healthy.last_complete_backup.clone(),
+            last_verified_backup: healthy.last_complete_backup.clone(),
+            damaged_backups: vec!["1-3".to_owned(), "1-5".to_owned()],
+            ..healthy.clone()
+        };
+        assert_eq!(
+            ObjectStorageStatus::from(damaged).lines()[3..],
+            [
+                "last verified backup: 1-7 of 1970-01-01T00:01:00Z",
+                "damaged backups: 2, of which the newest is 1-5",
             ]
         );
         let failing = ObjectStorage {

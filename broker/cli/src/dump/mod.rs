@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use chronik_core::log::LOCAL_START_FILE;
 use chronik_remote::backup::is_backup;
 use chronik_remote::format::Footer;
+use chronik_remote::manifest::is_pack;
 use chronik_remote::ownership::TimelineObject;
 use clap::Args;
 
@@ -80,6 +81,7 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
                     ObjectKind::Log(footer) => {
                         object::dump(path, &bytes, footer, args.records, global)?;
                     }
+                    ObjectKind::Pack => object::dump_pack(path, &bytes, args.records, global)?,
                     ObjectKind::Timeline => timeline::dump(path, &bytes, global)?,
                 }
             }
@@ -91,6 +93,7 @@ pub(super) fn run(args: &DumpArgs, global: &GlobalArgs) -> Result<(), Failure> {
 enum ObjectKind {
     Backup,
     Log(Footer),
+    Pack,
     Timeline,
 }
 
@@ -108,6 +111,9 @@ fn object_kind(file: &File) -> io::Result<Option<ObjectKind>> {
         return Ok(Some(ObjectKind::Timeline));
     }
     file.read_exact_at(&mut bytes, footer_position)?;
+    if is_pack(&bytes) {
+        return Ok(Some(ObjectKind::Pack));
+    }
     Ok(Footer::decode(&bytes).ok().map(ObjectKind::Log))
 }
 

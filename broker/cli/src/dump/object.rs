@@ -6,7 +6,7 @@ use std::path::Path;
 use chronik_base::ids::TopicPartition;
 use chronik_remote::format::{Extent, Footer, FormatError, ObjectIndex};
 use chronik_remote::keys;
-use chronik_remote::manifest::{Manifest, ObjectEntry, PageEntry, decode_page};
+use chronik_remote::manifest::{Manifest, ObjectEntry, PageEntry, decode_page, unpack};
 use serde::Serialize;
 
 use super::segment::SegmentDump;
@@ -144,6 +144,22 @@ pub(super) fn dump(
         path.display(),
         damage.join("\n")
     )))
+}
+
+/// Prints each object of a pack, and then fails with the first that is not whole.
+pub(super) fn dump_pack(
+    path: &Path,
+    pack: &[u8],
+    with_records: bool,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
+    let objects =
+        unpack(pack).map_err(|why| Failure::Failed(format!("{}: {why}", path.display())))?;
+    let mut result = Ok(());
+    for (object, footer) in objects {
+        result = result.and(dump(path, object, footer, with_records, global));
+    }
+    result
 }
 
 fn decode_part<T>(

@@ -10,7 +10,7 @@ use super::store_url::{self, Scheme, StoreUrl};
 use super::{EffectiveSettings, optional_setting, parse, setting};
 use crate::{
     BackupChoice, BackupConfig, CloudConfig, CloudCredentials, CloudService, ConfigError,
-    NodeConfig, RemoteConfig, RestoreConfig, StoreConfig, StoreLocation,
+    NodeConfig, RemoteConfig, RestoreConfig, S3Checksum, StoreConfig, StoreLocation,
 };
 
 const URL: &str = "chronik.remote.url";
@@ -18,6 +18,9 @@ const ENDPOINT: &str = "chronik.remote.endpoint";
 const REGION: &str = "chronik.remote.region";
 const ACCOUNT: &str = "chronik.remote.azure.account";
 const CA_FILE: &str = "chronik.remote.ca.file";
+const CHECKSUM: &str = "chronik.remote.checksum";
+const KMS_KEY: &str = "chronik.remote.kms.key";
+const PROXY: &str = "chronik.remote.proxy";
 const CREDENTIALS: &str = "chronik.remote.credentials";
 const KEYS_DIR: &str = "chronik.remote.keys.dir";
 const RESTORE: &str = "chronik.restore.backup";
@@ -46,7 +49,7 @@ pub(super) fn is_remote_setting(name: &str) -> bool {
 /// Whether somebody may have put a key into this value, so that errors must not quote it.
 pub(super) fn may_be_secret(name: &str, value: &str) -> bool {
     match name {
-        URL | ENDPOINT => store_url::may_have_secret(value.trim()),
+        URL | ENDPOINT | PROXY => store_url::may_have_secret(value.trim()),
         CREDENTIALS => !CREDENTIAL_KINDS.contains(&value.trim()),
         _ => false,
     }
@@ -85,6 +88,7 @@ pub(super) fn remote_config(
             interval: setting(settings, "chronik.backup.interval.ms", interval)?,
             retention: setting(settings, "chronik.backup.retention.ms", interval)?,
             deletion_interval: setting(settings, "chronik.backup.deletion.interval.ms", interval)?,
+            check_bytes: setting(settings, "chronik.backup.check.bytes", check_bytes)?,
         },
         restore,
     }))
@@ -161,12 +165,23 @@ pub(super) fn store_config(
                 prefix,
                 endpoint,
                 ca_file: optional_setting(settings, CA_FILE, parse::file)?,
+                proxy: optional_setting(settings, PROXY, proxy)?,
             })
         }
     };
-    let unused = [ENDPOINT, REGION, ACCOUNT, CA_FILE, CREDENTIALS, KEYS_DIR]
-        .into_iter()
-        .filter(|name| settings.contains_key(name) && !is_used(name, &location));
+    let unused = [
+        ENDPOINT,
+        REGION,
+        ACCOUNT,
+        CA_FILE,
+        CHECKSUM,
+        KMS_KEY,
+        PROXY,
+        CREDENTIALS,
+        KEYS_DIR,
+    ]
+    .into_iter()
+    .filter(|name| settings.contains_key(name) && !is_used(name, &location));
     without_effect.extend(unused.map(str::to_owned));
     Ok(Some(StoreConfig {
         url: settings[URL].value.trim().trim_end_matches('/').to_owned(),
@@ -180,7 +195,8 @@ fn is_used(name: &str, location: &StoreLocation) -> bool {
         return false;
     };
     match name {
-        REGION => matches!(cloud.service, CloudService::S3 { .. }),
+        PROXY => !cloud.endpoint.iter().any(|it| it.starts_with("http:")),
+        REGION | CHECKSUM | KMS_KEY => matches!(cloud.service, CloudService::S3 { .. }),
         ACCOUNT => matches!(cloud.service, CloudService::Azure { .. }),
         KEYS_DIR => matches!(cloud.credentials, CloudCredentials::Keys(_)),
         _ => true,
@@ -198,7 +214,15 @@ fn service(
             // Servers that have no regions expect this one in signatures.
             let default = has_endpoint.then(|| "us-east-1".to_owned());
             let region = optional_setting(settings, REGION, host_label)?.or(default);
+            // The faster one is too new for many other servers.
+            let usual = if has_endpoint {
+                S3Checksum::Sha256
+            } else {
+                S3Checksum::Crc64Nvme
+            };
             CloudService::S3 {
+                checksum: optional_setting(settings, CHECKSUM, checksum)?.unwrap_or(Some(usual)),
+                kms_key: optional_setting(settings, KMS_KEY, kms_key)?,
                 region: region.ok_or_else(|| missing(&format!("{REGION} or {ENDPOINT}"), &url))?,
             }
         }
@@ -250,6 +274,34 @@ fn host_label(text: &str) -> Result<String, String> {
     } else {
         Err("must be at most 63 letters, digits and '-'".to_owned())
     }
+}
+
+fn checksum(text: &str) -> Result<Option<S3Checksum>, String> {
+    match text {
+        "crc64nvme" => Ok(Some(S3Checksum::Crc64Nvme)),
+        "sha256" => Ok(Some(S3Checksum::Sha256)),
+        "none" => Ok(None),
+        _ => Err("must be crc64nvme, sha256 or none".to_owned()),
+    }
+}
+
+fn kms_key(text: &str) -> Result<String, String> {
+    if text.len() <= 2048 && text.bytes().all(|it| it.is_ascii_graphic()) {
+        Ok(text.to_owned())
+    } else {
+        Err("must be the id, the alias or the ARN of a key".to_owned())
+    }
+}
+
+fn proxy(text: &str) -> Result<String, String> {
+    let url = store_url::endpoint(text, Scheme::S3).ok();
+    url.filter(|it| it.starts_with("http:"))
+        .ok_or_else(|| "must be http://HOST[:PORT], without a user or a password".to_owned())
+}
+
+fn check_bytes(text: &str) -> Result<u64, String> {
+    let bytes = text.parse();
+    bytes.map_err(|_| "must be a number of bytes, or 0".to_owned())
 }
 
 fn memory(text: &str) -> Result<usize, String> {

@@ -15,6 +15,9 @@ pub struct Backups {
     pub interval_ms: u64,
     /// When the last complete backup began.
     pub last_complete_ms: Option<i64>,
+    /// When the newest backup began that is known to restore.
+    #[serde(default)]
+    pub last_verified_ms: Option<i64>,
     /// The committed records that are not uploaded yet.
     pub pending_bytes: u64,
     /// The uploaded records that the partitions have now.
@@ -32,6 +35,6 @@ pub enum BackupState {
     ReadOnly,
     /// The last complete backup is old, or the last backup is incomplete.
     Behind,
-    /// The store fails, or the cluster does not own its prefix.
+    /// The store fails or has lost objects, or the cluster does not own its prefix.
     Failing,
 }

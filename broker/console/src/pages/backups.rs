@@ -60,6 +60,13 @@ pub(super) fn section(cx: &Context<'_>, backups: Option<&Backups>) -> Markup {
             (amount("In the object store", Unit::Bytes, it.remote_bytes, html! { span.mono { (text::text(&it.url)) } }))
             (amount("Tiered topics", Unit::Count, it.tiered_topics.into(), html! { "Older records only in the store" }))
         }
+        @if it.state != BackupState::ReadOnly {
+            p.muted {
+                @if let Some(ms) = it.last_verified_ms {
+                    "The newest backup that is known to restore began " (ago(cx, ms)) "."
+                } @else { "No backup is known to restore." }
+            }
+        }
         @if !it.reason.is_empty() {
             (notice(level, html! { (words) ": " (text::text(&it.reason)) }))
         }

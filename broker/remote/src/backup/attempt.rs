@@ -20,15 +20,16 @@ use chronik_core::metadata::topic_names::{
     OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, has_group_offsets,
 };
 use chronik_core::metadata::{
-    BackupId, BackupRecord, Command, Image, Membership, MembershipError, ProposeError, Refused,
+    BackupId, ClusterVersion, Command, Image, Membership, MembershipError, ProposeError, Refused,
 };
 use tokio::time::Instant;
 
 use super::catalog;
-use super::expiry::{Retention, still_kept};
+use super::expiry::{self, Retention};
 use super::format::{Backup, BackupError, PartitionBehind};
 use super::step::{self, Leaders, Step, StepTimeouts};
 use crate::keys;
+use crate::manifest::ObjectError;
 use crate::ownership::{NotOwner, Ownership};
 use crate::store::{Store, StoreError};
 
@@ -38,9 +39,11 @@ pub struct BackupOptions {
     pub is_enabled: bool,
     pub interval: Duration,
     pub retention: Duration,
-    /// How often objects are deleted. Of the backups that are older than this, one is kept for each
-    /// such period.
+    /// How often backups are checked, and objects deleted. Of the backups that are older than this, one
+    /// is kept for each such period.
     pub deletion_interval: Duration,
+    /// About the most bytes of records that a check downloads.
+    pub check_bytes: u64,
     /// How long a backup waits for uploads.
     pub timeout: Duration,
     /// How long a step waits for partitions without a leader, when all others are uploaded.
@@ -58,6 +61,7 @@ impl BackupOptions {
             interval: config.interval,
             retention: config.retention,
             deletion_interval: config.deletion_interval,
+            check_bytes: config.check_bytes,
             timeout: config.interval.max(Duration::from_mins(1)),
             offline_timeout: Duration::from_secs(20),
             poll_interval: Duration::from_millis(200),
@@ -77,7 +81,7 @@ pub struct BackupContext {
     pub options: BackupOptions,
 }
 
-/// Why no backup was taken.
+/// Why no backup was taken, or checked.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum BackupFailure {
     #[error("this node is not the controller any more")]
@@ -88,6 +92,8 @@ pub enum BackupFailure {
     Store(#[from] StoreError),
     #[error("cannot read the last backup: {0}")]
     LastBackup(#[from] BackupError),
+    #[error(transparent)]
+    Object(#[from] ObjectError),
     #[error(transparent)]
     Barrier(#[from] MembershipError),
     #[error(transparent)]
@@ -107,6 +113,17 @@ pub struct NewBackup {
     /// The metadata at its end. Unlike the backup's own image, it has the present remote logs of the
     /// groups' offsets.
     pub image: Arc<Image>,
+}
+
+/// What a new backup has to know of the others.
+#[derive(Clone, Copy)]
+pub(super) struct Succession<'a> {
+    /// The last backup of this node, which saves reading it.
+    pub(super) last: Option<&'a Backup>,
+    /// One that must not expire, because it is being checked.
+    pub(super) in_check: Option<BackupId>,
+    /// Whether somebody has asked for the new one.
+    pub(super) is_requested: bool,
 }
 
 /// The outcome of a backup's steps.
@@ -182,12 +199,12 @@ impl BackupContext {
         step::run(step, &*self.metadata, &*self.leaders, timeouts).await
     }
 
-    /// Writes the backup and records it. `last` is the last backup of this node, which saves reading it.
+    /// Writes the backup and records it.
     pub(super) async fn write(
         &self,
         term: u64,
         uploads: Uploads,
-        last: Option<&Backup>,
+        succession: Succession<'_>,
     ) -> Result<NewBackup, BackupFailure> {
         let timeline = self.ownership.check().await?;
         // An empty command is the barrier. It gives each attempt an index, and so a key, of its own.
@@ -209,7 +226,9 @@ impl BackupContext {
 
         let restored_from = image.timeline_claim().and_then(|it| it.restored_from);
         let previous_id = image.last_backup().map(|it| it.id).or(restored_from);
-        let cached = last.filter(|it| Some(it.header.id) == previous_id);
+        let cached = succession
+            .last
+            .filter(|it| Some(it.header.id) == previous_id);
         let read = match (cached, previous_id) {
             (None, Some(id)) => self.read_or_earlier(id).await?,
             _ => None,
@@ -238,32 +257,54 @@ impl BackupContext {
         backup.header.group_offsets_time_ms = offsets_time_ms;
         name_missing_records(&mut backup, &uploads.steps);
 
-        let catalog = match previous.filter(|it| it.header.id.timeline == timeline) {
+        self.list_kept(&mut backup, previous, succession).await?;
+
+        let (parts, backup) = blocking(move || (backup.encode(), backup)).await;
+        let id = backup.header.id;
+        let parts = parts.ok_or(BackupFailure::TooLarge)?;
+        self.store.put(&keys::backup(id), parts).await?;
+        let record = backup.header.record();
+        self.propose(term, Command::RecordBackup(record)).await?;
+        Ok(NewBackup { backup, image })
+    }
+
+    /// Notes in a new backup which earlier ones it keeps.
+    async fn list_kept(
+        &self,
+        backup: &mut Backup,
+        previous: Option<&Backup>,
+        succession: Succession<'_>,
+    ) -> Result<(), BackupFailure> {
+        let Backup { header, image, .. } = backup;
+        let previous = previous.filter(|it| it.header.id.timeline == header.id.timeline);
+        let newest = match previous {
             Some(previous) => Some(previous.header.clone()),
             None => catalog::list(&self.store).await?.1,
         };
         let retention = Retention {
             total: self.options.retention,
             spacing: self.options.deletion_interval,
+            interval: self.options.interval,
         };
-        if let Some(newest) = catalog {
-            if newest.id >= backup.header.id {
+        header.retention_ms = Some(expiry::ms(retention.total));
+        if let Some(mut newest) = newest {
+            if newest.id >= header.id {
                 return Err(BackupFailure::Overtaken);
             }
-            backup.header.kept = still_kept(&newest, timeline, uploads.time_ms, retention);
+            if previous.is_none_or(|it| expiry::has_last_copy(&it.image, image)) {
+                newest.pinned.insert(newest.id);
+            }
+            let verified = image.backup_check().and_then(|it| it.verified);
+            let spared = [verified.map(|it| it.id), succession.in_check];
+            expiry::inherit(header, &newest, retention, &spared);
         }
-
-        let (parts, backup) = blocking(move || (backup.encode(), backup)).await;
-        let id = backup.header.id;
-        let parts = parts.ok_or(BackupFailure::TooLarge)?;
-        self.store.put(&keys::backup(id), parts).await?;
-        let record = BackupRecord {
-            id,
-            time_ms: backup.header.time_ms,
-            partitions_behind: backup.header.partitions_behind,
-        };
-        self.propose(term, Command::RecordBackup(record)).await?;
-        Ok(NewBackup { backup, image })
+        header
+            .pinned
+            .extend(succession.is_requested.then_some(header.id));
+        if image.cluster_version() < ClusterVersion::INTEGRITY {
+            (header.pinned, header.retention_ms) = (BTreeSet::new(), None);
+        }
+        Ok(())
     }
 
     /// Reads a backup. If it is lost, the one before it has the next best offsets of groups. That must be
@@ -287,7 +328,7 @@ impl BackupContext {
         Ok(self.metadata.image())
     }
 
-    async fn propose(&self, term: u64, command: Command) -> Result<(), BackupFailure> {
+    pub(crate) async fn propose(&self, term: u64, command: Command) -> Result<(), BackupFailure> {
         let refused = self.metadata.propose_in(term, command).await?.refused();
         refused.map_or(Ok(()), |why| Err(BackupFailure::Refused(why)))
     }

@@ -21,8 +21,7 @@ const ATTEMPTS: usize = 3;
 pub async fn kept(store: &Store) -> Result<Vec<BackupId>, BackupError> {
     let (mut ids, newest) = list(store).await?;
     if let Some(newest) = newest {
-        let is_kept = |id: &BackupId| newest.kept.binary_search_by_key(id, |it| it.id).is_ok();
-        ids.retain(|id| *id >= newest.id || is_kept(id));
+        ids.retain(|id| *id >= newest.id || newest.keeps(*id));
     }
     Ok(ids)
 }

@@ -1,13 +1,18 @@
 //! Decides which backups are kept (rule 14). There is no I/O here.
+//!
+//! A backup ages only when another one is taken, and then by at most one interval. So neither a long stop
+//! nor a wrong clock lets it expire early, and a time in the future does not keep it for longer.
 
 use std::time::Duration;
 
-use chronik_core::metadata::Timeline;
+use chronik_core::metadata::{BackupId, Image};
 
 use super::format::{BackupHeader, KeptBackup};
 
 /// The most backups that one header lists: one an hour for more than ten years.
 const MAX_KEPT: usize = 100_000;
+/// A retention time that is shortened begins to shrink from the age of the oldest backup, or from this.
+const MIN_FORMER_RETENTION_MS: i64 = 86_400_000;
 
 /// The time for which backups are kept.
 #[derive(Debug, Clone, Copy)]
@@ -15,81 +20,123 @@ pub(super) struct Retention {
     pub(super) total: Duration,
     /// All backups younger than this are kept, and one for each such period of the older ones.
     pub(super) spacing: Duration,
+    /// The time between two backups.
+    pub(super) interval: Duration,
 }
 
-/// The earlier backups that a new one keeps. `previous` is the last backup, which may be of the timeline
-/// from which this one was restored.
-pub(super) fn still_kept(
+pub(super) fn ms(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Whether a backup has a topic that the next one lacks, or the end of a partition that was reset.
+pub(super) fn has_last_copy(backup: &Image, next: &Image) -> bool {
+    let mut logs = backup.remote_logs();
+    backup.topics().any(|it| next.topic_by_id(it.id).is_none())
+        || logs.any(|(id, log)| next.remote_log(&id).is_none_or(|it| it.end < log.end))
+}
+
+/// Lists in `new` the earlier backups that it keeps, and always those that are `spared`. `previous` is the
+/// last backup, which may be of the timeline from which this one was restored.
+pub(super) fn inherit(
+    new: &mut BackupHeader,
     previous: &BackupHeader,
-    timeline: Timeline,
-    now_ms: i64,
     retention: Retention,
-) -> Vec<KeptBackup> {
-    let last = KeptBackup {
-        id: previous.id,
-        time_ms: previous.time_ms,
-    };
-    let mut kept: Vec<KeptBackup> = previous.kept.iter().copied().chain([last]).collect();
-    if previous.id.timeline != timeline {
+    spared: &[Option<BackupId>],
+) {
+    let timeline = new.id.timeline;
+    let step = new.time_ms.saturating_sub(previous.time_ms);
+    // The backup before the new one is always kept.
+    let step = step.clamp(0, ms(retention.interval.min(retention.total)));
+    let mut ages = ages(previous);
+    // A shorter setting may be a mistake, or that of only this node. So it takes effect gradually.
+    let oldest = ages[0].1;
+    let former = previous.retention_ms.unwrap_or(oldest);
+    let former = former.min(oldest.max(MIN_FORMER_RETENTION_MS));
+    let total = ms(retention.total).max(former.saturating_sub(step));
+    for (_, age) in &mut ages {
         // A restore may have begun from the wrong backup, and long after the source was lost. So the
         // others get a whole retention time from now on, and are not thinned out.
-        for backup in &mut kept {
-            backup.time_ms = now_ms;
+        *age = if previous.id.timeline == timeline {
+            age.saturating_add(step)
+        } else {
+            0
+        };
+    }
+
+    let spacing = ms(retention.spacing);
+    let (mut kept, mut last_age) = (Vec::new(), i64::MAX);
+    for (at, &(id, age)) in ages.iter().enumerate() {
+        let next_age = ages.get(at + 1).map_or(0, |it| it.1);
+        let is_wanted = age <= spacing
+            || last_age.saturating_sub(next_age) > spacing
+            || id.timeline != timeline
+            || previous.pinned.contains(&id);
+        if (is_wanted && age <= total) || spared.contains(&Some(id)) {
+            let time_ms = new.time_ms.saturating_sub(age);
+            kept.push(KeptBackup { id, time_ms });
+            last_age = age;
         }
     }
-    let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
-    let (total, spacing) = (ms(retention.total), ms(retention.spacing).max(1));
-    let mut last_period = None;
-    kept.retain(|backup| {
-        let age = now_ms.saturating_sub(backup.time_ms);
-        if age > total || backup.id.timeline != timeline {
-            return age <= total;
-        }
-        // The first of a period stays the first, whenever this runs again.
-        let period = Some(backup.time_ms.div_euclid(spacing));
-        std::mem::replace(&mut last_period, period) != period || age <= spacing
-    });
-    kept.split_off(kept.len().saturating_sub(MAX_KEPT))
+    new.kept = kept.split_off(kept.len().saturating_sub(MAX_KEPT));
+    let ids = new.kept.iter().map(|it| it.id);
+    new.pinned = ids.filter(|id| previous.pinned.contains(id)).collect();
+    new.retention_ms = Some(total);
+}
+
+/// A backup and those that it keeps, oldest first, with their ages at its time. None is younger than the
+/// one after it.
+fn ages(header: &BackupHeader) -> Vec<(BackupId, i64)> {
+    let mut ages = vec![(header.id, 0)];
+    for backup in header.kept.iter().rev() {
+        let age = header.time_ms.saturating_sub(backup.time_ms);
+        ages.push((backup.id, age.max(ages[ages.len() - 1].1)));
+    }
+    ages.reverse();
+    ages
 }
 
 #[cfg(test)]
 mod tests {
-    use chronik_core::metadata::{BackupId, Image};
+    use chronik_core::metadata::Timeline;
 
     use super::*;
     use crate::backup::Backup;
 
     const MINUTE: i64 = 60_000;
-    const DAY: i64 = 24 * 60 * MINUTE;
+    const HOUR: i64 = 60 * MINUTE;
+    const DAY: i64 = 24 * HOUR;
     const RETENTION: Retention = Retention {
         total: Duration::from_hours(24),
         spacing: Duration::from_hours(1),
+        interval: Duration::from_mins(5),
     };
 
-    fn first() -> BackupHeader {
-        Backup::new(Timeline::FIRST, Image::empty("c"), 0).header
+    fn next(previous: &BackupHeader, time_ms: i64, retention: Retention) -> BackupHeader {
+        let mut new = previous.clone();
+        (new.id.index, new.time_ms) = (new.id.index + 1, time_ms);
+        inherit(&mut new, previous, retention, &[]);
+        new
     }
 
-    fn next(previous: &BackupHeader, timeline: Timeline, time_ms: i64) -> BackupHeader {
-        BackupHeader {
-            id: BackupId {
-                timeline,
-                index: previous.id.index + 1,
-            },
-            time_ms,
-            kept: still_kept(previous, timeline, time_ms, RETENTION),
-            ..previous.clone()
-        }
+    /// The last of the backups that are taken every five minutes for so long.
+    fn run(from: &BackupHeader, ms: i64, retention: Retention) -> BackupHeader {
+        let times = (1..=ms / (5 * MINUTE)).map(|n| from.time_ms + n * 5 * MINUTE);
+        times.fold(from.clone(), |last, time| next(&last, time, retention))
     }
 
-    fn every_five_minutes(until_ms: i64) -> BackupHeader {
-        let times = (1..=until_ms / (5 * MINUTE)).map(|n| n * 5 * MINUTE);
-        times.fold(first(), |last, time| next(&last, Timeline::FIRST, time))
+    fn after(ms: i64) -> BackupHeader {
+        let first = Backup::new(Timeline::FIRST, Image::empty("c"), 0).header;
+        run(&first, ms, RETENTION)
+    }
+
+    /// How many of the backups up to `earlier` a later one keeps.
+    fn kept_of(earlier: &BackupHeader, later: &BackupHeader) -> usize {
+        later.kept.iter().filter(|it| it.id <= earlier.id).count()
     }
 
     #[test]
     fn rule_14_all_of_the_last_hour_are_kept_and_one_an_hour_of_the_last_day() {
-        let last = every_five_minutes(3 * DAY);
+        let last = after(3 * DAY);
         let ages = last.kept.iter().map(|it| (3 * DAY - it.time_ms) / MINUTE);
         let hourly = (2..=24).rev().map(|hours| hours * 60);
         let recent = (1..=12).rev().map(|n| n * 5);
@@ -101,22 +148,67 @@ mod tests {
 
     #[test]
     fn a_restore_keeps_the_backups_of_its_source_for_a_whole_retention_time() {
-        let source = every_five_minutes(DAY);
-        let timeline = Timeline::FIRST.next();
-        let restored = next(&source, timeline, 10 * DAY);
-        let later = next(&restored, timeline, 11 * DAY);
-        let of_source = |header: &BackupHeader| {
-            let kept = header.kept.iter();
-            kept.filter(|it| it.id.timeline == Timeline::FIRST).count()
-        };
-        assert_eq!(of_source(&later), source.kept.len() + 1);
-        assert_eq!(of_source(&next(&later, timeline, 11 * DAY + 1)), 0);
+        let source = after(DAY);
+        let mut restored = source.clone();
+        (restored.id.timeline, restored.time_ms) = (Timeline::FIRST.next(), 10 * DAY);
+        inherit(&mut restored, &source, RETENTION, &[]);
+        let later = run(&restored, DAY, RETENTION);
+        assert_eq!(kept_of(&source, &later), source.kept.len() + 1);
+        assert_eq!(kept_of(&source, &next(&later, 11 * DAY + 1, RETENTION)), 0);
     }
 
     #[test]
     fn a_clock_that_goes_back_expires_nothing() {
-        let last = every_five_minutes(DAY);
-        let kept = still_kept(&last, Timeline::FIRST, i64::MIN, RETENTION);
-        assert_eq!(kept.len(), last.kept.len() + 1);
+        let last = after(DAY);
+        assert_eq!(
+            kept_of(&last, &next(&last, i64::MIN, RETENTION)),
+            last.kept.len() + 1
+        );
+    }
+
+    #[test]
+    fn rule_14_a_long_stop_or_a_clock_that_is_ahead_counts_as_one_interval() {
+        let last = after(DAY);
+        let ids = |time_ms| {
+            let kept = next(&last, time_ms, RETENTION).kept;
+            kept.into_iter().map(|it| it.id).collect::<Vec<_>>()
+        };
+        for time_ms in [3 * DAY, i64::MAX] {
+            assert_eq!(ids(time_ms), ids(DAY + 5 * MINUTE));
+        }
+    }
+
+    #[test]
+    fn rule_14_a_backup_from_the_future_expires_like_the_others() {
+        let future = next(&after(DAY), 365 * DAY, RETENTION);
+        let mut corrected = next(&future, DAY + 10 * MINUTE, RETENTION);
+        assert_eq!(kept_of(&future, &run(&corrected, DAY + HOUR, RETENTION)), 0);
+        // As earlier releases have listed it.
+        for backup in &mut corrected.kept {
+            backup.time_ms = 365 * DAY;
+        }
+        assert_eq!(kept_of(&future, &run(&corrected, DAY + HOUR, RETENTION)), 0);
+    }
+
+    #[test]
+    fn rule_14_a_shorter_retention_lets_backups_expire_at_most_twice_as_fast() {
+        let short = Retention {
+            total: Duration::from_mins(10),
+            ..RETENTION
+        };
+        let last = after(2 * DAY);
+        assert_eq!(kept_of(&last, &run(&last, 6 * HOUR, short)), 13);
+        assert_eq!(run(&last, DAY, short).kept.len(), 2);
+    }
+
+    #[test]
+    fn rule_14_the_backup_before_the_last_is_kept_if_the_interval_is_longer_than_the_retention() {
+        let weekly = Retention {
+            interval: Duration::from_hours(7 * 24),
+            ..RETENTION
+        };
+        let last = after(DAY);
+        let kept = next(&last, 8 * DAY, weekly).kept;
+        assert_eq!(kept.iter().map(|it| it.id).collect::<Vec<_>>(), [last.id]);
     }
 }

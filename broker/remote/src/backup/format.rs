@@ -4,12 +4,13 @@
 //! read without the body, which has the snapshot of the metadata. Both are protobuf messages, like that
 //! snapshot.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use chronik_base::ids::PartitionIndex;
 use chronik_core::metadata::codec::DecodeError;
-use chronik_core::metadata::{BackupId, Image, Timeline, snapshot};
+use chronik_core::metadata::{BackupId, BackupRecord, Image, Timeline, snapshot};
 use crc_fast::crc32_iscsi as crc32c;
 use prost::Message as _;
 
@@ -73,12 +74,16 @@ pub struct BackupHeader {
     pub bytes: u64,
     /// The earlier backups that are kept, oldest first. Any other one has expired, or never counted.
     pub kept: Vec<KeptBackup>,
+    /// Those of them, and perhaps this one, that are kept for the whole retention time.
+    pub pinned: BTreeSet<BackupId>,
+    /// The retention time by which `kept` was chosen. Like `pinned`, it needs cluster version 5.
+    pub retention_ms: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeptBackup {
     pub id: BackupId,
-    /// The time from which its retention counts.
+    /// The time from which its retention counts, by the clock of the backup that lists it.
     pub time_ms: i64,
 }
 
@@ -115,6 +120,8 @@ impl Backup {
             partitions_behind: 0,
             bytes: image.remote_logs().map(|(_, log)| log.bytes).sum(),
             kept: Vec::new(),
+            pinned: BTreeSet::new(),
+            retention_ms: None,
         };
         Self {
             header,
@@ -263,8 +270,14 @@ impl Preamble {
                 time_ms: it.time_ms,
             })
         });
+        let pinned = message.kept.iter().filter(|it| it.is_pinned);
+        let pinned = pinned.map(|it| id(it.timeline, it.index));
+        let own = id(message.timeline, message.index)?;
+        let pinned = pinned.chain(message.is_pinned.then_some(Ok(own)));
         Ok(BackupHeader {
-            id: id(message.timeline, message.index)?,
+            id: own,
+            pinned: pinned.collect::<Result<_, BackupError>>()?,
+            retention_ms: message.retention_ms,
             kept: kept.collect::<Result<_, BackupError>>()?,
             cluster_id: message.cluster_id,
             time_ms: message.time_ms,
@@ -278,11 +291,26 @@ impl Preamble {
 }
 
 impl BackupHeader {
+    /// Whether that earlier backup is kept.
+    pub fn keeps(&self, id: BackupId) -> bool {
+        self.kept.binary_search_by_key(&id, |it| it.id).is_ok()
+    }
+
+    /// What the metadata has of the backup.
+    pub(crate) fn record(&self) -> BackupRecord {
+        BackupRecord {
+            id: self.id,
+            time_ms: self.time_ms,
+            partitions_behind: self.partitions_behind,
+        }
+    }
+
     fn message(&self) -> HeaderMessage {
         let kept = self.kept.iter().map(|it| KeptMessage {
             timeline: it.id.timeline.get(),
             index: it.id.index,
             time_ms: it.time_ms,
+            is_pinned: self.pinned.contains(&it.id),
         });
         HeaderMessage {
             timeline: self.id.timeline.get(),
@@ -295,6 +323,8 @@ impl BackupHeader {
             partitions_behind: self.partitions_behind,
             bytes: self.bytes,
             kept: kept.collect(),
+            is_pinned: self.pinned.contains(&self.id),
+            retention_ms: self.retention_ms,
         }
     }
 }
@@ -322,6 +352,10 @@ struct HeaderMessage {
     bytes: u64,
     #[prost(message, repeated, tag = "10")]
     kept: Vec<KeptMessage>,
+    #[prost(bool, tag = "14")]
+    is_pinned: bool,
+    #[prost(int64, optional, tag = "15")]
+    retention_ms: Option<i64>,
 }
 
 #[derive(prost::Message)]
@@ -332,6 +366,8 @@ struct KeptMessage {
     index: u64,
     #[prost(int64, tag = "3")]
     time_ms: i64,
+    #[prost(bool, tag = "4")]
+    is_pinned: bool,
 }
 
 #[derive(prost::Message)]

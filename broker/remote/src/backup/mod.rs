@@ -28,4 +28,5 @@ pub use format::{Backup, BackupError, BackupHeader, KeptBackup, PartitionBehind,
 pub use schedule::Backups;
 pub(crate) use schedule::while_controller;
 pub use step::{Leaders, MAX_UPLOAD_REQUESTS, UploadAnswer, UploadRequest, UploadState};
+pub(crate) use verification::read_object;
 pub use verification::{Problem, Verification, VerifyDepth, verify};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_core::metadata::Membership;
+use chronik_core::metadata::{BackupId, Membership};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::attempt::{BackupContext, BackupFailure, NewBackup};
+use super::attempt::{BackupContext, BackupFailure, NewBackup, Succession};
 
 /// Somebody waits for a backup that begins after the request.
 struct Request {
@@ -24,6 +24,7 @@ pub struct Backups {
     requested: Notify,
     /// The last backup that this node has taken in its present term.
     last: watch::Sender<Option<Arc<NewBackup>>>,
+    in_check: Mutex<Option<BackupId>>,
     last_error: Mutex<Option<String>>,
     failures: AtomicU64,
 }
@@ -35,6 +36,7 @@ impl Backups {
             requests: Mutex::default(),
             requested: Notify::new(),
             last: watch::Sender::new(None),
+            in_check: Mutex::default(),
             last_error: Mutex::default(),
             failures: AtomicU64::new(0),
         })
@@ -69,6 +71,11 @@ impl Backups {
     /// Receives each backup that this node takes.
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<NewBackup>>> {
         self.last.subscribe()
+    }
+
+    /// Keeps a backup from expiring while it is checked.
+    pub(crate) fn set_in_check(&self, backup: Option<BackupId>) {
+        *self.in_check.lock() = backup;
     }
 
     /// Why the last attempt failed, if this node is the controller.
@@ -108,9 +115,17 @@ impl Backups {
                 () = self.has_requests(), if requests.is_empty() => continue,
             };
             let last = self.last.borrow().clone();
-            let last = last.as_ref().map(|it| &it.backup);
+            let succession = Succession {
+                last: last.as_ref().map(|it| &it.backup),
+                in_check: *self.in_check.lock(),
+                is_requested: !requests.is_empty(),
+            };
             let result = match uploads {
-                Ok(uploads) => self.context.write(term, uploads, last).await.map(Arc::new),
+                Ok(uploads) => self
+                    .context
+                    .write(term, uploads, succession)
+                    .await
+                    .map(Arc::new),
                 Err(failure) => Err(failure),
             };
             due = match result {

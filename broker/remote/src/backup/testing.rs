@@ -39,13 +39,20 @@ pub(crate) const OPTIONS: BackupOptions = BackupOptions {
     interval: Duration::from_mins(5),
     retention: Duration::from_hours(3),
     deletion_interval: Duration::from_hours(1),
+    check_bytes: 4 << 30,
     timeout: Duration::from_mins(5),
     offline_timeout: Duration::from_secs(20),
     poll_interval: Duration::from_millis(200),
     retry_delay: Duration::from_secs(30),
 };
 
-struct TokioClock(Instant);
+pub(crate) struct TokioClock(Instant);
+
+impl TokioClock {
+    pub(crate) fn start() -> Self {
+        Self(Instant::now())
+    }
+}
 
 impl Clock for TokioClock {
     fn wall_ms(&self) -> i64 {
@@ -146,6 +153,7 @@ impl TestLeaders {
             timeline: Timeline::FIRST,
             leader_epoch: image.partition(&id).expect("it exists").leader_epoch,
             sequence: log.next_sequence,
+            slot: None,
         }
     }
 
@@ -317,7 +325,7 @@ impl TestController {
             metadata,
             ownership: ownership.clone(),
             leaders: leaders.clone(),
-            clock: Arc::new(TokioClock(Instant::now())),
+            clock: Arc::new(TokioClock::start()),
             options,
         });
         let mut tasks = JoinSet::new();

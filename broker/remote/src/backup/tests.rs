@@ -429,3 +429,11 @@ async fn verification_names_each_missing_and_damaged_object() {
     let verification = verify(&controller.store, backup, VerifyDepth::Indexes, |_| {}).await;
     assert!(verification.is_err(), "an outage is not damage");
 }
+
+#[test]
+fn pins_and_the_retention_time_are_decoded_as_they_were_encoded() {
+    let mut backup = sample();
+    backup.header.pinned = [backup.header.kept[0].id, backup.header.id].into();
+    backup.header.retention_ms = Some(7);
+    assert_eq!(decoded(&encoded(&backup)), Ok(backup));
+}

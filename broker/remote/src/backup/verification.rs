@@ -53,6 +53,7 @@ pub async fn verify(
     depth: VerifyDepth,
     mut progress: impl FnMut(&Verification),
 ) -> Result<Verification, StoreError> {
+    let store = &store.without_earlier_downloads();
     let manifests = backup.image.remote_logs();
     let manifests = manifests.filter_map(|(partition, log)| Some((partition, log.manifest?)));
     let mut results = stream::iter(manifests.collect::<Vec<_>>())
@@ -110,7 +111,7 @@ async fn check(
     Ok((Some(entry.bytes()), problem.transpose()?))
 }
 
-async fn read_object(
+pub(crate) async fn read_object(
     store: &Store,
     partition: TopicPartition,
     entry: &ObjectEntry,

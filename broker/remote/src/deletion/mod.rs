@@ -19,18 +19,19 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use plan::{DeletionDecision, Plan};
 
+use crate::Backoff;
 use crate::backup::{self, BackupError, Backups, NewBackup, while_controller};
 use crate::keys;
 use crate::manifest::{self, ObjectError};
 use crate::ownership::{NotOwner, backup_ids};
-use crate::store::{Store, StoreError};
+use crate::store::{DELETE_BATCH, ErrorKind, Store, StoreError};
 
-/// How many keys one request deletes.
-const KEYS_PER_REQUEST: usize = 1000;
+/// After so many batches in a row have failed, a round ends.
+const MAX_FAILED_BATCHES: u32 = 20;
 /// How many manifests are read at the same time.
 const MAX_MANIFESTS: usize = 8;
-/// The most objects that wait for the manifests that decide about them. Each takes 16 bytes.
-const MAX_CANDIDATES: usize = 250_000;
+/// The most objects that wait for the manifests that decide about them. Each takes 56 bytes.
+const MAX_CANDIDATES: usize = 100_000;
 
 #[derive(Debug, thiserror::Error)]
 enum DeletionError {
@@ -44,6 +45,20 @@ enum DeletionError {
     Backup(#[from] BackupError),
     #[error("cannot tell which objects a partition needs: {0}")]
     Manifest(#[from] ObjectError),
+}
+
+impl DeletionError {
+    /// Whether another round may succeed soon.
+    fn is_transient(&self) -> bool {
+        match self {
+            Self::Store(error)
+            | Self::Backup(BackupError::Store(error))
+            | Self::Manifest(ObjectError::Store(error)) => error.kind == ErrorKind::Transient,
+            Self::NotOwner(reason) => reason.is_undecided(),
+            Self::Barrier(_) => true,
+            Self::Backup(_) | Self::Manifest(_) => false,
+        }
+    }
 }
 
 /// Counts since the node started.
@@ -96,7 +111,12 @@ impl Deletion {
 
     /// A term begins with a round, or frequent elections could put them off for ever.
     async fn run_in_term(&self) {
-        let mut named_counts = NamedCounts::new();
+        let (mut named_counts, mut failures) = (NamedCounts::new(), 0_u32);
+        let options = &self.backups.context().options;
+        let backoff = Backoff {
+            min: options.retry_delay,
+            max: options.deletion_interval,
+        };
         loop {
             self.backups.until_owner().await;
             let before = self.stats().deleted_objects;
@@ -109,8 +129,15 @@ impl Deletion {
                 self.failures.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(%error, "could not delete all expired objects");
             }
-            *self.last_error.lock() = error.map(|error| error.to_string());
-            tokio::time::sleep(self.backups.context().options.deletion_interval).await;
+            *self.last_error.lock() = error.as_ref().map(ToString::to_string);
+            let pause = if error.is_some_and(|it| it.is_transient()) {
+                failures = failures.saturating_add(1);
+                backoff.full_delay(failures)
+            } else {
+                failures = 0;
+                options.deletion_interval
+            };
+            tokio::time::sleep(pause).await;
         }
     }
 
@@ -122,12 +149,13 @@ impl Deletion {
         let header = &new.backup.header;
         context.ownership.check().await?;
 
-        let is_kept = |id| header.kept.binary_search_by_key(&id, |it| it.id).is_ok();
         let earlier = backup_ids(store).await?.into_iter();
         let earlier = earlier.filter(|id| *id < header.id);
-        let (kept, expired): (Vec<_>, Vec<_>) = earlier.partition(|id| is_kept(*id));
-        self.delete(&mut expired.into_iter().map(keys::backup).collect())
-            .await?;
+        let (kept, expired): (Vec<_>, Vec<_>) = earlier.partition(|id| header.keeps(*id));
+        let expired: Vec<_> = expired.into_iter().map(keys::backup).collect();
+        for keys in expired.chunks(DELETE_BATCH) {
+            self.delete(keys).await?;
+        }
         // The manifests of the source of a restore went their own way after it.
         if kept.iter().any(|id| id.timeline != header.id.timeline) {
             return Ok(());
@@ -144,7 +172,8 @@ impl Deletion {
             named_counts,
             candidates: Vec::new(),
             garbage: Vec::new(),
-            lost_manifest: None,
+            failed_batches: 0,
+            first_error: None,
         };
         sweep.run(&plan).await
     }
@@ -159,17 +188,13 @@ impl Deletion {
             .expect("`self` keeps the sender alive")
     }
 
-    /// Deletes these keys, and clears the list.
-    async fn delete(&self, keys: &mut Vec<String>) -> Result<(), DeletionError> {
+    async fn delete(&self, keys: &[String]) -> Result<(), DeletionError> {
         let context = self.backups.context();
-        for keys in keys.chunks(KEYS_PER_REQUEST) {
-            // A round may take long, and another cluster may take the prefix over meanwhile.
-            context.ownership.state()?;
-            context.store.delete(keys).await?;
-            self.deleted_objects
-                .fetch_add(keys.len() as u64, Ordering::Relaxed);
-        }
-        keys.clear();
+        // A round may take long, and another cluster may take the prefix over meanwhile.
+        context.ownership.state()?;
+        context.store.delete(keys).await?;
+        self.deleted_objects
+            .fetch_add(keys.len() as u64, Ordering::Relaxed);
         Ok(())
     }
 }
@@ -210,8 +235,11 @@ struct Sweep<'a> {
     named_counts: &'a mut NamedCounts,
     candidates: Vec<GarbageCandidates>,
     garbage: Vec<String>,
-    /// The first manifest that was missing or damaged. Its partition keeps its objects.
-    lost_manifest: Option<ObjectError>,
+    /// In a row.
+    failed_batches: u32,
+    /// The sweep goes on after a batch that was refused, and after a manifest that is missing or damaged.
+    /// The partition of that keeps its objects.
+    first_error: Option<DeletionError>,
 }
 
 impl Sweep<'_> {
@@ -219,6 +247,12 @@ impl Sweep<'_> {
         let store = &self.deletion.backups.context().store;
         let mut objects = store.list(keys::LOGS, None);
         while let Some(object) = objects.try_next().await? {
+            if let Some((timeline, pack)) = keys::parse_pack(&object.key) {
+                if !plan.needs_pack(timeline, pack) {
+                    self.discard(object.key).await?;
+                }
+                continue;
+            }
             // Other files are not ours to delete.
             let Some((partition, id)) = keys::parse_log_object(&object.key) else {
                 continue;
@@ -232,15 +266,29 @@ impl Sweep<'_> {
             }
         }
         self.decide().await?;
-        self.deletion.delete(&mut self.garbage).await?;
-        let lost = self.lost_manifest.take();
-        lost.map_or(Ok(()), |error| Err(error.into()))
+        if !self.garbage.is_empty() {
+            self.delete_garbage().await?;
+        }
+        self.first_error.take().map_or(Ok(()), Err)
     }
 
     async fn discard(&mut self, key: String) -> Result<(), DeletionError> {
         self.garbage.push(key);
-        if self.garbage.len() >= KEYS_PER_REQUEST {
-            self.deletion.delete(&mut self.garbage).await?;
+        if self.garbage.len() >= DELETE_BATCH {
+            self.delete_garbage().await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_garbage(&mut self) -> Result<(), DeletionError> {
+        let garbage = std::mem::take(&mut self.garbage);
+        match self.deletion.delete(&garbage).await {
+            Ok(()) => self.failed_batches = 0,
+            Err(error @ DeletionError::Store(_)) if self.failed_batches < MAX_FAILED_BATCHES => {
+                self.failed_batches += 1;
+                self.first_error.get_or_insert(error);
+            }
+            Err(error) => return Err(error),
         }
         Ok(())
     }
@@ -287,12 +335,13 @@ impl Sweep<'_> {
             let named = match manifest {
                 Ok(manifest) => manifest.named(),
                 Err(error) if error.is_lost() => {
-                    self.lost_manifest.get_or_insert(error);
+                    self.first_error.get_or_insert(error.into());
                     continue;
                 }
                 Err(error) => return Err(error.into()),
             };
-            let older = named.range(..it.manifest.object).count();
+            let older = named.range(..it.manifest.object);
+            let older = older.filter(|id| id.slot.is_none()).count();
             self.named_counts
                 .insert(it.partition, (it.manifest.object, older));
             for object in it.objects {

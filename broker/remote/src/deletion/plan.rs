@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, TopicId, TopicPartition};
-use chronik_core::metadata::{Image, ManifestLocation, ObjectId, Timeline};
+use chronik_core::metadata::{Image, ManifestLocation, ObjectId, PackId, Timeline};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DeletionDecision {
@@ -25,6 +25,10 @@ pub(super) struct Plan {
     /// The topics that had objects before `present`, and are neither in it nor in a kept backup.
     deleted_topics: BTreeSet<TopicId>,
     oldest_manifests: BTreeMap<TopicPartition, ManifestLocation>,
+    /// The packs with manifests.
+    packs: BTreeSet<(Timeline, PackId)>,
+    /// The first and the last index of the packs that a manifest names besides its own.
+    pack_ranges: BTreeMap<(Timeline, u64), u64>,
 }
 
 impl Plan {
@@ -40,6 +44,8 @@ impl Plan {
             present: present.clone(),
             deleted_topics: listed_topics,
             oldest_manifests: BTreeMap::new(),
+            packs: BTreeSet::new(),
+            pack_ranges: BTreeMap::new(),
         };
         plan.keep(&present);
         plan
@@ -56,8 +62,33 @@ impl Plan {
                 if manifest.object < oldest.object {
                     *oldest = manifest;
                 }
+                self.keep_packs(manifest.object);
             }
         }
+    }
+
+    fn keep_packs(&mut self, manifest: ObjectId) {
+        let Some(slot) = manifest.slot else { return };
+        self.packs.insert((manifest.timeline, slot.pack));
+        if slot.oldest_index < slot.pack.index {
+            let last = self
+                .pack_ranges
+                .entry((manifest.timeline, slot.oldest_index));
+            let last = last.or_default();
+            *last = slot.pack.index.max(*last);
+        }
+    }
+
+    /// Rule 25. A pack from before the backup that `present` knows can't be committed any more.
+    pub(super) fn needs_pack(&self, timeline: Timeline, pack: PackId) -> bool {
+        let last_backup = self.present.last_backup().map(|it| it.id);
+        let last_backup = last_backup.filter(|it| it.timeline == self.timeline);
+        let mut ranges = self
+            .pack_ranges
+            .range((timeline, 0)..=(timeline, pack.index));
+        (timeline, pack.index) >= (self.timeline, last_backup.map_or(0, |it| it.index))
+            || self.packs.contains(&(timeline, pack))
+            || ranges.any(|(_, last)| *last >= pack.index)
     }
 
     pub(super) fn decide(&self, partition: TopicPartition, object: ObjectId) -> DeletionDecision {

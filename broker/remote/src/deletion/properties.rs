@@ -159,6 +159,7 @@ impl Model {
                 timeline: Timeline::FIRST,
                 leader_epoch: commit.leader_epoch,
                 sequence: self.number(),
+                slot: None,
             })
             .collect();
         let earlier = previous
@@ -337,6 +338,7 @@ fn rule_21_the_objects_of_the_source_go_and_those_of_a_later_timeline_stay() {
             timeline,
             leader_epoch: LeaderEpoch::new(9),
             sequence: 0,
+            slot: None,
         };
         plan.decide(partition, object)
     };

@@ -11,7 +11,7 @@ use super::*;
 use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{Backup, BackupOptions};
 use crate::store::Operation;
-use crate::store::sim::Change;
+use crate::store::sim::{Change, Faults};
 
 /// After this time all backups have expired, and a round has noticed it.
 const EXPIRY: Duration = Duration::from_hours(5);
@@ -56,8 +56,7 @@ async fn rule_14_garbage_stays_for_the_retention_time_and_then_only_what_is_name
     }
     leaders.fence(1);
 
-    // The backup is not the first of its hour, so it is kept for just one.
-    sleep(Duration::from_mins(59)).await;
+    sleep(OPTIONS.retention - Duration::from_mins(1)).await;
     let needed = controller.named_keys(&before.backup.image).await;
     assert!(log_keys(&controller).is_superset(&needed));
 
@@ -212,4 +211,63 @@ async fn topics_are_listed_without_all_their_objects() {
     let before = controller.sim.requests(Operation::List);
     assert_eq!(list_topics(&controller.store).await, Ok(topics.into()));
     assert_eq!(controller.sim.requests(Operation::List) - before, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_14_the_last_backup_of_a_deleted_topic_and_a_requested_one_are_not_thinned_out() {
+    let (controller, _deletion) = start(OPTIONS).await;
+    let last = || {
+        controller
+            .leaders
+            .plane
+            .image()
+            .last_backup()
+            .map(|it| it.id)
+    };
+    sleep(OPTIONS.interval).await;
+    let deleted = topic(&controller, "deleted", 1);
+    sleep(OPTIONS.interval * 2 + Duration::from_secs(1)).await;
+    let with_topic = last();
+    controller
+        .leaders
+        .apply(Command::DeleteTopic(deleted.topic));
+    sleep(OPTIONS.interval * 2).await;
+    let (ordinary, requested) = (last(), Some(controller.back_up().await.backup.header.id));
+    for (hours, expected) in [(2, [true, false, true]), (3, [false; 3])] {
+        sleep(Duration::from_hours(hours)).await;
+        let kept = backup::kept(&controller.store).await.expect("listed");
+        let is_kept = |id: Option<_>| id.is_some_and(|id| kept.contains(&id));
+        assert_eq!([with_topic, ordinary, requested].map(is_kept), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_14_a_deleted_topic_can_still_be_restored_after_a_long_outage() {
+    let (controller, _deletion) = start(OPTIONS).await;
+    let deleted = topic(&controller, "deleted", 1);
+    sleep(OPTIONS.interval * 2).await;
+    controller.sim.set_down(true);
+    controller
+        .leaders
+        .apply(Command::DeleteTopic(deleted.topic));
+    sleep(EXPIRY).await;
+    controller.sim.set_down(false);
+    sleep(Duration::from_hours(2)).await;
+    assert_eq!(log_keys(&controller).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_14_a_round_that_the_store_has_refused_is_repeated_soon() {
+    let (controller, deletion) = start(OPTIONS).await;
+    sleep(Duration::from_mins(30)).await;
+    controller.sim.set_faults(Faults {
+        error_rate: 1.0,
+        ..Faults::default()
+    });
+    while deletion.last_error().is_none() {
+        sleep(Duration::from_secs(10)).await;
+    }
+    controller.sim.set_faults(Faults::default());
+    sleep(OPTIONS.interval * 3).await;
+    assert_eq!(deletion.last_error(), None);
 }

@@ -89,6 +89,7 @@ impl Writer {
 #[derive(Debug)]
 pub struct Reader<'a> {
     name: &'static str,
+    version: u16,
     remaining: &'a [u8],
 }
 
@@ -103,6 +104,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(Self, &'a [u8]), FormatError> {
         let mut frame = Self {
             name,
+            version: 0,
             remaining: bytes,
         };
         if frame.array()? != kind {
@@ -121,7 +123,12 @@ impl<'a> Reader<'a> {
                 ..frame.error(&what)
             });
         }
-        Ok((Self { name, remaining }, frame.remaining))
+        let reader = Self {
+            name,
+            version,
+            remaining,
+        };
+        Ok((reader, frame.remaining))
     }
 
     /// Like `new`, for bytes that are one part and nothing else.
@@ -134,6 +141,10 @@ impl<'a> Reader<'a> {
         let (reader, rest) = Self::new(bytes, kind, name, newest_version)?;
         reader.check(rest.is_empty(), "is followed by other bytes")?;
         Ok(reader)
+    }
+
+    pub(crate) fn version(&self) -> u16 {
+        self.version
     }
 
     /// An error that says "the `name` `what`".

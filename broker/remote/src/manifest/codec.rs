@@ -3,7 +3,7 @@
 
 use chronik_base::ids::{Offset, TopicPartition};
 use chronik_core::log::{EpochEntry, LeaderEpochCache};
-use chronik_core::metadata::{ObjectId, Timeline};
+use chronik_core::metadata::{ObjectId, PackId, PackSlot, Timeline};
 
 use super::{Manifest, ObjectEntry, PageEntry};
 use crate::format::part::{Reader, Writer};
@@ -12,10 +12,13 @@ use crate::format::{Extent, FormatError, read_open_transactions, write_open_tran
 const MANIFEST: [u8; 4] = *b"MNFT";
 const PAGE: [u8; 4] = *b"PAGE";
 const VERSION: u16 = 1;
+/// That of a manifest in a pack. It ends with the slots of the objects that have one.
+const PACKED_VERSION: u16 = 2;
 
 const OBJECT_BYTES: usize = 52;
 const PAGE_BYTES: usize = 60;
 const EPOCH_BYTES: usize = 12;
+const SLOT_BYTES: usize = 36;
 
 /// The largest index or page that a manifest may name, because readers allocate that much. An index
 /// is smaller than its object's batches, which are at most 256 MiB.
@@ -23,7 +26,8 @@ const MAX_PART_BYTES: u32 = 256 << 20;
 
 impl Manifest {
     pub fn encode(&self) -> Vec<u8> {
-        let mut writer = Writer::new(MANIFEST, VERSION);
+        let is_packed = self.packed().next().is_some();
+        let mut writer = Writer::new(MANIFEST, if is_packed { PACKED_VERSION } else { VERSION });
         writer.partition(self.partition);
         writer.offset(self.start);
         writer.i64(self.created_ms);
@@ -43,16 +47,31 @@ impl Manifest {
             writer.offset(entry.start);
         }
         write_open_transactions(&mut writer, &self.open);
+        if is_packed {
+            write_slots(&mut writer, &self.objects);
+        }
         writer.finish()
     }
 
+    /// The size of the encoding once the last object has got a slot.
+    pub(super) fn bytes_in_pack(&self) -> usize {
+        let count_bytes = if self.packed().next().is_none() { 4 } else { 0 };
+        self.encode().len() + count_bytes + SLOT_BYTES
+    }
+
+    /// Divides bytes into the manifest at their front, and the rest.
+    pub(super) fn split_first(bytes: &[u8]) -> Result<(&[u8], &[u8]), FormatError> {
+        let (_, rest) = Reader::new(bytes, MANIFEST, "manifest", PACKED_VERSION)?;
+        Ok(bytes.split_at(bytes.len() - rest.len()))
+    }
+
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let mut reader = Reader::whole(bytes, MANIFEST, "manifest", VERSION)?;
+        let mut reader = Reader::whole(bytes, MANIFEST, "manifest", PACKED_VERSION)?;
         let (partition, start, created_ms) = (reader.partition()?, reader.offset()?, reader.i64()?);
         let pages = read_pages(&mut reader, start)?;
         let pages_end = pages.last().map_or(start, |page| page.end);
         let objects = read_objects(&mut reader, pages_end)?;
-        let manifest = Self {
+        let mut manifest = Self {
             partition,
             start,
             end: objects.last().map_or(pages_end, |object| object.end),
@@ -62,6 +81,9 @@ impl Manifest {
             open: read_open_transactions(&mut reader)?,
             created_ms,
         };
+        if reader.version() == PACKED_VERSION {
+            read_slots(&mut reader, &mut manifest.objects)?;
+        }
         reader.finish()?;
         Ok(manifest)
     }
@@ -69,6 +91,10 @@ impl Manifest {
 
 /// Encodes the page that lists these neighbouring objects. There is at least one.
 pub fn encode_page(partition: TopicPartition, objects: &[ObjectEntry]) -> Vec<u8> {
+    assert!(
+        objects.iter().all(|it| it.id.slot.is_none()),
+        "a page names no pack"
+    );
     let mut writer = Writer::new(PAGE, VERSION);
     writer.partition(partition);
     writer.offset(objects[0].start);
@@ -97,7 +123,48 @@ fn read_id(reader: &mut Reader<'_>) -> Result<ObjectId, FormatError> {
         timeline: Timeline::new(reader.u32()?).ok_or_else(|| reader.error("names timeline 0"))?,
         leader_epoch: reader.id(Reader::i32)?,
         sequence: reader.u64()?,
+        slot: None,
     })
+}
+
+fn write_slots(writer: &mut Writer, objects: &[ObjectEntry]) {
+    let slots = objects.iter().enumerate();
+    let slots: Vec<_> = slots
+        .filter_map(|(at, it)| Some((at, it.id.slot?)))
+        .collect();
+    writer.count(slots.len());
+    for (at, slot) in slots {
+        writer.count(at);
+        writer.u64(slot.pack.index);
+        writer.i32(slot.pack.node.get());
+        writer.u32(slot.pack.number);
+        writer.u32(slot.pack_bytes);
+        writer.u32(slot.position);
+        writer.u64(slot.oldest_index);
+    }
+}
+
+fn read_slots(reader: &mut Reader<'_>, objects: &mut [ObjectEntry]) -> Result<(), FormatError> {
+    let (count, mut next) = (reader.count(SLOT_BYTES)?, 0);
+    for _ in 0..count {
+        let at = reader.u32()? as usize;
+        reader.check(
+            (next..objects.len()).contains(&at),
+            "has a slot for no object",
+        )?;
+        objects[at].id.slot = Some(PackSlot {
+            pack: PackId {
+                index: reader.u64()?,
+                node: reader.id(Reader::i32)?,
+                number: reader.u32()?,
+            },
+            pack_bytes: reader.u32()?,
+            position: reader.u32()?,
+            oldest_index: reader.u64()?,
+        });
+        next = at + 1;
+    }
+    reader.check(count > 0, "has no slot")
 }
 
 fn read_part_extent(reader: &mut Reader<'_>) -> Result<Extent, FormatError> {

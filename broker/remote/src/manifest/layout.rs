@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 use chronik_base::ids::TopicPartition;
-use chronik_base::record::batch::NO_TIMESTAMP;
 use chronik_core::metadata::{ManifestLocation, ObjectId};
 
 use super::{Manifest, ObjectEntry, PageEntry, encode_page};
@@ -25,18 +24,11 @@ impl Parts {
     }
 
     fn add_batches(&mut self, id: ObjectId, object: &Object, now_ms: i64) -> ObjectEntry {
+        let index = object.index.encode();
+        let entry = ObjectEntry::new(id, object, &index, now_ms);
         self.chunks.push(object.data.clone());
-        let index = self.add(object.index.encode());
-        self.footer.index = Some(index);
-        let timestamps = object.index.blocks.iter().map(|block| block.max_timestamp);
-        ObjectEntry {
-            id,
-            start: object.index.start,
-            end: object.index.end,
-            index,
-            max_timestamp: timestamps.max().unwrap_or(NO_TIMESTAMP),
-            uploaded_ms: now_ms,
-        }
+        self.footer.index = Some(self.add(index));
+        entry
     }
 
     fn finish(mut self) -> Vec<Bytes> {

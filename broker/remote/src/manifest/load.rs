@@ -10,7 +10,7 @@ use chronik_core::metadata::{ManifestLocation, ObjectId};
 use futures::future::try_join_all;
 
 use super::{Manifest, ObjectEntry, PageEntry};
-use crate::format::{Block, Extent, FormatError, ObjectIndex};
+use crate::format::{Block, Extent, FormatError, Object, ObjectIndex};
 use crate::keys;
 use crate::store::{ErrorKind, Store, StoreError};
 
@@ -148,6 +148,17 @@ pub async fn load_blocks(
     .await
 }
 
+/// Downloads a whole object with batches.
+pub async fn load_object(
+    store: &Store,
+    partition: TopicPartition,
+    entry: &ObjectEntry,
+) -> Result<Object, ObjectError> {
+    let index = load_index(store, partition, entry).await?;
+    let data = load_blocks(store, partition, entry.id, &index.blocks).await?;
+    Ok(Object { data, index })
+}
+
 async fn download<T>(
     store: &Store,
     partition: TopicPartition,
@@ -156,9 +167,19 @@ async fn download<T>(
     decode: impl Fn(Bytes) -> Result<T, FormatError>,
 ) -> Result<T, ObjectError> {
     let key = keys::log_object(partition, id);
+    let position = id.slot.map_or(0, |slot| u64::from(slot.position));
+    let range = range.start.saturating_add(position)..range.end.saturating_add(position);
     let mut attempt = 1;
     loop {
-        match decode(store.get_range(&key, range.clone()).await?) {
+        let bytes = match id.slot.filter(|_| attempt == 1) {
+            Some(slot) => {
+                store
+                    .get_shared_range(&key, slot.pack_bytes.into(), range.clone())
+                    .await
+            }
+            None => store.get_range(&key, range.clone()).await,
+        };
+        match decode(bytes?) {
             Ok(decoded) => return Ok(decoded),
             Err(cause) if attempt < ATTEMPTS && !cause.is_newer() => {
                 tracing::debug!(key, %cause, "a download is damaged, and is repeated");

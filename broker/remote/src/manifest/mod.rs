@@ -7,11 +7,13 @@
 //!
 //! - `codec`: the encoding
 //! - `layout`: the bytes of whole objects
+//! - `pack`: the bytes of a pack, which many partitions share
 //! - `load`: downloads of manifests, pages, indexes and blocks
 
 mod codec;
 mod layout;
 mod load;
+mod pack;
 #[cfg(test)]
 mod tests;
 
@@ -22,10 +24,13 @@ use chronik_core::metadata::ObjectId;
 pub use codec::{decode_page, encode_page};
 pub(crate) use layout::{data_object, last_object, page_object};
 pub use load::{
-    FullManifest, ObjectError, load, load_blocks, load_first_level, load_index, load_page,
+    FullManifest, ObjectError, load, load_blocks, load_first_level, load_index, load_object,
+    load_page,
 };
+pub(crate) use pack::{Member, pack};
+pub use pack::{is_pack, unpack};
 
-use crate::format::{Extent, FormatError, ObjectIndex, OpenTransaction};
+use crate::format::{Extent, FormatError, Object, ObjectIndex, OpenTransaction};
 
 /// An object with batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +47,19 @@ pub struct ObjectEntry {
 }
 
 impl ObjectEntry {
+    /// `index` is the object's, encoded.
+    fn new(id: ObjectId, object: &Object, index: &[u8], now_ms: i64) -> Self {
+        let timestamps = object.index.blocks.iter().map(|block| block.max_timestamp);
+        Self {
+            id,
+            start: object.index.start,
+            end: object.index.end,
+            index: Extent::of(index, object.data.len() as u64),
+            max_timestamp: timestamps.max().unwrap_or(NO_TIMESTAMP),
+            uploaded_ms: now_ms,
+        }
+    }
+
     /// The size of the batches.
     pub fn bytes(&self) -> u64 {
         self.index.position
@@ -91,6 +109,18 @@ impl PageEntry {
             extent,
             bytes: total(objects.iter().map(ObjectEntry::bytes)),
             max_timestamp: timestamps.max().unwrap_or(NO_TIMESTAMP),
+        }
+    }
+
+    /// An entry that stands for all objects of a lost page, until they are replaced.
+    pub(crate) fn as_object(&self) -> ObjectEntry {
+        ObjectEntry {
+            id: self.id,
+            start: self.start,
+            end: self.end,
+            index: self.extent,
+            max_timestamp: self.max_timestamp,
+            uploaded_ms: 0,
         }
     }
 
@@ -158,6 +188,11 @@ impl Manifest {
             + size_of_val(&*self.objects)
             + size_of_val(self.epochs.entries())
             + size_of_val(&*self.open)
+    }
+
+    /// The objects that are in packs. Only a manifest that is in a pack itself has any, and no page.
+    pub(crate) fn packed(&self) -> impl Iterator<Item = &ObjectEntry> {
+        self.objects.iter().filter(|it| it.id.slot.is_some())
     }
 
     /// The end of the oldest object, which expires when the log start gets there.

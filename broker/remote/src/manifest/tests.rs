@@ -2,10 +2,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use chronik_base::ids::{LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId};
+use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_base::record::{BatchBuilder, Compression};
 use chronik_base::testing::short_or_long;
-use chronik_core::metadata::{RemoteLog, Timeline};
+use chronik_core::metadata::{PackId, RemoteLog, Timeline};
 use proptest::prelude::*;
 
 use super::*;
@@ -20,6 +20,7 @@ fn id(sequence: u64) -> ObjectId {
         timeline: Timeline::FIRST,
         leader_epoch: LeaderEpoch::new(5),
         sequence,
+        slot: None,
     }
 }
 
@@ -77,6 +78,25 @@ async fn each_kind_of_object_has_its_golden_bytes() {
         }
     }
     insta::assert_snapshot!(text);
+}
+
+#[test]
+fn a_pack_has_its_golden_bytes() {
+    let object = &testing::objects(partition(), &batches(1), &ABORTED, &tiny())[0];
+    let member = Member::new(
+        id(3),
+        object,
+        Manifest::empty(partition(), Offset::FIRST, 7),
+        8,
+    );
+    let id = PackId {
+        index: 40,
+        node: NodeId::new(2),
+        number: 6,
+    };
+    let (chunks, named) = pack(id, vec![member]);
+    assert_eq!(Manifest::decode(&chunks[2]).as_ref(), Ok(&named[0].0));
+    insta::assert_snapshot!(chunks.concat().escape_ascii().to_string());
 }
 
 #[tokio::test]

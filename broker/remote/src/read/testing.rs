@@ -54,6 +54,7 @@ pub fn upload_log(
         timeline: Timeline::FIRST,
         leader_epoch,
         sequence: previous.map_or(0, |it| it.object.sequence),
+        slot: None,
     };
     let mut next_id = || {
         object_id.sequence += 1;

@@ -19,6 +19,7 @@ use futures::future::join_all;
 use crate::commit::Committer;
 use crate::context::{RemoteContext, remote_log};
 use crate::manifest::{self, ObjectEntry, ObjectError};
+use crate::ownership::NotOwner;
 
 /// The number of manifests that are downloaded at once.
 const MANIFESTS_AT_ONCE: usize = 8;
@@ -91,6 +92,25 @@ impl Limits {
         }
         log_start
     }
+
+    /// Moves `log_start` without a look at the objects: to the end of the last local segment that has
+    /// expired together with everything before it. Older records may have later timestamps, so the time
+    /// of the append must have expired too.
+    fn expired_without_objects(
+        self,
+        mut segments: Vec<SegmentSummary>,
+        log_start: Offset,
+        high_watermark: Offset,
+    ) -> Offset {
+        for segment in &mut segments {
+            segment.newest_age_ms = segment.newest_age_ms.min(segment.appended_age_ms);
+        }
+        let from = segments
+            .first()
+            .map_or(log_start, |it| it.base.max(log_start));
+        let end = self.expired_segments(&segments, from, high_watermark);
+        if end > from { end } else { log_start }
+    }
 }
 
 /// What is remembered of a manifest, so that an idle partition causes no download until something
@@ -133,7 +153,12 @@ impl Retention {
                 .log_manager_options(&context.metadata.image());
             let interval = Duration::from_millis(options.retention_check_interval_ms);
             tokio::time::sleep(interval).await;
-            if context.is_owner() {
+            // While the store is down, the disks must not fill with records that have expired.
+            let is_due = matches!(
+                *context.ownership.borrow(),
+                Ok(_) | Err(NotOwner::Unreachable(_))
+            );
+            if is_due && context.metadata.image().writable_timeline().is_some() {
                 known = self.check_all(&known).await;
             }
         }
@@ -173,16 +198,23 @@ impl Retention {
         mut oldest: Option<OldestObject>,
     ) -> Check {
         let record = remote_log(&self.context.metadata.image(), partition.id());
-        let found = self
-            .log_start(&partition, &record, limits, &mut oldest)
-            .await;
-        let log_start = found.unwrap_or_else(|error| {
-            if let Some(line) = FAILED_CHECKS.line() {
-                let (topic, partition) = (partition.topic(), partition.index());
-                let left_out = line.left_out();
-                tracing::warn!(%topic, %partition, %error, left_out, "retention waits until the manifest can be read");
-            }
-            record.log_start
+        let found = if self.context.is_owner() {
+            let found = self.log_start(&partition, &record, limits, &mut oldest);
+            found
+                .await
+                .inspect_err(|error| report(&partition, error))
+                .ok()
+        } else {
+            None
+        };
+        let log_start = found.unwrap_or_else(|| {
+            let log = partition.log();
+            let high_watermark = log.offsets().high_watermark;
+            limits.expired_without_objects(
+                log.segment_summaries(),
+                record.log_start,
+                high_watermark,
+            )
         });
         // The limits may have been raised during the downloads.
         let is_current = Limits::of(&partition.log().config()) == Some(limits);
@@ -244,6 +276,14 @@ impl Retention {
                 tracing::debug!(%topic, %partition, %refused, "a new log start was refused");
             }
         }
+    }
+}
+
+fn report(partition: &Partition, error: &ObjectError) {
+    if let Some(line) = FAILED_CHECKS.line() {
+        let (topic, partition) = (partition.topic(), partition.index());
+        let left_out = line.left_out();
+        tracing::warn!(%topic, %partition, %error, left_out, "retention sees only the local segments until the manifest can be read");
     }
 }
 

@@ -79,3 +79,47 @@ async fn rule_13_nothing_expires_without_the_manifest_or_the_ownership() {
     pass(Duration::from_mins(5)).await;
     assert_eq!(log_start(&leader, &partition).await, 20);
 }
+
+#[tokio::test(start_paused = true)]
+async fn rule_13_local_segments_expire_while_the_store_is_down() {
+    for is_noticed in [false, true] {
+        let (leader, partition) = start(None, Some(5000), 2000);
+        append(&partition, records(1000), 4).await;
+        assert_eq!(leader.back_up(&partition).await, None);
+        leader.bucket.set_down(true);
+        if is_noticed {
+            let unreachable = Err(NotOwner::Unreachable("down".to_owned()));
+            leader.ownership.send_replace(unreachable).unwrap();
+        }
+        append(&partition, records(1000), 16).await;
+        pass(Duration::from_mins(5)).await;
+        assert_eq!(log_start(&leader, &partition).await, 14);
+    }
+}
+
+#[test]
+fn rule_13_without_the_manifest_old_timestamps_do_not_expire_the_newer_records_before_them() {
+    let limits = Limits {
+        ms: Some(1000),
+        bytes: None,
+    };
+    let log_start = |newest_age_ms, appended_age_ms| {
+        let segment = SegmentSummary {
+            base: Offset::new(50),
+            end: Offset::new(60),
+            bytes: 1,
+            newest_age_ms,
+            appended_age_ms,
+        };
+        let log_start = limits.expired_without_objects(vec![segment], Offset::FIRST, segment.end);
+        log_start.get()
+    };
+    assert_eq!(
+        [
+            log_start(2000, 10),
+            log_start(10, 2000),
+            log_start(2000, 2000)
+        ],
+        [0, 0, 60]
+    );
+}

@@ -64,6 +64,8 @@ pub struct StoreError {
 pub struct Failure {
     pub kind: ErrorKind,
     pub reason: String,
+    /// The keys that a delete is known to have deleted all the same.
+    pub deleted: Vec<String>,
 }
 
 impl Failure {
@@ -71,6 +73,7 @@ impl Failure {
         Self {
             kind,
             reason: reason.into(),
+            deleted: Vec::new(),
         }
     }
 

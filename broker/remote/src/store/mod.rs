@@ -11,6 +11,7 @@
 mod cloud;
 mod directory;
 mod error;
+mod shared;
 #[cfg(any(test, feature = "testing"))]
 pub mod sim;
 #[cfg(test)]
@@ -27,15 +28,16 @@ use chronik_base::io::disk::Disk;
 use chronik_base::io::rng::Rng;
 use chronik_config::{StoreConfig, StoreLocation};
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 
 use self::cloud::CloudStore;
 use self::directory::DirectoryStore;
 pub use self::error::{ErrorKind, Failure, OpenError, Operation, StoreError};
+use self::shared::ChunkCache;
 
 /// The most keys that are deleted within one time-out.
-const DELETE_BATCH: usize = 100;
+pub(crate) const DELETE_BATCH: usize = 100;
 /// The pause before the second attempt. It grows with each further one.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// With the longest prefix, a key stays within the 1024 bytes that the clouds allow.
@@ -76,7 +78,8 @@ pub trait Backend: Send + Sync + 'static {
 pub struct StoreOptions {
     /// How long one attempt may take.
     pub timeout: Duration,
-    /// The most attempts of a get, list or delete whose errors are transient.
+    /// The most attempts of a get, list or delete whose errors are transient. Those of a delete count
+    /// anew whenever it has deleted some of its keys.
     pub attempts: u32,
     /// The most objects in a page of a listing.
     pub page_size: usize,
@@ -107,6 +110,7 @@ pub struct Store {
     backend: Arc<dyn Backend>,
     options: StoreOptions,
     stats: Arc<Mutex<[OperationStats; Operation::ALL.len()]>>,
+    chunks: Arc<ChunkCache>,
 }
 
 impl Store {
@@ -132,6 +136,7 @@ impl Store {
             backend,
             options,
             stats: Arc::default(),
+            chunks: Arc::default(),
         }
     }
 
@@ -227,17 +232,39 @@ impl Store {
             self.check_key(Operation::Delete, key)?;
         }
         for batch in keys.chunks(DELETE_BATCH) {
-            let request = || self.backend.delete(batch);
-            let deleted = self.with_retries(Operation::Delete, &batch[0], request);
-            deleted.await.map_err(|mut error| {
-                if batch.len() > 1 {
-                    let more = batch.len() - 1;
-                    error.reason = format!("{} (in a batch with {more} more)", error.reason);
-                }
-                error
-            })?;
+            self.delete_batch(batch.to_vec()).await?;
         }
         Ok(())
+    }
+
+    /// A store that is asked too much refuses some of the keys. Only those are repeated.
+    async fn delete_batch(&self, mut keys: Vec<String>) -> Result<(), StoreError> {
+        let (mut attempts, mut futile) = (0, 0);
+        loop {
+            let mut deleted = Vec::new();
+            let request = self.backend.delete(&keys);
+            let request = request.inspect_err(|failure| deleted.clone_from(&failure.deleted));
+            let Err(mut error) = self.attempt(Operation::Delete, &keys[0], request).await else {
+                return Ok(());
+            };
+            let before = keys.len();
+            keys.retain(|key| !deleted.contains(key));
+            let Some(first) = keys.first() else {
+                return Ok(());
+            };
+            attempts += 1;
+            futile = if keys.len() < before { 0 } else { futile + 1 };
+            if error.kind != ErrorKind::Transient || futile >= self.options.attempts {
+                error.key.clone_from(first);
+                if keys.len() > 1 {
+                    let more = keys.len() - 1;
+                    error.reason = format!("{} (in a batch with {more} more)", error.reason);
+                }
+                return Err(error);
+            }
+            tracing::debug!(%error, "repeating a request to the store");
+            tokio::time::sleep(RETRY_PAUSE * attempts).await;
+        }
     }
 
     async fn with_retries<T, F: Future<Output = Result<T, Failure>>>(

@@ -11,7 +11,7 @@ use crate::store::StoreError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum UploadError {
-    /// The previous manifest could not be read.
+    /// The previous manifest could not be read, or an object that has to leave its pack.
     #[error(transparent)]
     Manifest(#[from] ObjectError),
     #[error(transparent)]
@@ -44,7 +44,10 @@ impl UploadError {
             ),
             Self::Refused(refused) => matches!(
                 refused,
-                Refused::FencedLeaderEpoch | Refused::UnknownTopic | Refused::TopicTiered
+                Refused::FencedLeaderEpoch
+                    | Refused::UnknownTopic
+                    | Refused::TopicTiered
+                    | Refused::PackTooOld
             ),
             Self::NotOwner(_) | Self::NotLeader | Self::Purged => true,
             Self::Manifest(_)

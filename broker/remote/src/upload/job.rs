@@ -2,18 +2,21 @@
 //! manifest in Raft.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::{blocking, propagate_panic};
-use chronik_core::metadata::{ManifestLocation, ObjectId, RemoteChange, RemoteLog};
+use chronik_core::metadata::{ClusterVersion, ManifestLocation, ObjectId, RemoteChange, RemoteLog};
 use chronik_core::stream::Partition;
-use tokio::sync::Semaphore;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use super::UploadOptions;
 use super::error::UploadError;
+use super::heal::Healing;
+use super::packer::Packer;
 use super::plan::{
     JobKind, LogFacts, ManifestSummary, Plan, Replacement, UploadMode, epoch_before, plan,
 };
@@ -24,9 +27,9 @@ use crate::commit::Committer;
 use crate::context::{RemoteContext, remote_log};
 use crate::format::{FormatError, Object};
 use crate::keys;
-use crate::manifest::{self, Manifest, ObjectEntry, ObjectError};
+use crate::manifest::{self, Manifest, Member, ObjectEntry, ObjectError};
 use crate::memory::{MemoryBudget, Reservation};
-use crate::store::ErrorKind;
+use crate::store::{ErrorKind, StoreError};
 
 /// The number of objects of one partition that are sent at once, if there is memory for them.
 const PUTS_AT_ONCE: usize = 4;
@@ -47,9 +50,12 @@ pub(super) struct Resources {
     pub options: UploadOptions,
     pub memory: Arc<MemoryBudget>,
     pub counters: Counters,
+    pub packer: Packer,
+    /// The number of jobs that exist.
+    jobs: AtomicUsize,
     committer: Arc<Committer>,
     /// A job holds one while it uses the store. They are handed out in order.
-    turns: Semaphore,
+    turns: Arc<Semaphore>,
     quota: CopyQuota,
     /// One counter serves all partitions, because a leader epoch ends with its process (rule 3).
     next_sequence: AtomicU64,
@@ -63,15 +69,28 @@ impl Resources {
         memory: Arc<MemoryBudget>,
     ) -> Self {
         Self {
-            turns: Semaphore::new(options.max_uploads),
+            turns: Arc::new(Semaphore::new(options.max_uploads)),
             context,
             options,
             memory,
             counters: Counters::default(),
+            packer: Packer::default(),
+            jobs: AtomicUsize::new(0),
             committer,
             quota: CopyQuota::default(),
             next_sequence: AtomicU64::new(0),
         }
+    }
+
+    /// One attempt to write an object.
+    pub(super) async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {
+        let bytes: usize = chunks.iter().map(Bytes::len).sum();
+        self.context.store.put(key, chunks).await?;
+        self.counters.objects.fetch_add(1, Ordering::Relaxed);
+        self.counters
+            .bytes
+            .fetch_add(bytes as u64, Ordering::Relaxed);
+        Ok(())
     }
 
     fn copy_rate(&self) -> f64 {
@@ -88,16 +107,23 @@ pub(super) struct JobOutcome {
 }
 
 /// An object in memory.
-struct ReservedObject {
-    object: Object,
-    _memory: Reservation,
+pub(super) struct ReservedObject {
+    pub object: Object,
+    memory: Reservation,
 }
 
 pub(super) struct Job {
-    resources: Arc<Resources>,
-    partition: Arc<Partition>,
+    pub resources: Arc<Resources>,
+    pub partition: Arc<Partition>,
     epoch: LeaderEpoch,
     has_written: AtomicBool,
+    turn: Mutex<Option<OwnedSemaphorePermit>>,
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.resources.jobs.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl Job {
@@ -106,11 +132,13 @@ impl Job {
         partition: Arc<Partition>,
         epoch: LeaderEpoch,
     ) -> Arc<Self> {
+        resources.jobs.fetch_add(1, Ordering::Relaxed);
         Arc::new(Self {
             resources,
             partition,
             epoch,
             has_written: AtomicBool::new(false),
+            turn: Mutex::default(),
         })
     }
 
@@ -127,10 +155,11 @@ impl Job {
         kind: JobKind,
     ) -> Result<Option<ManifestSummary>, UploadError> {
         let resources = &self.resources;
-        let (change, summary) = {
-            let _turn = resources.turns.acquire().await;
-            self.upload(kind).await?
-        };
+        let turn = Arc::clone(&resources.turns).acquire_owned().await;
+        *self.turn.lock() = Some(turn.expect("the semaphore is never closed"));
+        let uploaded = self.upload(kind).await;
+        self.end_turn();
+        let (change, summary) = uploaded?;
         let Some(change) = change else {
             return Ok(summary);
         };
@@ -144,10 +173,14 @@ impl Job {
         Ok(summary)
     }
 
+    fn end_turn(&self) {
+        *self.turn.lock() = None;
+    }
+
     /// Writes what is needed. Returns what has to be committed, and the manifest after that.
     async fn upload(
         self: &Arc<Self>,
-        kind: JobKind,
+        mut kind: JobKind,
     ) -> Result<(Option<RemoteChange>, Option<ManifestSummary>), UploadError> {
         let Resources {
             context, options, ..
@@ -156,7 +189,7 @@ impl Job {
         let record = remote_log(&context.metadata.image(), id);
         let previous = record.manifest.map(|at| at.object);
         let manifest = match record.manifest {
-            Some(at) if !matches!(kind, JobKind::Repair | JobKind::Drop) => {
+            Some(at) if !matches!(kind, JobKind::Repair | JobKind::Heal | JobKind::Drop) => {
                 Some(self.load_manifest(at, record.end).await?)
             }
             _ => None,
@@ -172,6 +205,28 @@ impl Job {
                 remote_end: record.end,
             });
         }
+        let uploaded = |(manifest, at): (Manifest, ManifestLocation)| {
+            let log = RemoteLog {
+                log_start,
+                end: manifest.end,
+                last_epoch: epoch_before(log, manifest.end),
+                bytes: manifest.bytes(),
+                manifest: Some(at),
+            };
+            let summary = ManifestSummary::of(at.object, &manifest);
+            (Some(RemoteChange::Upload { previous, log }), Some(summary))
+        };
+        if kind == JobKind::Heal && facts.mode == UploadMode::On {
+            match self.plan_healing(&record, &facts).await? {
+                Healing::Nothing => return Ok((None, None)),
+                Healing::WholeLog => kind = JobKind::Repair,
+                Healing::Objects(manifest, lost) => {
+                    return Ok(uploaded(
+                        self.heal(manifest, &lost, log_start, record.end).await?,
+                    ));
+                }
+            }
+        }
         // The settings or the log may have changed while the job waited for its turn.
         match kind {
             _ if facts.mode == UploadMode::Off => {
@@ -181,17 +236,17 @@ impl Job {
                 };
                 return Ok((previous.map(|_| drop), None));
             }
-            JobKind::Drop => return Ok((None, None)),
+            JobKind::Drop | JobKind::Heal => return Ok((None, None)),
             JobKind::Repair if !facts.can_replace(&record) => return Ok((None, None)),
             JobKind::Repair => {
                 let (topic, partition) = (self.partition.topic(), id.partition);
-                tracing::warn!(%topic, %partition, "the manifest is lost, so the whole log is uploaded anew");
+                tracing::warn!(%topic, %partition, "the store has lost objects, so the whole log is uploaded anew");
             }
-            JobKind::Rewrite => {
-                if !summary.is_some_and(|it| it.is_rewrite_due(&facts, &record, options, now_ms)) {
-                    return Ok((None, summary));
-                }
-            }
+            JobKind::Rewrite => match summary {
+                Some(it) if it.is_rewrite_due(&facts, &record, options, now_ms) => {}
+                Some(it) if it.is_unpacking_due(options, now_ms) => kind = JobKind::NewManifest,
+                _ => return Ok((None, summary)),
+            },
             JobKind::FullObjects | JobKind::Everything | JobKind::NewManifest => {}
         }
         let Some(plan) = plan(kind, &facts, &record, manifest.as_ref(), options) else {
@@ -202,19 +257,11 @@ impl Job {
             ));
         };
         let kept = self.kept_objects(manifest, plan).await?;
-        let (manifest, at) = self.write(kept, plan, record.end).await?;
-        let log = RemoteLog {
-            log_start,
-            end: manifest.end,
-            last_epoch: epoch_before(log, manifest.end),
-            bytes: manifest.bytes(),
-            manifest: Some(at),
-        };
-        let summary = ManifestSummary::of(at.object, &manifest);
-        Ok((Some(RemoteChange::Upload { previous, log }), Some(summary)))
+        let written = self.write(kept, plan, record.end, kind == JobKind::Everything);
+        Ok(uploaded(written.await?))
     }
 
-    async fn load_manifest(
+    pub(super) async fn load_manifest(
         &self,
         at: ManifestLocation,
         end: Offset,
@@ -245,12 +292,22 @@ impl Job {
         if plan.replaces == Replacement::LastObject {
             manifest.pop();
         }
-        let page = match manifest.partly_expired_page(plan.log_start) {
-            Some(page) => manifest::load_page(&context.store, id, page).await?,
+        self.expire(&mut manifest, plan.log_start).await?;
+        Ok(manifest)
+    }
+
+    pub(super) async fn expire(
+        &self,
+        manifest: &mut Manifest,
+        log_start: Offset,
+    ) -> Result<(), ObjectError> {
+        let store = &self.resources.context.store;
+        let page = match manifest.partly_expired_page(log_start) {
+            Some(page) => manifest::load_page(store, manifest.partition, page).await?,
             None => Vec::new(),
         };
-        manifest.expire(plan.log_start, &page);
-        Ok(manifest)
+        manifest.expire(log_start, &page);
+        Ok(())
     }
 
     /// Writes the objects of the plan after those of `manifest`. The new manifest ends at or after
@@ -260,33 +317,122 @@ impl Job {
         mut manifest: Manifest,
         plan: Plan,
         remote_end: Offset,
+        may_pack: bool,
+    ) -> Result<(Manifest, ManifestLocation), UploadError> {
+        let log = self.partition.log();
+        let (open, block_bytes) = (manifest.open.clone(), self.resources.options.block_bytes);
+        let source = LogSource::new(Arc::clone(log), plan, open, block_bytes);
+        let (entries, last) = self.write_all_but_last(source, plan, remote_end).await?;
+        let is_alone = entries.is_empty();
+        for entry in entries {
+            manifest.push(entry);
+        }
+        match last {
+            Some(last) if may_pack && is_alone && self.packs(&manifest, &last.object) => {
+                self.write_into_pack(manifest, last).await
+            }
+            last => {
+                let last = last.as_ref().map(|reserved| &reserved.object);
+                self.write_manifest(manifest, last, !is_alone).await
+            }
+        }
+    }
+
+    /// Whether an object that follows those of `manifest` goes into a pack (rule 25).
+    fn packs(&self, manifest: &Manifest, object: &Object) -> bool {
+        let Resources {
+            context,
+            options,
+            jobs,
+            ..
+        } = &*self.resources;
+        let image = context.metadata.image();
+        // Otherwise a lost pack could stop the uploads of a log that can't be uploaded anew.
+        let may_name_packs = |oldest: &ObjectEntry| {
+            self.partition.log().config().cleanup_policy.compact
+                && Some(oldest.id.timeline) == image.writable_timeline()
+        };
+        let is_one_of_many = || jobs.load(Ordering::Relaxed) >= options.pack_min_uploads;
+        image.cluster_version() >= ClusterVersion::INTEGRITY
+            && object.data.len() < options.small_object_bytes
+            && manifest.next_page(options.manifest_entries).is_none()
+            && manifest
+                .packed()
+                .next()
+                .map_or_else(is_one_of_many, may_name_packs)
+    }
+
+    async fn write_into_pack(
+        &self,
+        mut manifest: Manifest,
+        reserved: ReservedObject,
+    ) -> Result<(Manifest, ManifestLocation), UploadError> {
+        let resources = &self.resources;
+        let ReservedObject { object, mut memory } = reserved;
+        manifest.epochs = self.partition.log().epochs_below(object.index.end);
+        let id = self.next_id()?;
+        let member = Member::new(id, &object, manifest, resources.context.clock.wall_ms());
+        // A pack needs many members, so each holds as little as it can while it waits.
+        drop(object);
+        drop(memory.split(memory.num_permits().saturating_sub(member.bytes())));
+        self.end_turn();
+        let max_bytes = resources.options.pack_bytes;
+        resources
+            .packer
+            .write(id.timeline, member, memory, max_bytes)
+            .await
+    }
+
+    /// Writes the last object of an upload, after the pages that it needs. `has_written` says whether a
+    /// failure would waste other objects.
+    pub(super) async fn write_manifest(
+        &self,
+        mut manifest: Manifest,
+        last: Option<&Object>,
+        has_written: bool,
     ) -> Result<(Manifest, ManifestLocation), UploadError> {
         let Resources {
             context, options, ..
         } = &*self.resources;
-        let log = self.partition.log();
-        let open = manifest.open.clone();
-        let source = LogSource::new(Arc::clone(log), plan, open, options.block_bytes);
-        let (entries, last) = self.write_all_but_last(source, plan, remote_end).await?;
-        let attempts = if entries.is_empty() { 1 } else { PUT_ATTEMPTS };
-        for entry in entries {
-            manifest.push(entry);
+        let (store, partition) = (&context.store, manifest.partition);
+        let mut uploaded_ms = context.clock.wall_ms();
+        // Objects leave their packs. They are small, so these copies need no reservation.
+        let is_packed = |it: &ObjectEntry| it.id.slot.is_some();
+        let mut copy = None;
+        if let Some(tail) = manifest
+            .objects
+            .pop_if(|it| last.is_none() && is_packed(it))
+        {
+            copy = Some(manifest::load_object(store, partition, &tail).await?);
+            (manifest.end, uploaded_ms) = (tail.start, tail.uploaded_ms);
         }
-        let last = last.as_ref().map(|reserved| &reserved.object);
-        while let Some(objects) = last.and(manifest.next_page(options.manifest_entries)) {
-            let encode = |id| manifest::page_object(id, manifest.partition, objects);
+        let last = last.or(copy.as_ref());
+        let has_written = has_written || manifest.packed().next().is_some();
+        let attempts = if has_written { PUT_ATTEMPTS } else { 1 };
+        for entry in manifest.objects.iter_mut().filter(|it| is_packed(it)) {
+            let (object, ms) = (
+                manifest::load_object(store, partition, entry).await?,
+                entry.uploaded_ms,
+            );
+            *entry = self
+                .put(attempts, |id| manifest::data_object(id, &object, ms))
+                .await?;
+        }
+        let max_entries = options.manifest_entries + usize::from(last.is_none());
+        while let Some(objects) = manifest.next_page(max_entries) {
+            let encode = |id| manifest::page_object(id, partition, objects);
             let page = self.put(attempts, encode).await?;
             manifest.add_page(page);
         }
-        manifest.epochs = log.epochs_below(last.map_or(manifest.end, |it| it.index.end));
-        let now_ms = context.clock.wall_ms();
-        let encode = |id| manifest::last_object(id, last, manifest.clone(), now_ms);
+        let end = last.map_or(manifest.end, |it| it.index.end);
+        manifest.epochs = self.partition.log().epochs_below(end);
+        let encode = |id| manifest::last_object(id, last, manifest.clone(), uploaded_ms);
         self.put(attempts, encode).await
     }
 
     /// Returns the objects that were written, in order, and the last one. That has to wait for them,
     /// because its manifest names their keys.
-    async fn write_all_but_last(
+    pub(super) async fn write_all_but_last(
         self: &Arc<Self>,
         mut source: LogSource,
         plan: Plan,
@@ -347,17 +493,13 @@ impl Job {
                 ObjectRead::LargeBatch(bytes) => (limit, buffer_bytes) = (bytes, bytes),
                 ObjectRead::Object(object) => {
                     resources.quota.correct(estimate, object.data.len());
-                    let reserved = ReservedObject {
-                        object,
-                        _memory: memory,
-                    };
-                    return Ok((source, reserved));
+                    return Ok((source, ReservedObject { object, memory }));
                 }
             }
         }
     }
 
-    async fn put_data(
+    pub(super) async fn put_data(
         self: Arc<Self>,
         reserved: ReservedObject,
     ) -> Result<ObjectEntry, UploadError> {
@@ -374,24 +516,16 @@ impl Job {
         encode: impl Fn(ObjectId) -> (Vec<Bytes>, T),
     ) -> Result<T, UploadError> {
         let Resources {
-            context,
-            options,
-            counters,
-            ..
+            context, options, ..
         } = &*self.resources;
         let mut attempt = 1;
         loop {
             let id = self.next_id()?;
             let (chunks, named) = encode(id);
-            let bytes: usize = chunks.iter().map(Bytes::len).sum();
             let key = keys::log_object(self.partition.id(), id);
             self.has_written.store(true, Ordering::Relaxed);
-            match context.store.put(&key, chunks).await {
-                Ok(()) => {
-                    counters.objects.fetch_add(1, Ordering::Relaxed);
-                    counters.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-                    return Ok(named);
-                }
+            match self.resources.put(&key, chunks).await {
+                Ok(()) => return Ok(named),
                 Err(error) if attempt < attempts && error.kind == ErrorKind::Transient => {
                     tracing::debug!(%error, "an object is tried again");
                     tokio::time::sleep(options.backoff.delay(attempt, &context.rng)).await;
@@ -412,6 +546,7 @@ impl Job {
             timeline,
             leader_epoch: self.epoch,
             sequence: self.resources.next_sequence.fetch_add(1, Ordering::Relaxed),
+            slot: None,
         })
     }
 

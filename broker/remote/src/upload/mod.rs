@@ -1,4 +1,4 @@
-//! Uploads the committed records of the partitions that this node leads (rules 1 to 5, 15 and 17).
+//! Uploads the committed records of the partitions that this node leads (rules 1 to 5, 15, 17, 24, 25).
 //!
 //! - `options`, `error`: sizes and intervals, and what can go wrong
 //! - `plan`: what one upload contains. No I/O.
@@ -6,11 +6,17 @@
 //! - `quota`: `remote.log.manager.copy.max.bytes.per.second`
 //! - `source`: reads a log into objects
 //! - `job`: one upload, from the previous manifest to the commit
+//! - `heal`: an upload of what the store has lost
+//! - `packer`: one object for the small uploads of many partitions
 //! - [`Uploader`]: looks at all partitions, and runs their jobs
 
 mod error;
+mod heal;
 mod job;
 mod options;
+#[cfg(test)]
+mod pack_tests;
+mod packer;
 mod plan;
 mod quota;
 mod schedule;
@@ -26,7 +32,7 @@ use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::log::LogConfig;
-use chronik_core::metadata::Image;
+use chronik_core::metadata::{BackupId, Image};
 use chronik_core::stream::Partition;
 use error::UploadError;
 use job::{Job, JobOutcome, Resources};
@@ -125,6 +131,14 @@ impl State {
     }
 }
 
+/// The backup of the last check, if that has found objects lost whose records this replica has.
+fn replaceable_loss(image: &Image, partition: &Partition) -> Option<BackupId> {
+    let check = image.backup_check()?;
+    let mut lost = check.lost_in(partition.id()).iter();
+    let is_local = lost.any(|it| heal::is_local(&partition.log().offsets(), it.start));
+    is_local.then_some(check.backup)
+}
+
 type Jobs = JoinSet<(TopicPartition, LeaderEpoch, JobOutcome)>;
 
 /// Uploads the logs of all partitions that this node leads.
@@ -173,7 +187,8 @@ impl Uploader {
         let Some((epoch, partition)) = led.filter(|(epoch, _)| *epoch >= min_leader_epoch) else {
             return behind(UploadDelay::NotLeader);
         };
-        let record = remote_log(&context.metadata.image(), *id);
+        let image = context.metadata.image();
+        let record = remote_log(&image, *id);
         let facts = LogFacts::of(partition.log(), &record, context.is_backup_enabled());
         // Replication rule 12. But all of a log may be uploaded although its ISR is too small.
         let is_known = partition.latest_offsets().is_ok()
@@ -188,7 +203,8 @@ impl Uploader {
         let mut state = self.state.lock();
         let leadership = state.leadership(&partition, epoch);
         let schedule = &mut leadership.schedule;
-        schedule.ask(end, target.is_none(), &facts, Instant::now());
+        schedule.ask(end, target.is_none(), &facts, &record, Instant::now());
+        schedule.set_lost(replaceable_loss(&image, &partition));
         let mut behind = schedule.behind(end, &facts, &record);
         if behind == Some(UploadDelay::Slow) && !context.is_owner() {
             behind = Some(UploadDelay::NotOwner);
@@ -236,6 +252,10 @@ impl Uploader {
 
     /// Runs the uploads. Never returns; they end when the future is dropped.
     pub(crate) async fn run(&self) {
+        tokio::join!(biased; self.run_jobs(), self.resources.packer.run(&self.resources));
+    }
+
+    async fn run_jobs(&self) {
         let mut jobs = Jobs::new();
         let interval = self.resources.options.check_interval;
         let mut checks = tokio::time::interval_at(Instant::now() + interval, interval);
@@ -261,11 +281,15 @@ impl Uploader {
         let is_current = |it: &Leadership| it.partition.led_epoch() == Some(it.epoch);
         state.leaderships.retain(|_, it| is_current(it));
         for partition in context.partitions.all() {
+            let is_lost = replaceable_loss(&image, &partition).is_some();
             let Some(epoch) = partition.led_epoch() else {
+                partition.log().set_last_copy(is_lost);
                 continue;
             };
             let leadership = state.leadership(&partition, epoch);
-            if !leadership.is_idle() {
+            let has_lost_manifest = leadership.schedule.has_lost_manifest();
+            partition.log().set_last_copy(is_lost || has_lost_manifest);
+            if is_lost || !leadership.is_idle() {
                 self.check(leadership, &image, jobs);
             }
         }
@@ -297,6 +321,7 @@ impl Uploader {
         let schedule = &mut leadership.schedule;
         let registration = image.partition(&id);
         schedule.set_reassigning(registration.is_some_and(|it| it.reassignment.is_some()));
+        schedule.set_lost(replaceable_loss(image, partition));
         let now = (Instant::now(), context.clock.wall_ms());
         let rewrite = Arc::clone(&self.rewrites).try_acquire_owned().ok();
         let kind = context

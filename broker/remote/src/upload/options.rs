@@ -15,6 +15,12 @@ pub struct UploadOptions {
     pub block_bytes: usize,
     /// A last object below this size is replaced by a longer one (rule 2).
     pub small_object_bytes: usize,
+    /// Small objects share packs while at least so many partitions upload (rule 25).
+    pub pack_min_uploads: usize,
+    /// A pack has at most so many bytes, or else one object.
+    pub pack_bytes: usize,
+    /// How long a pack waits for more objects.
+    pub pack_linger: Duration,
     /// The number of objects that a manifest lists itself. Beyond that, half of them move to a page.
     pub manifest_entries: usize,
     /// The number of partitions that upload at once, and of those that download.
@@ -26,7 +32,8 @@ pub struct UploadOptions {
     /// The least time between two Raft commands of a node.
     pub commit_interval: Duration,
     pub backoff: Backoff,
-    /// How often a compacted log that has changed is uploaded anew (rule 15).
+    /// How often a compacted log that has changed is uploaded anew (rule 15), and how long an object
+    /// stays in a pack.
     pub rewrite_interval: Duration,
 }
 
@@ -46,6 +53,9 @@ impl UploadOptions {
             object_bytes,
             block_bytes: (object_bytes / 4).min(1 << 20),
             small_object_bytes: (object_bytes / 4).min(256 << 10),
+            pack_min_uploads: 16,
+            pack_bytes: object_bytes.min(8 << 20),
+            pack_linger: Duration::from_millis(200),
             manifest_entries: 512,
             max_uploads: 64,
             max_objects: 32,

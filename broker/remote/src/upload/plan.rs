@@ -136,6 +136,8 @@ pub(super) struct ManifestSummary {
     /// The number of objects, with one for each page.
     pub entries: usize,
     pub created_ms: i64,
+    /// When the oldest object that is in a pack was uploaded.
+    pub packed_ms: Option<i64>,
 }
 
 impl ManifestSummary {
@@ -145,7 +147,15 @@ impl ManifestSummary {
             first_end: manifest.first_end(),
             entries: manifest.pages.len() + manifest.objects.len(),
             created_ms: manifest.created_ms,
+            packed_ms: manifest.packed().next().map(|it| it.uploaded_ms),
         }
+    }
+
+    /// Whether objects have to leave their packs, which would otherwise stay for good (rule 25).
+    pub(super) fn is_unpacking_due(&self, options: &UploadOptions, now_ms: i64) -> bool {
+        let limit_ms = options.rewrite_interval.as_millis() as u64;
+        self.packed_ms
+            .is_some_and(|it| now_ms.abs_diff(it) >= limit_ms)
     }
 
     /// Whether a compacted log is to be uploaded anew (rule 15): if the remote log is twice as large,
@@ -177,10 +187,13 @@ pub(super) enum JobKind {
     /// Likewise, but a manifest is written in any case: an attempt has left objects behind, which are
     /// only deleted once a manifest has a higher key (rule 14).
     NewManifest,
-    /// The whole log anew, if [`ManifestSummary::is_rewrite_due`].
+    /// The whole log anew, if [`ManifestSummary::is_rewrite_due`]. Or else a manifest that names no
+    /// pack, if [`ManifestSummary::is_unpacking_due`].
     Rewrite,
     /// The whole log anew, because the manifest is lost.
     Repair,
+    /// What a check has found lost, if the manifest still names it (rule 24).
+    Heal,
     /// The end of the remote log (rule 16).
     Drop,
 }

@@ -1,7 +1,7 @@
 //! Decides when a partition needs an upload (rules 2 and 17). There is no I/O here.
 
 use chronik_base::ids::Offset;
-use chronik_core::metadata::RemoteLog;
+use chronik_core::metadata::{BackupId, RemoteLog};
 use tokio::time::Instant;
 
 use super::UploadOptions;
@@ -11,6 +11,8 @@ use super::plan::{JobKind, LogFacts, ManifestSummary, UploadMode};
 /// After so many attempts in a row have found the manifest missing or damaged, the log is uploaded
 /// anew.
 const ATTEMPTS_BEFORE_REPAIR: u32 = 3;
+/// How often the objects that a check has found lost are tried to be replaced.
+const HEALING_ATTEMPTS: u32 = 3;
 
 /// Why a partition's remote log does not have what a backup has asked for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -63,13 +65,26 @@ pub(super) struct Schedule {
     is_reassigning: bool,
     /// Whether a reassignment has begun since the last upload.
     has_new_replicas: bool,
+    /// The backup of the last check, if that has found objects lost that the log can replace.
+    lost_in: Option<BackupId>,
+    /// How often that may still be tried before the next check.
+    healing_attempts: u32,
+    /// Whether the last job was such an attempt.
+    is_healing: bool,
     failures: Option<Failures>,
     summary: Option<ManifestSummary>,
 }
 
 impl Schedule {
     /// Takes the request of a backup. `is_new` is false if it is repeated.
-    pub(super) fn ask(&mut self, end: Offset, is_new: bool, facts: &LogFacts, now: Instant) {
+    pub(super) fn ask(
+        &mut self,
+        end: Offset,
+        is_new: bool,
+        facts: &LogFacts,
+        record: &RemoteLog,
+        now: Instant,
+    ) {
         let is_reached_by_goal = self.goal.is_some_and(|goal| goal.end >= end);
         if is_new || !is_reached_by_goal {
             self.goal = Some(Goal {
@@ -84,7 +99,27 @@ impl Schedule {
                 is_partly_uploaded: false,
             });
         }
-        self.checks_rewrite |= is_new && facts.is_compacted;
+        let is_packed = record.manifest_object().is_some_and(|it| it.slot.is_some());
+        self.checks_rewrite |= is_new && (facts.is_compacted || is_packed);
+    }
+
+    /// Takes the backup of the last check, if that has found objects lost that the log can replace.
+    pub(super) fn set_lost(&mut self, backup: Option<BackupId>) {
+        if self.lost_in != backup {
+            (self.lost_in, self.is_healing) = (backup, false);
+            self.healing_attempts = backup.map_or(0, |_| HEALING_ATTEMPTS);
+        }
+    }
+
+    fn needs_healing(&self, facts: &LogFacts) -> bool {
+        facts.mode == UploadMode::On && self.healing_attempts > 0
+    }
+
+    /// Whether the last attempt has found the manifest missing or damaged.
+    pub(super) fn has_lost_manifest(&self) -> bool {
+        self.failures
+            .as_ref()
+            .is_some_and(|it| it.lost_manifests > 0)
     }
 
     pub(super) fn set_reassigning(&mut self, is_reassigning: bool) {
@@ -112,7 +147,8 @@ impl Schedule {
             });
         }
         // The backup has all records. It waits for the rest only while that works.
-        (self.failures.is_none() && self.needs_cleanup(facts, record)).then_some(UploadDelay::Slow)
+        let has_work = self.needs_cleanup(facts, record) || self.needs_healing(facts);
+        (self.failures.is_none() && has_work).then_some(UploadDelay::Slow)
     }
 
     /// Whether the remote log may have records that were deleted.
@@ -148,6 +184,12 @@ impl Schedule {
             *self = Self::default();
             return record.manifest.map(|_| JobKind::Drop);
         }
+        // A healing that fails takes turns with the other uploads, which it must not keep out.
+        let has_failed = std::mem::take(&mut self.is_healing);
+        if self.needs_healing(facts) && facts.offsets.last_stable >= record.end && !has_failed {
+            (self.healing_attempts, self.is_healing) = (self.healing_attempts - 1, true);
+            return Some(JobKind::Heal);
+        }
         if let Some(failures) = &self.failures {
             let is_lost = failures.lost_manifests >= ATTEMPTS_BEFORE_REPAIR;
             return Some(if is_lost && facts.can_replace(record) {
@@ -168,7 +210,10 @@ impl Schedule {
         }
         // After the upload for the backup, so that a rewrite has the time until the next one.
         if self.checks_rewrite && self.goal.is_none() {
-            let is_due = |it: ManifestSummary| it.is_rewrite_due(facts, record, options, now_ms);
+            let is_due = |it: ManifestSummary| {
+                it.is_rewrite_due(facts, record, options, now_ms)
+                    || it.is_unpacking_due(options, now_ms)
+            };
             let may_be_due = record.bytes > 0 && self.summary(record).is_none_or(is_due);
             self.checks_rewrite = may_be_due && !may_rewrite;
             if may_be_due && may_rewrite {
@@ -219,10 +264,18 @@ impl Schedule {
             && self.failures.is_none()
             && !self.is_reassigning
             && !self.checks_rewrite
+            && !self.needs_healing(facts)
     }
 
     pub(super) fn succeeded(&mut self, summary: Option<ManifestSummary>) {
-        self.failures = None;
+        let was_healing = std::mem::take(&mut self.is_healing);
+        if was_healing {
+            self.healing_attempts = 0;
+        }
+        // A healing that had nothing to do has not made up for earlier failures.
+        if !was_healing || summary.is_some() {
+            self.failures = None;
+        }
         self.summary = summary;
     }
 

@@ -12,6 +12,7 @@ use chronik_remote::backup::{
     Backup, BackupFailure, Backups, Leaders, MAX_UPLOAD_REQUESTS, UploadAnswer, UploadRequest,
     UploadState,
 };
+use chronik_remote::check::Checks;
 use chronik_remote::deletion::Deletion;
 use chronik_remote::ownership::NotOwner;
 use tonic::{Code, Status};
@@ -34,6 +35,7 @@ const MAX_LISTED: usize = 1000;
 pub struct ObjectStorage {
     pub remote: Arc<Remote>,
     pub backups: Arc<Backups>,
+    pub checks: Arc<Checks>,
     pub deletion: Arc<Deletion>,
 }
 

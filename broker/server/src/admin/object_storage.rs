@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use chronik_config::RemoteConfig;
-use chronik_core::metadata::{BackupRecord, ClusterVersion, Image, Timeline};
+use chronik_core::metadata::{BackupCheck, BackupRecord, ClusterVersion, Image, Timeline};
+use chronik_remote::keys;
 use chronik_remote::ownership::NotOwner;
 use futures::future::join_all;
 
@@ -87,6 +88,10 @@ fn own_problem(storage: &ObjectStorage) -> Option<(BackupHealth, String)> {
         .or(not_owner)
         .or_else(|| failing(storage.backups.last_error()))
         .or_else(|| failing(storage.remote.uploader.last_error()))
+        .or_else(|| {
+            let error = storage.checks.last_error();
+            failing(error.map(|why| format!("cannot check the backups: {why}")))
+        })
 }
 
 fn describe(
@@ -96,7 +101,10 @@ fn describe(
     now_ms: i64,
 ) -> proto::ObjectStorage {
     let interval = config.map_or(Duration::ZERO, |it| it.backup.interval);
-    let (health, message) = health(image, &nodes, interval, now_ms);
+    let check_interval = interval + config.map_or(Duration::ZERO, |it| it.backup.deletion_interval);
+    let (health, message) = health(image, &nodes, (interval, check_interval), now_ms);
+    let check = image.backup_check();
+    let damaged = check.iter().flat_map(|it| &it.damaged);
     let backup = |record: &BackupRecord| proto::Backup {
         name: record.id.to_string(),
         time_ms: record.time_ms,
@@ -114,6 +122,10 @@ fn describe(
         backup_retention_ms: config.map_or(0, |it| it.backup.retention.as_millis() as u64),
         last_backup: image.last_backup().map(backup),
         last_complete_backup: image.last_complete_backup().map(backup),
+        last_verified_backup: check.and_then(|it| it.verified.as_ref()).map(backup),
+        checked_time_ms: check.map(|it| it.time_ms),
+        lost_objects: check.map_or(0, |it| it.lost.len() as u32),
+        damaged_backups: damaged.map(ToString::to_string).collect(),
         pending_bytes: nodes.iter().map(|node| node.pending_bytes).sum(),
         remote_bytes: image.remote_logs().map(|(_, log)| log.bytes).sum(),
         tiered_topics: image.tiered_topics().count() as u32,
@@ -128,7 +140,7 @@ fn describe(
 fn health(
     image: &Image,
     nodes: &[proto::NodeUploads],
-    interval: Duration,
+    (interval, check_interval): (Duration, Duration),
     now_ms: i64,
 ) -> (BackupHealth, String) {
     if image.cluster_version() < ClusterVersion::OPERATIONS {
@@ -154,19 +166,49 @@ fn health(
         let why = "the first backup has not been taken yet";
         return (BackupHealth::NoBackup, why.to_owned());
     };
-    let age = Duration::from_millis(now_ms.saturating_sub(last.time_ms).max(0) as u64);
-    if !last.is_complete() {
+    let age_if_late = |time_ms: i64, interval: Duration| {
+        let age = Duration::from_millis(now_ms.saturating_sub(time_ms).max(0) as u64);
+        (age > interval.saturating_mul(3) + Duration::from_mins(1)).then_some(age.as_secs())
+    };
+    let check = image.backup_check();
+    if let Some(check) = check.filter(|it| !it.is_whole()) {
+        (BackupHealth::Failing, damage(image, check))
+    } else if !last.is_complete() {
         let why = format!(
             "partitions behind in the last backup: {} (`chronik backup verify` names them)",
             last.partitions_behind
         );
         (BackupHealth::Incomplete, why)
-    } else if age > interval.saturating_mul(3) + Duration::from_mins(1) {
-        let why = format!("the last backup is {} s old", age.as_secs());
+    } else if let Some(age) = age_if_late(last.time_ms, interval) {
+        (
+            BackupHealth::Late,
+            format!("the last backup is {age} s old"),
+        )
+    } else if let Some(age) = check.and_then(|it| age_if_late(it.time_ms, check_interval)) {
+        let why = format!("the backups were last checked {age} s ago");
         (BackupHealth::Late, why)
+    } else if check.is_none() && image.cluster_version() >= ClusterVersion::INTEGRITY {
+        let why = "the first backup has not been checked yet";
+        (BackupHealth::NoBackup, why.to_owned())
     } else {
         (BackupHealth::Healthy, String::new())
     }
+}
+
+fn damage(image: &Image, check: &BackupCheck) -> String {
+    let Some(first) = check.lost.first() else {
+        return format!("{} is missing or damaged", keys::backup(check.backup));
+    };
+    let id = first.partition;
+    let topic = image.topic_by_id(id.topic);
+    format!(
+        "missing or damaged objects in backup {}: {}, such as {} of {}-{}; leaders upload again what they still have",
+        check.backup,
+        check.lost.len(),
+        keys::log_object(id, first.object),
+        topic.map_or_else(|| id.topic.to_string(), |it| it.name.to_string()),
+        id.partition
+    )
 }
 
 #[cfg(test)]
@@ -177,6 +219,37 @@ mod tests {
     use super::*;
 
     const MINUTE_MS: i64 = 60_000;
+    const INTERVALS: (Duration, Duration) = (Duration::from_mins(5), Duration::from_mins(65));
+
+    fn check(backup: BackupRecord, time_ms: i64, is_whole: bool) -> Command {
+        Command::RecordBackupCheck(BackupCheck {
+            backup: backup.id,
+            time_ms,
+            verified: is_whole.then_some(backup),
+            damaged: Vec::new(),
+            lost: Vec::new(),
+        })
+    }
+
+    #[test]
+    fn backups_are_healthy_only_after_a_recent_check_that_has_found_them_whole() {
+        let mut cluster = Cluster::of(1);
+        let (timeline, now_ms) = (cluster.own_store(), 200 * MINUTE_MS);
+        let backup = BackupRecord {
+            id: BackupId { timeline, index: 1 },
+            time_ms: now_ms,
+            partitions_behind: 0,
+        };
+        for (command, expected) in [
+            (Command::RecordBackup(backup), BackupHealth::NoBackup),
+            (check(backup, now_ms, false), BackupHealth::Failing),
+            (check(backup, 0, true), BackupHealth::Late),
+            (check(backup, now_ms, true), BackupHealth::Healthy),
+        ] {
+            cluster.done(command);
+            assert_eq!(health(&cluster.image(), &[], INTERVALS, now_ms).0, expected);
+        }
+    }
 
     fn report(node: i32, health: BackupHealth) -> proto::NodeUploads {
         proto::NodeUploads {
@@ -191,17 +264,19 @@ mod tests {
     fn the_health_follows_the_last_backup_unless_a_node_has_a_problem() {
         use BackupHealth::{Failing, Healthy, Incomplete, Late, NoBackup, NotOwner, ReadOnly};
         let at = |image: &Image, minutes: i64, nodes: &[proto::NodeUploads]| {
-            health(image, nodes, Duration::from_mins(5), minutes * MINUTE_MS)
+            health(image, nodes, INTERVALS, minutes * MINUTE_MS)
         };
         let mut cluster = Cluster::of(1);
         let timeline = cluster.own_store();
         assert_eq!(at(&cluster.image(), 0, &[]).0, NoBackup);
         let mut record = |index, partitions_behind| {
-            cluster.done(Command::RecordBackup(BackupRecord {
+            let backup = BackupRecord {
                 id: BackupId { timeline, index },
                 time_ms: 0,
                 partitions_behind,
-            }));
+            };
+            cluster.done(Command::RecordBackup(backup));
+            cluster.done(check(backup, 0, true));
             cluster.image()
         };
         let image = record(1, 0);

@@ -1,10 +1,11 @@
-//! Starts the backups and the deletion of expired objects. Both only act while the node is the controller.
+//! Starts the backups, their checks and the deletion of expired objects. They only act on the controller.
 
 use std::sync::Arc;
 
 use chronik_core::raft::RaftNode;
 use chronik_remote::Remote;
 use chronik_remote::backup::{BackupContext, Backups};
+use chronik_remote::check::Checks;
 use chronik_remote::deletion::Deletion;
 
 use super::tasks::TaskGroup;
@@ -27,15 +28,23 @@ pub(super) fn start(
     });
     let storage = ObjectStorage {
         remote,
+        checks: Checks::new(backups.clone()),
         deletion: Deletion::new(backups.clone()),
         backups,
     };
     admin.set_object_storage(storage.clone());
     let ObjectStorage {
-        backups, deletion, ..
+        backups,
+        checks,
+        deletion,
+        ..
     } = storage.clone();
     tasks.spawn("take backups", |stop| async move {
         stop.run_until_cancelled(backups.run()).await;
+        Ok(())
+    });
+    tasks.spawn("check backups", |stop| async move {
+        stop.run_until_cancelled(checks.run()).await;
         Ok(())
     });
     tasks.spawn("delete expired objects", |stop| async move {

@@ -1,6 +1,8 @@
 //! Local retention of a tiered topic (KIP-405): segments that the object store has leave the disk,
 //! and the local start moves away from the log start.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use chronik_base::ids::Offset;
 
@@ -39,6 +41,11 @@ impl Log {
         Ok(!state.is_closed() && removable_segments(&state, state.local_start()) > 0)
     }
 
+    /// Stops local retention while the store has lost records that this log has, or lets it go on.
+    pub fn set_last_copy(&self, is_last_copy: bool) {
+        self.is_last_copy.store(is_last_copy, Ordering::Relaxed);
+    }
+
     /// Whether local retention has expired records that are not uploaded.
     pub fn local_retention_waits(&self) -> bool {
         let state = self.state.lock();
@@ -54,13 +61,16 @@ impl Log {
             return 0;
         }
         let (max_bytes, max_age_ms) = (tiering.local_retention_bytes, tiering.local_retention_ms);
-        expired_segments(state, max_bytes, max_age_ms, now_ms)
+        // No record is lost here, so one with a timestamp in the future need not keep its segment.
+        let age_ms = |it: &Segment| it.newest_age_ms(now_ms).max(it.appended_age_ms(now_ms));
+        expired_segments(state, max_bytes, max_age_ms, age_ms)
     }
 
     /// The base of the first segment that has to stay, if that is above the local start. Adds a new
     /// segment if none has to.
     fn next_local_start(&self, now_ms: i64) -> Option<Offset> {
-        if !self.context.remote_policy().may_remove {
+        let is_last_copy = self.is_last_copy.load(Ordering::Relaxed);
+        if is_last_copy || !self.context.remote_policy().may_remove {
             return None;
         }
         let mut state = self.state.lock();

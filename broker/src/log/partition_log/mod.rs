@@ -72,6 +72,8 @@ pub struct Log {
     urgent_waiters: AtomicUsize,
     /// Number of [`LogPin`]s.
     pins: AtomicUsize,
+    /// See [`Self::set_last_copy`].
+    is_last_copy: AtomicBool,
     /// Never held while the disk is used.
     read_streams: Mutex<ReadStreams>,
     /// Sums up the damage of the segments, so that asking takes no lock.
@@ -118,6 +120,7 @@ impl Log {
             maintenance: Mutex::new(parts.maintenance),
             urgent_waiters: AtomicUsize::new(0),
             pins: AtomicUsize::new(0),
+            is_last_copy: AtomicBool::default(),
             read_streams: Mutex::default(),
             is_damaged: AtomicBool::default(),
             is_unrepairable: AtomicBool::default(),

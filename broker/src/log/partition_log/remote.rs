@@ -78,6 +78,7 @@ impl Log {
             end: segment.end(),
             bytes: segment.size().into(),
             newest_age_ms: segment.newest_age_ms(now_ms),
+            appended_age_ms: segment.appended_age_ms(now_ms),
         };
         let state = self.state.lock();
         let segments = state.segments_from(state.local_start());

@@ -44,8 +44,9 @@ impl Log {
             return false;
         }
         if config.cleanup_policy.delete {
+            let age_ms = |segment: &Segment| segment.newest_age_ms(now_ms);
             let expired =
-                expired_segments(&state, config.retention_bytes, config.retention_ms, now_ms);
+                expired_segments(&state, config.retention_bytes, config.retention_ms, age_ms);
             if expired == state.segments().len() && state.append_state() == AppendState::Open {
                 self.roll(&mut state);
             }
@@ -191,7 +192,7 @@ pub(super) fn expired_segments(
     state: &LogState,
     max_bytes: Option<u64>,
     max_age_ms: Option<u64>,
-    now_ms: i64,
+    age_ms: impl Fn(&Segment) -> u64,
 ) -> usize {
     let sizes = state.segments().iter().map(|it| u64::from(it.size()));
     let mut remaining_bytes: u64 = sizes.sum();
@@ -205,8 +206,7 @@ pub(super) fn expired_segments(
             continue;
         }
         let size = u64::from(segment.size());
-        let age_ms = segment.newest_age_ms(now_ms);
-        let is_old = max_age_ms.is_some_and(|limit| age_ms > limit);
+        let is_old = max_age_ms.is_some_and(|limit| age_ms(segment) > limit);
         let is_surplus =
             max_bytes.is_some_and(|limit| remaining_bytes.saturating_sub(size) >= limit);
         if !is_old && !is_surplus {

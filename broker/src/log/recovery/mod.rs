@@ -338,6 +338,9 @@ impl Recovery<'_> {
         }
         if segment.size() > 0 && !segment.has_timestamps() {
             segment.restore_times(segment.file().modified_ms()?);
+        } else if segment.max_timestamp() > segment.opened_ms() {
+            // Local retention counts from there.
+            segment.set_appended_ms(segment.file().modified_ms()?);
         }
         self.end = Some(segment.end().max(expected));
         self.segments.push(segment);

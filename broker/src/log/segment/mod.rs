@@ -172,7 +172,8 @@ impl Segment {
         self.opened_ms
     }
 
-    /// When the last batch was appended, ms; after a restart the same as `opened_ms`.
+    /// When the last batch was appended, ms. After a restart it is the same as `opened_ms`, or the time
+    /// of the file's last change if a record has a timestamp in the future.
     pub(crate) fn appended_ms(&self) -> i64 {
         self.appended_ms
     }
@@ -207,6 +208,11 @@ impl Segment {
                 self.appended_ms
             },
         )
+    }
+
+    /// Time since the last append, ms.
+    pub(crate) fn appended_age_ms(&self, now_ms: i64) -> u64 {
+        age_ms(now_ms, self.appended_ms)
     }
 
     /// Takes the time of the last change from the file, after a restart.

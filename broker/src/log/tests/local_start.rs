@@ -134,6 +134,35 @@ fn an_active_segment_past_local_retention_is_rolled_once_it_is_uploaded() {
 }
 
 #[test]
+fn nothing_is_removed_while_the_store_has_lost_records_of_the_log() {
+    let (node, log) = filled(tiered());
+    upload_to(&log, 30);
+    for (is_last_copy, local_start) in [(true, 0), (false, 28)] {
+        log.set_last_copy(is_last_copy);
+        node.maintain();
+        assert_eq!(starts(&log), (0, local_start));
+    }
+}
+
+#[test]
+fn a_timestamp_in_the_future_keeps_no_segment_on_the_disk() {
+    let config = with_tiering(|it| {
+        (it.local_retention_bytes, it.local_retention_ms) = (None, Some(1000));
+    });
+    let node = Node::start(SimDisk::new());
+    let log = open(&node, config);
+    let future = BatchBuilder::new(Compression::None).record(START_MS + 600_000, None, None);
+    append(&log, future.build(), 0).expect("appended");
+    commit(&node, &log);
+    upload_to(&log, 1);
+    for (ms, local_start) in [(1000, 0), (1, 1)] {
+        node.clock.advance(ms);
+        node.maintain();
+        assert_eq!(starts(&log), (0, local_start));
+    }
+}
+
+#[test]
 fn a_read_below_the_local_start_is_not_out_of_range() {
     let (_node, log) = offloaded();
     log.delete_records(offset(5)).expect("deleted");

@@ -154,6 +154,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             Command::CommitRemoteLogs(each_from(message.commits, remote::commit_from)?)
         }
         Kind::RecordBackup(message) => Command::RecordBackup(remote::backup_from(message)?),
+        Kind::RecordBackupCheck(check) => Command::RecordBackupCheck(remote::check_from(check)?),
         Kind::Timeline(message) => Command::Timeline(remote::timeline_command_from(message)?),
         Kind::PlaceRestoredTopics(message) => {
             Command::PlaceRestoredTopics(each_from(message.topics, remote::placement_from)?)
@@ -386,6 +387,7 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             commits: commits.iter().map(remote::commit_to).collect(),
         }),
         Command::RecordBackup(backup) => Kind::RecordBackup(remote::backup_to(*backup)),
+        Command::RecordBackupCheck(check) => Kind::RecordBackupCheck(remote::check_to(check)),
         Command::Timeline(command) => Kind::Timeline(remote::timeline_command_to(*command)),
         Command::PlaceRestoredTopics(topics) => {
             Kind::PlaceRestoredTopics(proto::PlaceRestoredTopics {

@@ -1,5 +1,7 @@
 //! Encodes and decodes the commands and the state of object storage.
 
+use std::sync::Arc;
+
 use chronik_base::ids::LeaderEpoch;
 
 use super::command::required_partition;
@@ -7,11 +9,13 @@ use super::{
     DecodeError, directory_from, directory_to, replicas_from, replicas_to, topic_id_from,
     topic_id_to, topic_partition_to,
 };
+use crate::metadata::backup_check::{BackupCheck, LostObject};
 use crate::metadata::command::TopicPlacement;
 use crate::metadata::image::Image;
 use crate::metadata::proto;
 use crate::metadata::remote::{
-    LeaderRecovery, ManifestLocation, ObjectId, RemoteChange, RemoteCommit, RemoteLog,
+    LeaderRecovery, ManifestLocation, ObjectId, PackId, PackSlot, RemoteChange, RemoteCommit,
+    RemoteLog,
 };
 use crate::metadata::restore::{Restore, UnplacedTopic};
 use crate::metadata::timeline::{
@@ -27,6 +31,14 @@ fn object_to(object: ObjectId) -> proto::ObjectId {
         timeline: object.timeline.get(),
         leader_epoch: object.leader_epoch.get(),
         sequence: object.sequence,
+        slot: object.slot.map(|slot| proto::PackSlot {
+            index: slot.pack.index,
+            node: slot.pack.node.get(),
+            number: slot.pack.number,
+            pack_bytes: slot.pack_bytes,
+            position: slot.position,
+            oldest_index: slot.oldest_index,
+        }),
     }
 }
 
@@ -35,6 +47,20 @@ fn object_from(message: proto::ObjectId) -> Result<ObjectId, DecodeError> {
         timeline: timeline_from(message.timeline)?,
         leader_epoch: message.leader_epoch.try_into()?,
         sequence: message.sequence,
+        slot: message.slot.map(slot_from).transpose()?,
+    })
+}
+
+fn slot_from(message: proto::PackSlot) -> Result<PackSlot, DecodeError> {
+    Ok(PackSlot {
+        pack: PackId {
+            index: message.index,
+            node: message.node.try_into()?,
+            number: message.number,
+        },
+        pack_bytes: message.pack_bytes,
+        position: message.position,
+        oldest_index: message.oldest_index,
     })
 }
 
@@ -44,11 +70,15 @@ fn log_to(log: &RemoteLog) -> proto::RemoteLog {
         end: log.end.get(),
         last_epoch: log.last_epoch.map(LeaderEpoch::get),
         bytes: log.bytes,
-        manifest: log.manifest.map(|manifest| proto::ManifestLocation {
-            object: Some(object_to(manifest.object)),
-            position: manifest.position,
-            len: manifest.len,
-        }),
+        manifest: log.manifest.map(manifest_to),
+    }
+}
+
+fn manifest_to(manifest: ManifestLocation) -> proto::ManifestLocation {
+    proto::ManifestLocation {
+        object: Some(object_to(manifest.object)),
+        position: manifest.position,
+        len: manifest.len,
     }
 }
 
@@ -158,6 +188,41 @@ pub(super) fn backup_from(message: proto::BackupRecord) -> Result<BackupRecord, 
         id: backup_id_from(message.id.ok_or(DecodeError::Missing("backup"))?)?,
         time_ms: message.time_ms,
         partitions_behind: message.partitions_behind,
+    })
+}
+
+pub(super) fn check_to(check: &BackupCheck) -> proto::BackupCheck {
+    let lost = check.lost.iter().map(|it| proto::LostObject {
+        partition: Some(topic_partition_to(it.partition)),
+        object: Some(object_to(it.object)),
+        start: it.start.get(),
+        earlier: it.earlier.map(manifest_to),
+    });
+    proto::BackupCheck {
+        backup: Some(backup_id_to(check.backup)),
+        time_ms: check.time_ms,
+        verified: check.verified.map(backup_to),
+        damaged: check.damaged.iter().copied().map(backup_id_to).collect(),
+        lost: lost.collect(),
+    }
+}
+
+pub(super) fn check_from(message: proto::BackupCheck) -> Result<BackupCheck, DecodeError> {
+    let lost = message.lost.into_iter().map(|it| {
+        Ok(LostObject {
+            partition: required_partition(it.partition.as_ref())?,
+            object: object_from(it.object.ok_or(DecodeError::Missing("object"))?)?,
+            start: it.start.try_into()?,
+            earlier: it.earlier.map(manifest_from).transpose()?,
+        })
+    });
+    let damaged = message.damaged.into_iter().map(backup_id_from);
+    Ok(BackupCheck {
+        backup: backup_id_from(message.backup.ok_or(DecodeError::Missing("backup"))?)?,
+        time_ms: message.time_ms,
+        verified: message.verified.map(backup_from).transpose()?,
+        damaged: damaged.collect::<Result<_, _>>()?,
+        lost: lost.collect::<Result<_, DecodeError>>()?,
     })
 }
 
@@ -301,6 +366,7 @@ pub(in crate::metadata) fn state_to(image: &Image) -> Option<proto::RemoteState>
         last_complete_backup: image.last_complete_backup.map(backup_to),
         restore: (image.restore != Restore::default()).then(|| restore_to(&image.restore)),
         since_revision: image.since_revision,
+        backup_check: image.backup_check.as_deref().map(check_to),
     };
     (state != proto::RemoteState::default()).then_some(state)
 }
@@ -316,6 +382,11 @@ pub(in crate::metadata) fn load_state(
     image.claim = message.claim.as_ref().map(claim_from).transpose()?;
     image.last_backup = message.last_backup.map(backup_from).transpose()?;
     image.last_complete_backup = message.last_complete_backup.map(backup_from).transpose()?;
+    image.backup_check = message
+        .backup_check
+        .map(check_from)
+        .transpose()?
+        .map(Arc::new);
     image.restore = restore_from(message.restore.unwrap_or_default())?;
     image.since_revision = message.since_revision.min(image.index);
     Ok(())

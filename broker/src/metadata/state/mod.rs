@@ -163,6 +163,7 @@ impl State {
             Command::Rebalance(command) => self.change_rebalance(command),
             Command::CommitRemoteLogs(commits) => Ok(self.commit_remote_logs(&commits)),
             Command::RecordBackup(backup) => self.record_backup(backup),
+            Command::RecordBackupCheck(check) => self.record_backup_check(check),
             Command::Timeline(command) => self.change_timeline(command),
             Command::PlaceRestoredTopics(topics) => self.place_restored_topics(&topics),
             Command::Mirror(command) => self.execute_for_mirrors(command),

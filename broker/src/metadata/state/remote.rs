@@ -1,10 +1,13 @@
 //! Commands of object storage: uploads, backups, and the claim to a timeline. The rules that comments
 //! here cite are those in `docs/internals/object-storage.md`.
 
+use std::sync::Arc;
+
 use chronik_base::ids::TopicPartition;
 use uuid::Uuid;
 
 use super::State;
+use crate::metadata::backup_check::BackupCheck;
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::remote::{ObjectId, RemoteChange, RemoteCommit, RemoteLog};
 use crate::metadata::timeline::{
@@ -100,6 +103,16 @@ impl State {
         if log.end < present.end || Some(object) <= previous {
             return Err(Refused::InvalidRemoteLog);
         }
+        // Rule 25: the deletion takes a pack for an orphan if nothing has named it by then.
+        let backup = self
+            .image
+            .last_backup
+            .map(|it| (it.id.timeline, it.id.index));
+        if let Some(slot) = object.slot
+            && Some((object.timeline, slot.pack.index)) < backup
+        {
+            return Err(Refused::PackTooOld);
+        }
         self.image.remote_logs.insert(id, log);
         Ok(())
     }
@@ -115,6 +128,14 @@ impl State {
         if backup.is_complete() && is_newer(self.image.last_complete_backup) {
             self.image.last_complete_backup = Some(backup);
         }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn record_backup_check(&mut self, check: BackupCheck) -> Result<Outcome, Refused> {
+        if self.image.writable_timeline() != Some(check.backup.timeline) {
+            return Err(Refused::WrongTimeline);
+        }
+        self.image.backup_check = Some(Arc::new(check));
         Ok(Outcome::Done)
     }
 

@@ -1,15 +1,16 @@
 //! Uploads, recovering leaders, backups and the claim to a timeline. The numbers are those of the rules
 //! in `docs/internals/object-storage.md`.
 
-use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
 use uuid::Uuid;
 
 use crate::metadata::testing::{Cluster, claim_commands, ids, node};
 use crate::metadata::topic_names::OFFSETS_TOPIC;
 use crate::metadata::{
-    BackupId, BackupRecord, ClaimState, ClusterVersion, Command, ConfigResource, ElectionKind,
-    LeaderRecovery, ManifestLocation, ObjectId, Outcome, Refused, RemoteChange, RemoteCommit,
-    RemoteLog, Timeline, TimelineCommand, TopicPlacement, codec,
+    BackupCheck, BackupId, BackupRecord, ClaimState, ClusterVersion, Command, ConfigResource,
+    ElectionKind, LeaderRecovery, LostObject, ManifestLocation, ObjectId, Outcome, PackId,
+    PackSlot, Refused, RemoteChange, RemoteCommit, RemoteLog, Timeline, TimelineCommand,
+    TopicPlacement, codec, snapshot,
 };
 
 /// Three nodes that own their store, and the topic `t` on all of them.
@@ -40,6 +41,7 @@ pub(super) fn upload(cluster: &Cluster, topic: &str, end: i64) -> RemoteCommit {
         timeline: image.writable_timeline().unwrap_or(Timeline::FIRST),
         leader_epoch,
         sequence: image.index(),
+        slot: None,
     };
     let log = RemoteLog {
         log_start: Offset::FIRST,
@@ -393,4 +395,72 @@ fn the_commands_need_version_4_and_keep_their_encoding() {
         assert_eq!(codec::decode(bytes.into()).expect("valid"), command);
     }
     insta::assert_snapshot!(encodings.join("\n"));
+}
+
+/// An upload whose object is in a pack of this index.
+fn packed_upload(cluster: &Cluster, end: i64, index: u64) -> RemoteCommit {
+    let mut commit = upload(cluster, "t", end);
+    let RemoteChange::Upload { log, .. } = &mut commit.change else {
+        panic!("it is an upload");
+    };
+    log.manifest.as_mut().expect("it has one").object.slot = Some(PackSlot {
+        pack: PackId {
+            index,
+            node: NodeId::new(2),
+            number: 3,
+        },
+        pack_bytes: 9000,
+        position: 500,
+        oldest_index: 1,
+    });
+    commit
+}
+
+#[test]
+fn rule_25_a_pack_must_be_committed_before_a_later_backup_is_recorded() {
+    let mut cluster = cluster();
+    let early = packed_upload(&cluster, 1, 3);
+    assert_eq!(commit(&mut cluster, early), Ok(()));
+    cluster.done(Command::RecordBackup(backup(5, 0)));
+    assert_eq!(commit(&mut cluster, early), Ok(()), "it is only repeated");
+    for (index, result) in [(4, Err(Refused::PackTooOld)), (5, Ok(()))] {
+        let upload = packed_upload(&cluster, 2, index);
+        assert_eq!(commit(&mut cluster, upload), result);
+    }
+}
+
+#[test]
+fn packs_and_checks_need_version_5_and_are_decoded_as_they_were_encoded() {
+    let mut cluster = cluster();
+    let (upload, partition) = (
+        packed_upload(&cluster, 1, 3),
+        cluster.first_partition_of("t"),
+    );
+    assert_eq!(commit(&mut cluster, upload), Ok(()));
+    let at = log_of(&cluster, "t").and_then(|it| it.manifest);
+    let lost = LostObject {
+        partition,
+        object: at.expect("it is uploaded").object,
+        start: Offset::new(7),
+        earlier: at,
+    };
+    let check = Command::RecordBackupCheck(BackupCheck {
+        backup: backup(5, 0).id,
+        time_ms: 17,
+        verified: Some(backup(4, 1)),
+        damaged: vec![backup(5, 0).id],
+        lost: vec![lost],
+    });
+    for command in [Command::CommitRemoteLogs(vec![upload]), check.clone()] {
+        assert_eq!(command.since(), ClusterVersion::INTEGRITY);
+        assert_eq!(
+            codec::decode(codec::encode(&command).into()).ok(),
+            Some(command)
+        );
+    }
+    cluster.done(check);
+    let image = cluster.image();
+    assert_eq!(image.lost_objects(partition), [lost]);
+    let decoded = snapshot::decode(snapshot::encode(&image).into());
+    assert_eq!(decoded.ok().as_ref(), Some(&*image));
 }

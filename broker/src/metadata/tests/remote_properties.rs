@@ -27,6 +27,7 @@ fn remote_commit(image: &Image, choice: Choice) -> Option<RemoteCommit> {
         timeline: image.writable_timeline()?,
         leader_epoch,
         sequence: image.index() - u64::from(step / 64),
+        slot: None,
     };
     let log = RemoteLog {
         log_start,

@@ -69,6 +69,7 @@ impl Cluster {
             timeline: Timeline::FIRST,
             leader_epoch,
             sequence: self.images.len() as u64,
+            slot: None,
         };
         let log = RemoteLog {
             log_start: offsets.log_start,

@@ -12,13 +12,24 @@ const METRICS: [&str; 4] = [
     "chronik_remote_stopped",
 ];
 
-/// The alerts that fire for a node with these values of [`METRICS`].
+const OF_CHECKS: [&str; 4] = [
+    "chronik_backup_verified_age_seconds",
+    "chronik_backup_check_interval_seconds",
+    "chronik_backup_lost_objects",
+    "chronik_remote_deletion_failing",
+];
+
 fn firing(values: [u64; 4]) -> Vec<String> {
+    firing_with(METRICS, values)
+}
+
+/// The alerts that fire for a node with these values of these metrics.
+fn firing_with(metrics: [&str; 4], values: [u64; 4]) -> Vec<String> {
     let labels = r#"{namespace="kafka",chronik_cluster="events",pod="events-main-0"}"#;
     let family = |(name, value)| {
         format!("# HELP {name} A gauge.\n# TYPE {name} gauge\n{name}{labels} {value}\n")
     };
-    let page = METRICS
+    let page = metrics
         .into_iter()
         .zip(values)
         .map(family)
@@ -34,7 +45,7 @@ fn firing(values: [u64; 4]) -> Vec<String> {
     };
     let mut alerts = read_alerts("rules.yaml");
     alerts.retain(|(_, query)| {
-        METRICS.iter().any(|it| query.contains(it)) && !engine.query(query).expect(query).is_empty()
+        metrics.iter().any(|it| query.contains(it)) && !engine.query(query).expect(query).is_empty()
     });
     alerts.into_iter().map(|(name, _)| name).collect()
 }
@@ -47,4 +58,13 @@ fn late_backups_a_backlog_and_a_lost_prefix_each_have_an_alert() {
     assert_eq!(firing([910, 300, 0, 0]), ["ChronikBackupLate"]);
     assert_eq!(firing([10, 300, 11 << 30, 0]), ["ChronikUploadsBehind"]);
     assert_eq!(firing([10, 300, 0, 1]), ["ChronikObjectStoreNotOwned"]);
+}
+
+#[test]
+fn lost_objects_a_missing_check_and_a_failing_deletion_each_have_an_alert() {
+    let firing = |values| firing_with(OF_CHECKS, values);
+    assert_eq!(firing([8000, 3900, 0, 0]), [""; 0]);
+    assert_eq!(firing([12_000, 3900, 0, 0]), ["ChronikBackupUnverified"]);
+    assert_eq!(firing([10, 3900, 1, 0]), ["ChronikBackupDamaged"]);
+    assert_eq!(firing([10, 3900, 0, 1]), ["ChronikObjectDeletionFailing"]);
 }

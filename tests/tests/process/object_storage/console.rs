@@ -63,7 +63,9 @@ fn the_console_shows_backups_and_remote_sizes_to_those_who_may_describe_the_clus
         (&store.url().into(), &1.into())
     );
     assert!(number(&backups["last_complete_ms"]).is_some(), "{backups}");
-    assert!(console.get("/").body.contains("Backed up"));
+    assert!(number(&backups["last_verified_ms"]).is_some(), "{backups}");
+    let page = console.get("/").body;
+    assert!(page.contains("Backed up") && page.contains("known to restore began"));
 
     let away = store.path().with_extension("away");
     std::fs::rename(store.path(), &away).expect("the directory is ours");

@@ -32,11 +32,14 @@ fn a_url_turns_on_backups_with_their_defaults() {
             location: StoreLocation::Cloud(CloudConfig {
                 service: CloudService::S3 {
                     region: "eu-west-1".to_owned(),
+                    checksum: Some(S3Checksum::Crc64Nvme),
+                    kms_key: None,
                 },
                 bucket: "bucket".to_owned(),
                 prefix: "a/b/".to_owned(),
                 endpoint: None,
                 ca_file: None,
+                proxy: None,
                 credentials: CloudCredentials::Keys("/keys".into()),
             }),
             timeout: Duration::from_mins(1),
@@ -48,6 +51,7 @@ fn a_url_turns_on_backups_with_their_defaults() {
             interval: Duration::from_mins(5),
             retention: Duration::from_hours(24),
             deletion_interval: Duration::from_hours(1),
+            check_bytes: 4 << 30,
         },
         restore: None,
     };
@@ -199,4 +203,22 @@ fn a_command_reads_the_store_from_a_nodes_file_whatever_else_is_in_it() {
     assert_eq!(url(None, &[]), Ok(None));
     let mistyped = url(None, &[("remote.url", "file:///a")]).unwrap_err();
     assert!(mistyped.ends_with("did you mean chronik.remote.url?"));
+}
+
+#[test]
+fn a_wrong_checksum_key_or_proxy_is_refused_without_its_password() {
+    for (name, value) in [
+        (CHECKSUM, "md5"),
+        (KMS_KEY, "two words"),
+        (PROXY, "https://proxy:3128"),
+        (PROXY, "http://user:hunter2@proxy:3128"),
+    ] {
+        let refusal = s3_with(&[(name, value)]).unwrap_err();
+        assert!(
+            refusal.contains(name) && !refusal.contains("hunter2"),
+            "{refusal}"
+        );
+    }
+    let plaintext = s3_with(&[(ENDPOINT, "http://localhost"), (PROXY, "http://proxy")]);
+    assert_eq!(plaintext.unwrap().without_effect, [PROXY]);
 }

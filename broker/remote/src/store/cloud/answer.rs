@@ -34,7 +34,9 @@ impl Refusal<'_> {
                 return Failure::invalid("the object ends before the bytes that are needed");
             }
             // Two puts of one key at the same time; it is open whether the other one succeeds.
-            (409, _) | (400, "RequestTimeout" | "IncompleteBody") => ErrorKind::Transient,
+            (409, _) | (400, "RequestTimeout" | "IncompleteBody" | "BadDigest") => {
+                ErrorKind::Transient
+            }
             _ => kind_of(status),
         };
         let advice = match (code.as_str(), self.header("x-amz-bucket-region")) {

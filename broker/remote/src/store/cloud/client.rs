@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_base::io::blocking;
-use chronik_config::{CloudConfig, CloudCredentials, CloudService};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use chronik_config::{CloudConfig, CloudCredentials, CloudService, S3Checksum};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{MicrosoftAzureBuilder, split_sas};
 use object_store::client::HttpClient;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -33,7 +33,8 @@ pub(super) trait Client: ObjectStore + PaginatedListStore {}
 impl<T: ObjectStore + PaginatedListStore> Client for T {}
 
 type Variables = dyn Fn(&str) -> Option<String> + Send + Sync;
-type Transports = dyn Fn(&str, Option<&Path>) -> Result<HttpClient, String> + Send + Sync;
+type Transports =
+    dyn Fn(&str, Option<&Path>, Option<&str>) -> Result<HttpClient, String> + Send + Sync;
 
 /// What is outside of the process. Tests replace it.
 pub(super) struct Environment {
@@ -131,7 +132,11 @@ fn build(
         files,
     };
     match &config.service {
-        CloudService::S3 { region } => setup.s3(region),
+        CloudService::S3 {
+            region,
+            checksum,
+            kms_key,
+        } => setup.s3(region, *checksum, kms_key.as_deref()),
         CloudService::Gcs => setup.gcs(),
         CloudService::Azure { account } => setup.azure(account),
     }
@@ -152,7 +157,12 @@ struct Setup<'a> {
 }
 
 impl Setup<'_> {
-    fn s3(&self, region: &str) -> Result<Arc<dyn Client>, String> {
+    fn s3(
+        &self,
+        region: &str,
+        checksum: Option<S3Checksum>,
+        kms_key: Option<&str>,
+    ) -> Result<Arc<dyn Client>, String> {
         use AmazonS3ConfigKey as Key;
         let bucket = &self.config.bucket;
         let domain = if region.starts_with("cn-") {
@@ -176,6 +186,15 @@ impl Setup<'_> {
             // Servers differ in the checksums that they need for it, and single deletes are free.
             .with_disable_bulk_delete(true)
             .with_retry(no_retries());
+        let builder = match checksum {
+            Some(S3Checksum::Crc64Nvme) => builder.with_checksum_algorithm(Checksum::CRC64NVME),
+            Some(S3Checksum::Sha256) => builder.with_checksum_algorithm(Checksum::SHA256),
+            None => builder,
+        };
+        let builder = match kms_key {
+            Some(key) => builder.with_sse_kms_encryption(key),
+            None => builder,
+        };
         let (builder, token_service) = match &self.config.credentials {
             CloudCredentials::Keys(_) => {
                 let builder = builder
@@ -312,7 +331,10 @@ impl Setup<'_> {
         let destination = |url: &str, ca_file| {
             let origin = url.parse().ok().as_ref().and_then(gate::origin);
             let origin = origin.ok_or_else(|| format!("{url:?} is not an HTTP or HTTPS URL"))?;
-            let transport = (self.environment.transport)(&origin, ca_file)?;
+            // The services without TLS are those of the machine itself, which no proxy can reach.
+            let proxy = self.config.proxy.as_deref();
+            let proxy = proxy.filter(|_| origin.starts_with("https:"));
+            let transport = (self.environment.transport)(&origin, ca_file, proxy)?;
             Ok::<_, String>(Destination { origin, transport })
         };
         Ok(Gate {

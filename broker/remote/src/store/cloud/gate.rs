@@ -119,6 +119,9 @@ fn broken(origin: &str, error: &HttpError) -> Failure {
             "{reason}; a private CA needs chronik.remote.ca.file"
         ));
     }
+    if cause.contains("tunnel error") {
+        return Failure::transient(format!("{reason}; check chronik.remote.proxy"));
+    }
     if cause.contains("InvalidContentType") {
         return Failure::transient(format!(
             "{reason}; if the server has no TLS, the endpoint must begin with http://"

@@ -181,15 +181,20 @@ impl Backend for CloudStore {
 
     async fn delete(&self, keys: &[String]) -> Result<(), Failure> {
         let paths: Vec<_> = keys.iter().map(|key| Ok(self.path(key))).collect();
+        let own_prefix_bytes = self.prefix.len();
         self.run(move |client| async move {
             let mut results = client.delete_stream(stream::iter(paths).boxed());
+            let (mut first_failure, mut deleted) = (None, Vec::new());
             while let Some(result) = results.next().await {
                 match result.map_err(Failure::from) {
-                    Err(failure) if failure.kind != ErrorKind::NotFound => return Err(failure),
-                    _ => {}
+                    Ok(path) => {
+                        deleted.extend(path.as_ref().get(own_prefix_bytes..).map(str::to_owned));
+                    }
+                    Err(failure) if failure.kind == ErrorKind::NotFound => {}
+                    Err(failure) => first_failure = first_failure.or(Some(failure)),
                 }
             }
-            Ok(())
+            first_failure.map_or(Ok(()), |failure| Err(Failure { deleted, ..failure }))
         })
         .await
     }

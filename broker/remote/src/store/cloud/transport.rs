@@ -1,5 +1,6 @@
 //! Connections to a server, with HTTP/1.1 and TLS. They are kept for further requests.
 
+use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +9,10 @@ use async_trait::async_trait;
 use chronik_base::io::keystore::StoreSource;
 use chronik_base::io::net::tls::trust::{ServerVerifier, TrustStore};
 use http_body_util::BodyExt as _;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
@@ -25,11 +27,15 @@ const MAX_IDLE_CONNECTIONS: usize = 32;
 const BUFFER_BYTES: usize = 128 << 10;
 
 #[derive(Debug)]
-struct Transport(Client<HttpsConnector<HttpConnector>, HttpRequestBody>);
+struct Transport<C>(Client<C, HttpRequestBody>);
 
 /// Returns a client for a server, without connecting yet. Its certificate must be from a CA in
-/// `ca_file`, or else from one of the system's. Blocks.
-pub(super) fn new(origin: &str, ca_file: Option<&Path>) -> Result<HttpClient, String> {
+/// `ca_file`, or else from one of the system's. A proxy only passes the TLS connection on. Blocks.
+pub(super) fn new(
+    origin: &str,
+    ca_file: Option<&Path>,
+    proxy: Option<&str>,
+) -> Result<HttpClient, String> {
     let trust = match ca_file {
         Some(path) => {
             let source = StoreSource::file(path).named_by("chronik.remote.ca.file");
@@ -50,8 +56,19 @@ pub(super) fn new(origin: &str, ca_file: Option<&Path>) -> Result<HttpClient, St
     let connector = HttpsConnectorBuilder::new()
         .with_tls_config(tls.with_no_client_auth())
         .https_or_http()
-        .enable_http1()
-        .wrap_connector(tcp);
+        .enable_http1();
+    Ok(match proxy {
+        None => client(connector.wrap_connector(tcp)),
+        Some(proxy) => {
+            let proxy = proxy
+                .parse()
+                .map_err(|why| format!("chronik.remote.proxy: {why}"))?;
+            client(connector.wrap_connector(Tunnel::new(proxy, tcp)))
+        }
+    })
+}
+
+fn client(connector: impl Connect + Clone + Debug + Send + Sync + 'static) -> HttpClient {
     // It repeats a request only if no byte of it was sent.
     let client = Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
@@ -59,7 +76,7 @@ pub(super) fn new(origin: &str, ca_file: Option<&Path>) -> Result<HttpClient, St
         .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
         .http1_max_buf_size(BUFFER_BYTES)
         .build(connector);
-    Ok(HttpClient::new(Transport(client)))
+    HttpClient::new(Transport(client))
 }
 
 fn system_trust() -> Result<TrustStore, String> {
@@ -75,7 +92,7 @@ fn system_trust() -> Result<TrustStore, String> {
 }
 
 #[async_trait]
-impl HttpService for Transport {
+impl<C: Connect + Clone + Debug + Send + Sync + 'static> HttpService for Transport<C> {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = self.0.request(request).await;
         let response = response.map_err(|why| HttpError::new(HttpErrorKind::Unknown, why))?;

@@ -42,6 +42,7 @@ impl NodeBackend {
             has_all_topics: storage.backup_enabled,
             interval_ms: storage.backup_interval_ms,
             last_complete_ms: storage.last_complete_backup.map(|it| it.time_ms),
+            last_verified_ms: storage.last_verified_backup.map(|it| it.time_ms),
             pending_bytes: storage.pending_bytes,
             remote_bytes: storage.remote_bytes,
             tiered_topics: storage.tiered_topics,

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use chronik_core::metadata::ClusterVersion;
 use chronik_remote::ownership::NotOwner;
 use chronik_remote::store::{Operation, OperationStats, Store};
 use prometheus_client::collector::Collector;
@@ -23,6 +24,7 @@ impl fmt::Debug for ObjectStorageCollector {
 impl Collector for ObjectStorageCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         self.encode_backups(&mut encoder)?;
+        self.encode_checks(&mut encoder)?;
         self.encode_gauges(&mut encoder)?;
         self.encode_counters(&mut encoder)?;
         encode_requests(&self.0.backups.context().store, &mut encoder)
@@ -58,6 +60,45 @@ impl ObjectStorageCollector {
         encode_gauge(encoder, metric, behind.into())
     }
 
+    fn encode_checks(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let context = self.0.backups.context();
+        let (image, options) = (context.metadata.image(), &context.options);
+        let check = image.backup_check();
+        if context.ownership.state() != Err(NotOwner::ReadOnly)
+            && image.cluster_version() >= ClusterVersion::INTEGRITY
+        {
+            let age = match check.and_then(|it| it.verified) {
+                Some(last) => context.clock.wall_ms().saturating_sub(last.time_ms) as f64 / 1e3,
+                None => context.clock.monotonic().as_secs_f64(),
+            };
+            let metric = (
+                "chronik_backup_verified_age_seconds",
+                "Time since the newest backup began that is known to restore, or without one since the node started",
+            );
+            encode_gauge(encoder, metric, age.max(0.0))?;
+        }
+        let gauges = [
+            (
+                "chronik_backup_check_interval_seconds",
+                "The longest time from one check of the backups to the start of the next",
+                (options.deletion_interval + options.interval).as_secs_f64(),
+            ),
+            (
+                "chronik_backup_lost_objects",
+                "Missing or damaged objects in the last backup that was checked, up to 5000",
+                check.map_or(0, |it| it.lost.len()) as f64,
+            ),
+            (
+                "chronik_backup_damaged_backups",
+                "Kept backups that are known not to restore whole",
+                check.map_or(0, |it| it.damaged.len()) as f64,
+            ),
+        ];
+        gauges
+            .into_iter()
+            .try_for_each(|(name, help, value)| encode_gauge(encoder, (name, help), value))
+    }
+
     fn encode_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let (remote, context) = (&self.0.remote, self.0.backups.context());
         let (image, ownership) = (context.metadata.image(), context.ownership.state());
@@ -75,6 +116,11 @@ impl ObjectStorageCollector {
                 "chronik_remote_stopped",
                 "1 while the cluster does not own its prefix and an administrator must act, otherwise 0",
                 u64::from(ownership.as_ref().is_err_and(NotOwner::is_stopped)),
+            ),
+            (
+                "chronik_remote_deletion_failing",
+                "1 if this node is the controller and its last round of deletion has failed, otherwise 0",
+                u64::from(self.0.deletion.last_error().is_some()),
             ),
             (
                 "chronik_remote_pending_bytes",
@@ -114,6 +160,11 @@ impl ObjectStorageCollector {
                 "chronik_backup_failures",
                 "Attempts at a backup that failed",
                 self.0.backups.failures(),
+            ),
+            (
+                "chronik_backup_check_failures",
+                "Checks of the backups that could not be finished",
+                self.0.checks.failures(),
             ),
             (
                 "chronik_remote_upload_failures",

@@ -140,3 +140,53 @@ async fn no_answer_causes_a_panic() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_throttled_delete_repeats_only_the_keys_that_were_refused() {
+    let (cloud, store) = s3();
+    let store = Store {
+        options: StoreOptions::default(),
+        ..store
+    };
+    let keys: Vec<_> = (0..100).map(|number| format!("k{number}")).collect();
+    // More attempts than a request has otherwise, of which each deletes something.
+    for (deleted, refused) in [(90, 10), (6, 4), (2, 2), (1, 1)] {
+        for _ in 0..refused {
+            cloud.answer(503, &[], error_xml("SlowDown"));
+        }
+        for _ in 0..deleted {
+            cloud.answer(204, &[], "");
+        }
+    }
+    store.delete(&keys).await.unwrap();
+    assert_eq!(cloud.requests().len(), 100 + 10 + 4 + 2 + 1);
+}
+
+/// S3 refuses a put without a checksum if the bucket has Object Lock and a default retention.
+#[tokio::test]
+async fn a_put_has_a_signed_checksum_and_names_the_kms_key() {
+    let cloud = Cloud::with_files(S3_KEYS);
+    let put = async |more: Pairs<'_>| {
+        let store = cloud.open(&[S3, more].concat(), "keys", &[]).unwrap();
+        cloud.put(&store).await.remove(0)
+    };
+    let endpoint = ("endpoint", "https://s3.example.org");
+    for (more, name) in [
+        (&[][..], "x-amz-checksum-crc64nvme"),
+        (&[endpoint], "x-amz-checksum-sha256"),
+    ] {
+        let request = put(more).await;
+        assert!(
+            request.header("authorization").contains(name),
+            "{request:?}"
+        );
+        assert_eq!(request.header("x-amz-server-side-encryption"), "");
+    }
+    let request = put(&[("checksum", "none"), ("kms.key", "alias/backups")]).await;
+    assert!(!request.header("authorization").contains("checksum"));
+    let headers = ["", "-aws-kms-key-id"].map(|it| format!("x-amz-server-side-encryption{it}"));
+    assert_eq!(
+        headers.map(|it| request.header(&it)),
+        ["aws:kms", "alias/backups"]
+    );
+}

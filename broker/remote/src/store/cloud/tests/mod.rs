@@ -106,7 +106,7 @@ impl Cloud {
         let recorder = self.recorder.clone();
         let environment = Environment {
             variable: Box::new(move |name| variables.get(name).cloned()),
-            transport: Box::new(move |_, _| Ok(HttpClient::new(recorder.clone()))),
+            transport: Box::new(move |_, _, _| Ok(HttpClient::new(recorder.clone()))),
             reload_interval: Duration::ZERO,
         };
         let backend = CloudStore::open_in(&config.url, cloud, environment);

@@ -102,3 +102,36 @@ async fn a_server_without_tls_is_named_as_the_cause() {
     let error = store.get("a", 1).await.unwrap_err().to_string();
     assert!(error.contains("must begin with http://"), "{error}");
 }
+
+#[tokio::test]
+async fn a_proxy_gets_only_the_address_of_the_store_and_passes_tls_on() {
+    let authority = Authority::new();
+    let server = format!("127.0.0.1:{}", serve(&authority).await);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = format!("http://{}", listener.local_addr().unwrap());
+    let (target, (seen, mut request)) = (server.clone(), tokio::sync::oneshot::channel());
+    tokio::spawn(async move {
+        let (socket, _) = listener.accept().await.unwrap();
+        let (mut client, mut head) = (BufReader::new(socket), String::new());
+        while client.read_line(&mut head).await.unwrap() > 2 {}
+        seen.send(head).unwrap();
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        let mut server = tokio::net::TcpStream::connect(target).await.unwrap();
+        // Either side may close first.
+        drop(tokio::io::copy_bidirectional(&mut client, &mut server).await);
+    });
+    let cloud = Cloud::with_files(S3_KEYS);
+    std::fs::write(cloud.path("ca.crt"), authority.pem()).unwrap();
+    let config = store_config(&[
+        ("url", "s3://bucket"),
+        ("endpoint", &format!("https://{server}")),
+        ("proxy", &proxy),
+        ("credentials", "keys"),
+        ("keys.dir", &cloud.path("")),
+        ("ca.file", &cloud.path("ca.crt")),
+    ]);
+    let store = Store::open(&config, Arc::new(RealDisk), Rng::seeded(1)).unwrap();
+    assert_eq!(store.get("a", 1).await.unwrap(), "x");
+    let expected = format!("CONNECT {server} HTTP/1.1\r\nHost: {server}\r\n\r\n");
+    assert_eq!(request.try_recv(), Ok(expected));
+}
