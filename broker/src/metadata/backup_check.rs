@@ -1,4 +1,4 @@
-//! What the last check of the backups has found (rule 23 in `docs/internals/object-storage.md`). It is in
+//! What the last check of the backups has found (rule 25 in `docs/internals/object-storage.md`). It is in
 //! the metadata so that every node can show it, and the leaders can upload again what is lost.
 
 use chronik_base::ids::{Offset, TopicPartition};

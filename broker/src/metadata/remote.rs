@@ -29,7 +29,7 @@ pub struct ObjectId {
     pub slot: Option<PackSlot>,
 }
 
-/// Identifies a pack, in which small objects of many partitions share one key (rule 25), among those of
+/// Identifies a pack, in which small objects of many partitions share one key (rule 27), among those of
 /// its timeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PackId {

@@ -44,6 +44,8 @@ pub struct BackupOptions {
     pub deletion_interval: Duration,
     /// About the most bytes of records that a check downloads.
     pub check_bytes: u64,
+    /// The fewest checks that it takes to download all objects.
+    pub check_slices: u64,
     /// How long a backup waits for uploads.
     pub timeout: Duration,
     /// How long a step waits for partitions without a leader, when all others are uploaded.
@@ -62,6 +64,7 @@ impl BackupOptions {
             retention: config.retention,
             deletion_interval: config.deletion_interval,
             check_bytes: config.check_bytes,
+            check_slices: 24,
             timeout: config.interval.max(Duration::from_mins(1)),
             offline_timeout: Duration::from_secs(20),
             poll_interval: Duration::from_millis(200),

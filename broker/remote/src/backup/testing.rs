@@ -40,6 +40,7 @@ pub(crate) const OPTIONS: BackupOptions = BackupOptions {
     retention: Duration::from_hours(3),
     deletion_interval: Duration::from_hours(1),
     check_bytes: 4 << 30,
+    check_slices: 24,
     timeout: Duration::from_mins(5),
     offline_timeout: Duration::from_secs(20),
     poll_interval: Duration::from_millis(200),

@@ -1,4 +1,4 @@
-//! Checks that the kept backups restore, and records the result in the metadata (rule 23 in
+//! Checks that the kept backups restore, and records the result in the metadata (rule 25 in
 //! `docs/internals/object-storage.md`). Only the controller does this. The leaders then upload again what
 //! is lost.
 //!
@@ -204,17 +204,14 @@ impl Checks {
     /// `None` for a check that follows the last one early, to see whether a loss is repaired.
     fn next_slice(&self, progress: &Progress, total_bytes: u64) -> Option<Slice> {
         let context = self.backups.context();
-        let (interval, bytes) = (
-            context.options.deletion_interval,
-            context.options.check_bytes,
-        );
+        let options = &context.options;
         match progress.slice {
-            Some((_, time)) if time.elapsed() < interval => None,
-            Some((last, _)) => last.next(total_bytes, bytes / 2),
+            Some((_, time)) if time.elapsed() < options.deletion_interval => None,
+            Some((last, _)) => last.next(total_bytes, options),
             None => {
-                let number =
-                    context.clock.wall_ms().unsigned_abs() / interval.as_millis().max(1) as u64;
-                Slice::numbered(number, total_bytes, bytes / 2)
+                let interval_ms = options.deletion_interval.as_millis().max(1) as u64;
+                let number = context.clock.wall_ms().unsigned_abs() / interval_ms;
+                Slice::numbered(number, total_bytes, options)
             }
         }
     }

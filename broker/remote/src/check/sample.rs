@@ -3,10 +3,10 @@
 use chronik_base::ids::TopicPartition;
 use chronik_core::metadata::ObjectId;
 
+use crate::backup::BackupOptions;
+use crate::keys;
 use crate::manifest::ObjectEntry;
 
-/// The fewest checks that it takes to download all objects.
-const MIN_SLICES: u64 = 24;
 /// The least that an object counts for, so that the number of requests has a limit too. Those of a pack
 /// share their requests.
 const MIN_BYTES: u64 = 256 << 10;
@@ -38,13 +38,13 @@ pub(super) struct Slice {
 }
 
 impl Slice {
-    /// A slice with at most about `max_bytes` of `total_bytes`. A new controller takes the number from the
+    /// A slice with at most about half of the bytes of a check. A new controller takes the number from the
     /// clock, so it goes on about where the last one has ended.
-    pub(super) fn numbered(number: u64, total_bytes: u64, max_bytes: u64) -> Option<Self> {
+    pub(super) fn numbered(number: u64, total_bytes: u64, options: &BackupOptions) -> Option<Self> {
         let slices = total_bytes
-            .checked_div(max_bytes)?
+            .checked_div(options.check_bytes / 2)?
             .saturating_add(1)
-            .max(MIN_SLICES);
+            .max(options.check_slices.max(2));
         let width = (1_u64 << 32).div_ceil(slices);
         Some(Self {
             start: number.wrapping_mul(width) as u32,
@@ -52,16 +52,16 @@ impl Slice {
         })
     }
 
-    pub(super) fn next(self, total_bytes: u64, max_bytes: u64) -> Option<Self> {
+    pub(super) fn next(self, total_bytes: u64, options: &BackupOptions) -> Option<Self> {
         Some(Self {
             start: self.start.wrapping_add(self.width),
-            ..Self::numbered(0, total_bytes, max_bytes)?
+            ..Self::numbered(0, total_bytes, options)?
         })
     }
 
     pub(super) fn has(self, partition: TopicPartition, object: ObjectId) -> bool {
         // The objects of a pack have the same key, so they are read together.
-        let place = crc_fast::crc32_iscsi(crate::keys::log_object(partition, object).as_bytes());
+        let place = crc_fast::crc32_iscsi(keys::log_object(partition, object).as_bytes());
         place.wrapping_sub(self.start) < self.width
     }
 }

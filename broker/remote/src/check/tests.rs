@@ -1,4 +1,4 @@
-//! Tests of checks, and of the uploads that replace what they find lost (rules 23 and 24).
+//! Tests of checks, and of the uploads that replace what they find lost (rules 25 and 26).
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn lost_keys(check: &BackupCheck) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_24_each_lost_object_is_found_by_the_next_check_and_the_next_backup_is_whole() {
+async fn rule_26_each_lost_object_is_found_by_the_next_check_and_the_next_backup_is_whole() {
     for kind in [Harm::Delete, Harm::Flip, Harm::Cut] {
         // Seven objects with records, the last with the manifest, and two pages.
         for number in 0..9 {
@@ -92,7 +92,7 @@ async fn rule_24_each_lost_object_is_found_by_the_next_check_and_the_next_backup
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_24_only_the_lost_object_is_uploaded_again_with_its_transactions() {
+async fn rule_26_only_the_lost_object_is_uploaded_again_with_its_transactions() {
     let cluster = TestCluster::start(LeaderSetup::default(), QUICK).await;
     let (leader, partition) = (&cluster.leader, &cluster.leader.node.partition("orders"));
     for _ in 0..30 {
@@ -118,7 +118,7 @@ async fn rule_24_only_the_lost_object_is_uploaded_again_with_its_transactions() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_24_a_tiered_log_keeps_its_segments_until_it_has_replaced_a_lost_object() {
+async fn rule_26_a_tiered_log_keeps_its_segments_until_it_has_replaced_a_lost_object() {
     let (cluster, partition) = start(tiered(10), QUICK).await;
     let whole = local(&partition).0;
     harm(
@@ -140,7 +140,7 @@ async fn rule_24_a_tiered_log_keeps_its_segments_until_it_has_replaced_a_lost_ob
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_24_a_tiered_log_whose_manifest_is_lost_continues_that_of_an_earlier_backup() {
+async fn rule_26_a_tiered_log_whose_manifest_is_lost_continues_that_of_an_earlier_backup() {
     let (cluster, partition) = start(tiered(20), QUICK).await;
     let mut whole = local(&partition).0;
     assert_eq!(cluster.offload(&partition), 100);
@@ -160,7 +160,7 @@ async fn rule_24_a_tiered_log_whose_manifest_is_lost_continues_that_of_an_earlie
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_23_a_loss_that_no_disk_can_repair_stays_reported_and_the_last_good_backup_stays() {
+async fn rule_25_a_loss_that_no_disk_can_repair_stays_reported_and_the_last_good_backup_stays() {
     let (cluster, partition) = start(tiered(10), QUICK).await;
     assert_eq!(cluster.offload(&partition), 120);
     let key = &object_keys(&cluster, &partition).await[5];
@@ -183,7 +183,7 @@ async fn rule_23_a_loss_that_no_disk_can_repair_stays_reported_and_the_last_good
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_23_a_flipped_bit_in_an_old_object_is_found_within_24_checks() {
+async fn rule_25_a_flipped_bit_in_an_old_object_is_found_within_24_checks() {
     let (cluster, partition) = start(tiered(10), QUICK).await;
     assert!(cluster.next_check().await.is_whole());
     cluster.offload(&partition);
@@ -196,7 +196,7 @@ async fn rule_23_a_flipped_bit_in_an_old_object_is_found_within_24_checks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_23_without_downloads_a_check_reads_only_the_lists_and_still_finds_a_missing_object() {
+async fn rule_25_without_downloads_a_check_reads_only_the_lists_and_still_finds_a_missing_object() {
     let options = BackupOptions {
         check_bytes: 0,
         ..QUICK
@@ -216,7 +216,7 @@ async fn rule_23_without_downloads_a_check_reads_only_the_lists_and_still_finds_
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_23_earlier_backups_that_are_missing_or_damaged_are_named_until_they_expire() {
+async fn rule_25_earlier_backups_that_are_missing_or_damaged_are_named_until_they_expire() {
     let options = BackupOptions {
         retention: Duration::from_mins(20),
         ..QUICK
@@ -234,7 +234,7 @@ async fn rule_23_earlier_backups_that_are_missing_or_damaged_are_named_until_the
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_23_an_outage_is_no_loss() {
+async fn rule_25_an_outage_is_no_loss() {
     let (cluster, _) = start(LeaderSetup::default(), QUICK).await;
     let check = cluster.next_check().await;
     pass(QUICK.interval * 2).await;

@@ -79,7 +79,7 @@ impl Plan {
         }
     }
 
-    /// Rule 25. A pack from before the backup that `present` knows can't be committed any more.
+    /// Rule 27. A pack from before the backup that `present` knows can't be committed any more.
     pub(super) fn needs_pack(&self, timeline: Timeline, pack: PackId) -> bool {
         let last_backup = self.present.last_backup().map(|it| it.id);
         let last_backup = last_backup.filter(|it| it.timeline == self.timeline);

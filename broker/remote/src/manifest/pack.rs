@@ -1,4 +1,4 @@
-//! A pack: the last objects of many small uploads under one key (rule 25).
+//! A pack: the last objects of many small uploads under one key (rule 27).
 //!
 //! ```text
 //! blocks │ index │ transactions │ … the same for each other partition │ all manifests │ trailer

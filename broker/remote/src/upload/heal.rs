@@ -1,4 +1,4 @@
-//! Uploads again what a check has found missing or damaged, as far as the log still has it (rule 24).
+//! Uploads again what a check has found missing or damaged, as far as the log still has it (rule 26).
 
 use std::ops::Range;
 use std::sync::Arc;

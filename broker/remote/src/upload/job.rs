@@ -338,7 +338,7 @@ impl Job {
         }
     }
 
-    /// Whether an object that follows those of `manifest` goes into a pack (rule 25).
+    /// Whether an object that follows those of `manifest` goes into a pack (rule 27).
     fn packs(&self, manifest: &Manifest, object: &Object) -> bool {
         let Resources {
             context,

@@ -1,4 +1,4 @@
-//! Uploads the committed records of the partitions that this node leads (rules 1 to 5, 15, 17, 24, 25).
+//! Uploads the committed records of the partitions that this node leads (rules 1 to 5, 15, 17, 26, 27).
 //!
 //! - `options`, `error`: sizes and intervals, and what can go wrong
 //! - `plan`: what one upload contains. No I/O.

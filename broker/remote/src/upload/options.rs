@@ -15,7 +15,7 @@ pub struct UploadOptions {
     pub block_bytes: usize,
     /// A last object below this size is replaced by a longer one (rule 2).
     pub small_object_bytes: usize,
-    /// Small objects share packs while at least so many partitions upload (rule 25).
+    /// Small objects share packs while at least so many partitions upload (rule 27).
     pub pack_min_uploads: usize,
     /// A pack has at most so many bytes, or else one object.
     pub pack_bytes: usize,

@@ -1,4 +1,4 @@
-//! Tests of packs (rule 25), from the upload to the deletion.
+//! Tests of packs (rule 27), from the upload to the deletion.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ fn requests(cluster: &TestCluster) -> u64 {
 
 /// Without packs, each partition costs a GET and a PUT in each backup, and three GETs in a restore.
 #[tokio::test(start_paused = true)]
-async fn rule_25_a_backup_of_many_partitions_and_its_download_take_few_requests() {
+async fn rule_27_a_backup_of_many_partitions_and_its_download_take_few_requests() {
     let count = short_or_long(400, 10_000);
     let setup = LeaderSetup {
         options: UploadOptions::default(),
@@ -102,7 +102,7 @@ async fn rule_25_a_backup_of_many_partitions_and_its_download_take_few_requests(
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_25_a_tail_leaves_the_packs_when_it_is_no_longer_small() {
+async fn rule_27_a_tail_leaves_the_packs_when_it_is_no_longer_small() {
     let (cluster, partitions) = start(setup(), 3).await;
     for packed in [1, 1, 0, 1] {
         append_to_all(&partitions).await;
@@ -113,7 +113,7 @@ async fn rule_25_a_tail_leaves_the_packs_when_it_is_no_longer_small() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_25_packs_stay_while_a_backup_needs_them_and_go_with_a_deleted_topic() {
+async fn rule_27_packs_stay_while_a_backup_needs_them_and_go_with_a_deleted_topic() {
     let mut setup = setup();
     setup.log.cleanup_policy = CleanupPolicy {
         delete: false,
@@ -139,7 +139,7 @@ async fn rule_25_packs_stay_while_a_backup_needs_them_and_go_with_a_deleted_topi
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_25_idle_partitions_leave_their_packs_which_are_then_deleted() {
+async fn rule_27_idle_partitions_leave_their_packs_which_are_then_deleted() {
     let mut setup = setup();
     setup.options.rewrite_interval = Duration::ZERO;
     let (cluster, partitions) = start(setup, 3).await;
@@ -153,7 +153,7 @@ async fn rule_25_idle_partitions_leave_their_packs_which_are_then_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_25_a_lost_or_damaged_pack_is_replaced() {
+async fn rule_27_a_lost_or_damaged_pack_is_replaced() {
     for lost in [3, 1] {
         let (cluster, partitions) = start(setup(), 3).await;
         cluster.next_check().await;

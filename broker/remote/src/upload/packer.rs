@@ -1,4 +1,4 @@
-//! Collects the small uploads of many partitions, and writes them as one object (rule 25).
+//! Collects the small uploads of many partitions, and writes them as one object (rule 27).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -151,7 +151,7 @@ impl ManifestSummary {
         }
     }
 
-    /// Whether objects have to leave their packs, which would otherwise stay for good (rule 25).
+    /// Whether objects have to leave their packs, which would otherwise stay for good (rule 27).
     pub(super) fn is_unpacking_due(&self, options: &UploadOptions, now_ms: i64) -> bool {
         let limit_ms = options.rewrite_interval.as_millis() as u64;
         self.packed_ms
@@ -192,7 +192,7 @@ pub(super) enum JobKind {
     Rewrite,
     /// The whole log anew, because the manifest is lost.
     Repair,
-    /// What a check has found lost, if the manifest still names it (rule 24).
+    /// What a check has found lost, if the manifest still names it (rule 26).
     Heal,
     /// The end of the remote log (rule 16).
     Drop,

@@ -29,6 +29,12 @@ impl Workload {
             if has_right_time {
                 history.check_records_of(backup, self.plan())?;
             }
+            if let Some(previous) = previous
+                .as_ref()
+                .filter(|_| backup.image.last_backup().is_some())
+            {
+                self.check_expiry(previous, backup)?;
+            }
             history.check_offsets_of(backup, previous.as_deref())
         };
         check().map_err(|problem| format!("backup {}: {problem}", backup.header.id))

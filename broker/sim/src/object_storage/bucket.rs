@@ -1,6 +1,6 @@
 //! The bucket that the clusters of a run share. These rules must hold:
 //! - No key of a log is written twice, not even after a failure or a deletion (rule 3).
-//! - Every object that a kept backup needs exists, at all times (rule 14).
+//! - Every object that a kept backup needs exists, at all times (rule 14), unless a fault has taken it.
 //! - A read-only restore changes nothing (rule 21).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +41,8 @@ struct BucketState {
     /// All backups that were kept at some time.
     backups: BTreeMap<BackupId, Arc<Backup>>,
     kept: Vec<BackupId>,
+    /// The objects that faults have deleted or damaged, as they were before.
+    harmed: BTreeMap<String, Bytes>,
     /// The keys that each manifest needs.
     named: BTreeMap<(TopicPartition, ObjectId), Arc<[String]>>,
 }
@@ -65,6 +67,34 @@ impl Bucket {
         self.state.lock().backups.get(&id).cloned()
     }
 
+    /// How many backups came after the first, up to the last.
+    pub(super) fn backups_between(&self, first: BackupId, last: BackupId) -> u64 {
+        self.state.lock().backups.range(first..last).count() as u64
+    }
+
+    /// Replaces or deletes an object.
+    pub(super) fn harm(&self, key: &str, bytes: Option<Bytes>) {
+        let before = self.store.object(key).expect("it exists");
+        self.state.lock().harmed.insert(key.to_owned(), before);
+        self.store.remove(key);
+        if let Some(bytes) = bytes {
+            self.store.insert(key, bytes);
+        }
+    }
+
+    pub(super) fn is_harmed(&self, key: &str) -> bool {
+        self.state.lock().harmed.contains_key(key)
+    }
+
+    /// A copy of the store in which faults have harmed no object.
+    fn unharmed(&self) -> SimStore {
+        let copy = self.store.snapshot();
+        for (key, bytes) in &self.state.lock().harmed {
+            copy.insert(key, bytes.clone());
+        }
+        copy
+    }
+
     /// Checks the changes since the last call. Returns the backups that are new.
     pub(super) async fn check(&self) -> Result<Vec<Arc<Backup>>, String> {
         let _checking = self.checking.lock().await;
@@ -74,7 +104,7 @@ impl Bucket {
         if !self.take_changes() {
             return Ok(Vec::new());
         }
-        let copy = self.store.snapshot();
+        let copy = self.unharmed();
         let store = copy.store();
         let kept = backup::kept(&store).await.map_err(|it| it.to_string())?;
         let mut new = Vec::new();
@@ -108,6 +138,7 @@ impl Bucket {
         for change in changes {
             note!(self.trace, "store: {change:?}");
             let (event, concerns) = match &change {
+                Change::Put(key) if key.starts_with(keys::PACKS) => ("packs written", false),
                 Change::Put(key) if key.starts_with(keys::LOGS) => ("objects written", false),
                 Change::Put(_) => ("backups and timelines written", true),
                 Change::Delete(key) if key.starts_with(keys::LOGS) => ("objects deleted", true),
@@ -147,7 +178,7 @@ impl Bucket {
     pub(super) async fn find_orphan(&self, image: &Image) -> Result<Option<String>, String> {
         let copy = self.store.snapshot();
         let kept: Vec<_> = self.kept().into_iter().map(keys::backup).collect();
-        let needed = self.needed(&copy, image).await?;
+        let needed = self.needed(&self.unharmed(), image).await?;
         let needed = needed.iter().flat_map(|named| named.iter());
         let needed: BTreeSet<_> = needed.chain(&kept).collect();
         let stored = [keys::LOGS, keys::BACKUPS].map(|prefix| copy.keys(prefix));

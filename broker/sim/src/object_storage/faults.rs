@@ -44,6 +44,10 @@ pub(super) enum StoreFault {
     UncleanElection,
     /// The tiered topic stops its uploads, or drops its remote log, or is tiered again (rule 16).
     SwitchTiering,
+    /// An object is deleted or damaged for good (rules 25 and 26).
+    LoseObject,
+    /// The controller's clock is wrong by up to 25 minutes.
+    MoveClock,
 }
 
 impl StoreFault {
@@ -131,6 +135,17 @@ impl Workload {
             }
             StoreFault::UncleanElection => return self.cause_unclean_election().await,
             StoreFault::SwitchTiering => return self.switch_tiering().await,
+            StoreFault::LoseObject => return self.lose_object(),
+            StoreFault::MoveClock => {
+                let controller = cluster.random_serving_node()?.raft.leader()?;
+                let machine = cluster
+                    .machines
+                    .iter()
+                    .find(|it| it.id == controller.get())?;
+                machine.set_clock_offset(cluster.rng.below(3_000_000) as i64 - 1_500_000);
+                self.count("clocks of controllers moved");
+                return Some(());
+            }
         }
         store.set_faults(faults);
         self.pause(MAX_FAULT_MS).await;

@@ -6,16 +6,20 @@
 //! - `bucket`: the store, and the objects that must exist in it
 //! - `client`, `writers` and `reader`: the load, as Kafka's requests
 //! - `faults`: faults of the store, unclean elections, and deletions
+//! - `losses`: objects that the store loses, and their repair
 //! - `reference_log`: the checker's copy of a partition
 //! - `history`: the rules for replicas and for the metadata
 //! - `backups`: what each backup must contain
+//! - `expiry`: which earlier ones it must keep
 //! - `restore`: the new cluster at the end of each run
 
 mod backups;
 mod bucket;
 mod client;
+mod expiry;
 mod faults;
 mod history;
+mod losses;
 mod plan;
 mod reader;
 mod reference_log;
@@ -43,7 +47,7 @@ use self::writers::Writer;
 use super::cluster::Cluster;
 use super::nemesis::Nemesis;
 use super::requests::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use super::scenario::{Fault, TopicPlan};
+use super::scenario::TopicPlan;
 use super::trace::note;
 use super::{CHECK_INTERVAL, wait_for_recovery, wait_until_resolved};
 
@@ -113,6 +117,7 @@ impl Workload {
             self.finish_transactions().await?;
             self.check_logs().await?;
             step("no backup is complete", self.back_up()).await?;
+            self.wait_for_healing().await?;
             self.wait_for_deletion().await?;
             clients = self.start_clients();
             self.pause(1_000).await;
@@ -255,10 +260,6 @@ impl Workload {
 
     /// Waits until the bucket has only what the newest image needs. There must be no writes.
     async fn wait_for_deletion(&self) -> Result<(), String> {
-        if (self.cluster.env.scenario.faults).contains(&Fault::ClockJump) {
-            // A backup from the future is kept until its time has passed.
-            return Ok(());
-        }
         let (bucket, deadline) = (&self.access.bucket, Instant::now() + STEP_TIMEOUT);
         bucket.store.settle();
         loop {

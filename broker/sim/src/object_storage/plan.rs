@@ -37,6 +37,15 @@ pub(super) enum Retention {
     Ms(i64),
 }
 
+/// Which objects the store may lose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Losses {
+    None,
+    OfUntieredTopics,
+    /// The tiered topic keeps its records on the disks too.
+    OfAllTopics,
+}
+
 /// What becomes of the cluster whose backup is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ending {
@@ -65,12 +74,13 @@ pub(super) struct RestorePlan {
 pub(crate) struct StorePlan {
     /// `chronik.backup.enable`.
     pub(super) is_backup_enabled: bool,
-    backup_interval_ms: u64,
-    backup_retention_ms: u64,
+    pub(super) backup_interval_ms: u64,
+    pub(super) backup_retention_ms: u64,
     object_bytes: usize,
     block_bytes: usize,
     small_object_bytes: usize,
     manifest_entries: usize,
+    pack_min_uploads: usize,
     commit_interval_ms: u64,
     read_memory_bytes: usize,
     local_retention: (&'static str, u64),
@@ -82,6 +92,7 @@ pub(crate) struct StorePlan {
     /// The longest time of a request to a healthy store.
     pub(super) max_delay_ms: u64,
     pub(super) faults: Vec<StoreFault>,
+    pub(super) losses: Losses,
     pub(super) transactional_writers: u64,
     pub(super) restore: RestorePlan,
 }
@@ -128,8 +139,32 @@ impl StorePlan {
             unclean_topics,
             max_delay_ms: one_of(rng, [2, 10, 40]),
             faults,
+            losses: Losses::None,
+            pack_min_uploads: usize::MAX,
             transactional_writers: one_of(rng, [1, 2]),
             restore: RestorePlan::draw(rng),
+        }
+    }
+
+    /// Lets small uploads share packs.
+    fn add_packs(&mut self, rng: &mut SmallRng) {
+        self.pack_min_uploads = one_of(rng, [1, 1, 2]);
+        self.small_object_bytes = one_of(rng, [300, 1_000, 4_000]);
+    }
+
+    /// Lets the store lose objects. No other fault may then take their records from the disks.
+    fn add_losses(&mut self, rng: &mut SmallRng) {
+        self.unclean_topics.clear();
+        let excluded = [StoreFault::UncleanElection, StoreFault::SwitchTiering];
+        self.faults.retain(|fault| !excluded.contains(fault));
+        self.faults.extend([StoreFault::LoseObject; 4]);
+        self.losses = one_of(rng, [Losses::OfUntieredTopics, Losses::OfAllTopics]);
+        if self.losses == Losses::OfAllTopics {
+            self.local_retention = ("local.retention.bytes", 1 << 30);
+            (self.retention, self.starts_at_remote_end) = (Retention::Forever, false);
+        }
+        if self.restore.ending == Ending::DestroyedAmidFaults {
+            self.restore.ending = Ending::DestroyedLater;
         }
     }
 
@@ -216,6 +251,9 @@ impl StorePlan {
         upload.block_bytes = self.block_bytes;
         upload.small_object_bytes = self.small_object_bytes;
         upload.manifest_entries = self.manifest_entries;
+        upload.pack_min_uploads = self.pack_min_uploads;
+        upload.pack_bytes = 4_000;
+        upload.pack_linger = Duration::from_millis(30);
         upload.max_objects = 4;
         upload.check_interval = Duration::from_millis(250);
         upload.commit_interval = Duration::from_millis(self.commit_interval_ms);
@@ -230,6 +268,7 @@ impl StorePlan {
         let backup = &mut options.backup;
         backup.timeout = Duration::from_millis(1_500);
         backup.offline_timeout = Duration::from_millis(500);
+        backup.check_slices = 3;
         backup.poll_interval = Duration::from_millis(100);
     }
 }
@@ -264,7 +303,21 @@ impl Scenario {
     /// The scenario of a seed with object storage.
     pub(crate) fn with_store(seed: u64) -> Self {
         let rng = &mut SmallRng::seed_from_u64(seed ^ 0x0b1e_c757);
-        let plan = StorePlan::draw(rng);
+        let mut plan = StorePlan::draw(rng);
+        // These have random numbers of their own, so that they leave the rest of a scenario as it is.
+        let more = &mut SmallRng::seed_from_u64(seed ^ 0x1055_e500);
+        if [0, 3, 4].contains(&(seed % 5)) {
+            plan.add_packs(more);
+        }
+        if seed.is_multiple_of(4) {
+            plan.add_losses(more);
+        }
+        let moves_clocks = seed % 7 == 1;
+        if moves_clocks {
+            plan.faults.extend([StoreFault::MoveClock; 2]);
+            plan.faults.push(StoreFault::RecreateTopic);
+            plan.backup_retention_ms = 2_500;
+        }
         let mut scenario = Self {
             nodes: one_of(rng, [3, 3, 3, 4]),
             voters: 3,
@@ -299,6 +352,9 @@ impl Scenario {
             Fault::RecreateTopic => false,
             _ => true,
         });
+        scenario
+            .faults
+            .extend(moves_clocks.then_some(Fault::ClockJump));
         let more = [Fault::Kill, Fault::Wipe, Fault::Reassign];
         scenario.faults.push(one_of(rng, more));
         if rng.random_ratio(1, 4) {

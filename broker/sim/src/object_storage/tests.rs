@@ -11,8 +11,11 @@ use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
 /// A seed that finds each of `PlantedBug::OF_OBJECT_STORAGE`.
 const FINDING_SEEDS: [u64; 5] = [17, 17, 17, 7, 7];
 /// With these, the seeds above do every kind of work.
-const FURTHER_SEEDS: [u64; 1] = [46];
-const KINDS_OF_WORK: [&str; 11] = [
+const FURTHER_SEEDS: [u64; 2] = [46, 8];
+const KINDS_OF_WORK: [&str; 14] = [
+    "packs written",
+    "objects lost or damaged",
+    "buckets that are verified",
     "remote reads",
     "remote searches by time",
     "replicas that begin above the log start",

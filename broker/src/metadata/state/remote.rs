@@ -103,7 +103,7 @@ impl State {
         if log.end < present.end || Some(object) <= previous {
             return Err(Refused::InvalidRemoteLog);
         }
-        // Rule 25: the deletion takes a pack for an orphan if nothing has named it by then.
+        // Rule 27: the deletion takes a pack for an orphan if nothing has named it by then.
         let backup = self
             .image
             .last_backup

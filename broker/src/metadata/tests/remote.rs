@@ -417,7 +417,7 @@ fn packed_upload(cluster: &Cluster, end: i64, index: u64) -> RemoteCommit {
 }
 
 #[test]
-fn rule_25_a_pack_must_be_committed_before_a_later_backup_is_recorded() {
+fn rule_27_a_pack_must_be_committed_before_a_later_backup_is_recorded() {
     let mut cluster = cluster();
     let early = packed_upload(&cluster, 1, 3);
     assert_eq!(commit(&mut cluster, early), Ok(()));
