@@ -135,7 +135,7 @@ pub enum Command {
         replicas: Vec<(TopicPartition, Damage)>,
     },
     /// Elects a replica that has records which the leader lacks. The leader has not served in its epoch,
-    /// and leaves the ISR and the ELR (rule 25).
+    /// and leaves the ISR and the ELR (rule 23).
     HandOver {
         partition: TopicPartition,
         /// The epoch to end. The command is refused in any other.

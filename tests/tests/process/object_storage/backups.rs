@@ -312,3 +312,38 @@ fn a_follower_reports_an_incomplete_backup(cluster: &mut Cluster) {
     });
     cluster[victim].start();
 }
+
+#[test]
+fn a_lost_pack_and_a_damaged_object_are_noticed_and_replaced() {
+    let store = TestStore::directory();
+    let mut node = Node::start_with(&store.settings_with(QUICK));
+    node.create_topic("large", 1, 1);
+    node.create_topic("many", 100, 1);
+    node.produce("large", &lines(0..1000, 1000));
+    let keyed: String = (0..1000).map(|number| format!("{number}:v\n")).collect();
+    node.run_with_input(&["produce", "many", "--key-separator", ":"], &keyed)
+        .expect_success();
+    back_up(&node);
+    node.stop();
+    let pack = store.keys("logs/packs/").pop().expect("there is a pack");
+    let shown = dump(&store, &pack, &["--records"]).expect_success();
+    assert!(shown.contains("lists object logs/packs/"), "{shown}");
+    let is_large = |key: &String| store.read(key).len() > 100_000 && !key.contains("packs");
+    let object = store.keys("logs/").into_iter().find(is_large);
+    store.write(&object.expect("it is uploaded"), b"short");
+    store.remove(&pack);
+
+    node.start();
+    wait_until("a whole backup after the damaged ones", || {
+        let status = storage_status(&node);
+        let damaged = items(&status["damaged_backups"]).last().map(text);
+        let verified = status["last_verified_backup"]["name"].as_str();
+        status["health"] == "healthy" && damaged.is_some() && verified > damaged
+    });
+    node.stop();
+    on_store(&store, &["verify", "--records"]).expect_success();
+    let restore = [("chronik.restore.backup", "latest"), ("cluster_id", "new")];
+    let restored = Node::start_with(&store.settings_with(&restore));
+    assert_eq!(restored.consume_all("large"), lines(0..1000, 1000));
+    assert_eq!(restored.consume_all("many").lines().count(), 1000);
+}
