@@ -87,7 +87,7 @@ pub(crate) fn pack(
     }
     let mut trailer = Writer::new(TRAILER, VERSION);
     trailer.extent(Extent::of(&manifests, objects_end.into()));
-    chunks.extend([manifests.into(), trailer.finish().into()]);
+    chunks.extend([manifests, trailer.finish()].map(Bytes::from));
     (chunks, named)
 }
 

@@ -173,7 +173,7 @@ async fn a_put_has_a_signed_checksum_and_names_the_kms_key() {
     let endpoint = ("endpoint", "https://s3.example.org");
     for (more, name) in [
         (&[][..], "x-amz-checksum-crc64nvme"),
-        (&[endpoint], "x-amz-checksum-sha256"),
+        (&[endpoint][..], "x-amz-checksum-sha256"),
     ] {
         let request = put(more).await;
         assert!(
