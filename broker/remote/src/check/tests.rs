@@ -95,6 +95,7 @@ async fn rule_26_each_lost_object_is_found_by_the_next_check_and_the_next_backup
 async fn rule_26_only_the_lost_object_is_uploaded_again_with_its_transactions() {
     let cluster = TestCluster::start(LeaderSetup::default(), QUICK).await;
     let (leader, partition) = (&cluster.leader, &cluster.leader.node.partition("orders"));
+    cluster.next_check().await;
     for _ in 0..30 {
         append_in_transaction(partition, 7).await;
     }
@@ -109,7 +110,7 @@ async fn rule_26_only_the_lost_object_is_uploaded_again_with_its_transactions() 
     };
     let (before, index_before) = (object_keys(&cluster, partition).await, index().await);
     harm(&cluster, &before[1], Harm::Delete);
-    while cluster.next_check().await.is_whole() {}
+    assert!(!cluster.next_check().await.is_whole());
     cluster.back_up().await;
     let after = object_keys(&cluster, partition).await;
     let is_same: Vec<_> = before.iter().zip(&after).map(|it| it.0 == it.1).collect();
@@ -133,8 +134,8 @@ async fn rule_26_a_tiered_log_keeps_its_segments_until_it_has_replaced_a_lost_ob
     assert_eq!(cluster.offload(&partition), 0);
 
     ownership.send_replace(owner).unwrap_err();
-    while !cluster.next_check().await.is_whole() {}
-    pass(Duration::from_secs(2)).await;
+    pass(QUICK.deletion_interval).await;
+    assert!(cluster.next_check().await.is_whole());
     assert_eq!(cluster.offload(&partition), 120);
     assert_eq!(cluster.leader.uploaded(&partition).await, whole);
 }

@@ -259,14 +259,14 @@ async fn rule_14_a_deleted_topic_can_still_be_restored_after_a_long_outage() {
 #[tokio::test(start_paused = true)]
 async fn rule_14_a_round_that_the_store_has_refused_is_repeated_soon() {
     let (controller, deletion) = start(OPTIONS).await;
-    sleep(Duration::from_mins(30)).await;
+    // The first round ends with the second backup, and the next begins an hour later.
+    sleep(Duration::from_mins(63)).await;
     controller.sim.set_faults(Faults {
         error_rate: 1.0,
         ..Faults::default()
     });
-    while deletion.last_error().is_none() {
-        sleep(Duration::from_secs(10)).await;
-    }
+    sleep(Duration::from_mins(3)).await;
+    assert!(deletion.last_error().is_some());
     controller.sim.set_faults(Faults::default());
     sleep(OPTIONS.interval * 3).await;
     assert_eq!(deletion.last_error(), None);

@@ -131,7 +131,7 @@ async fn rule_27_packs_stay_while_a_backup_needs_them_and_go_with_a_deleted_topi
         pass(QUICK.deletion_interval).await;
         assert_kept_backups_are_whole(&cluster).await;
     }
-    assert_eq!(most_packed, 7);
+    assert_eq!(most_packed, 8);
     let topic = partitions[0].id().topic;
     cluster.leader.node.command(Command::DeleteTopic(topic));
     pass(QUICK.retention * 2).await;
