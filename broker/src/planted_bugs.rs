@@ -66,6 +66,8 @@ pub enum PlantedBug {
     OffsetsOfActiveGroup,
     /// A forwarded batch is acknowledged when the source has it, before it has come back.
     ForwardAckedEarly,
+    /// A mirror partition applies the retention that it last copied.
+    MirrorAppliesRetention,
 }
 
 impl PlantedBug {
@@ -101,11 +103,12 @@ impl PlantedBug {
         Self::CompactionAboveRemoteEnd,
     ];
 
-    pub const OF_MIRRORS: [Self; 4] = [
+    pub const OF_MIRRORS: [Self; 5] = [
         Self::MirrorBeginsEpoch,
         Self::CollidingProducerIds,
         Self::OffsetsOfActiveGroup,
         Self::ForwardAckedEarly,
+        Self::MirrorAppliesRetention,
     ];
 }
 

@@ -13,6 +13,7 @@ use tonic::Status;
 use crate::controller::acl_fence::leftovers;
 use crate::controller::topics::topics_of;
 use crate::findings::{FENCE_SUBJECT, NOT_COPIED, error, line, ranked, some_of, warning};
+use crate::groups::settings_findings;
 use crate::nodes::{Nodes, led_by};
 use crate::proto::{
     self, ControllerReport, DescribeMirrorsRequest, DescribeMirrorsResponse, DescribeNodeRequest,
@@ -45,6 +46,7 @@ pub(crate) async fn describe(
         let node_request = DescribeNodeRequest {
             mirror: request.name.clone(),
             groups: request.groups,
+            active_groups: false,
         };
         let answers = nodes.reports(image, node_request, limit).await;
         let controller = nodes.local.context.metadata.leader();
@@ -145,18 +147,20 @@ impl NodeReports {
             .into_iter()
             .map(|it| (it.topic, it.records))
             .collect();
-        let mut errors = 0;
+        let (mut errors, mut gaps) = (0, 0);
         let topics = topics_of(image, &mirror.name)
             .into_iter()
             .map(|(topic, state)| {
                 let mut described = self.topic(mirror, topic, state);
                 described.late_records = late_records.get(&described.name).copied().unwrap_or(0);
                 described.partitions.retain(|it| {
-                    let has_error = !it.error.is_empty();
+                    let (has_error, has_gap) = (!it.error.is_empty(), it.missed_offsets > 0);
                     errors += usize::from(has_error);
+                    gaps += usize::from(has_gap);
                     all_partitions
                         || !it.failure.is_empty()
                         || has_error && errors <= MAX_LISTED_ERRORS
+                        || has_gap && gaps <= MAX_LISTED_ERRORS
                 });
                 described
             });
@@ -175,6 +179,10 @@ impl NodeReports {
         });
         findings.extend(self.silent_nodes.iter().cloned());
         findings.extend(group_errors.iter().map(|it| error("groups", it)));
+        let warnings = groups.values();
+        findings.extend(settings_findings(
+            warnings.map(|it| (it.name.as_str(), it.settings_warning.as_str())),
+        ));
         let fenced = leftovers(image, mirror);
         if !fenced.is_empty() {
             let names = some_of(fenced.iter().map(|it| &it.name));
@@ -314,7 +322,7 @@ mod tests {
             };
             Ok(NodeReport {
                 partitions: vec![leader],
-                mirrors: vec![],
+                ..Default::default()
             })
         };
         let lag = |reports: &mut NodeReports| {

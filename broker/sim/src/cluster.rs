@@ -189,9 +189,14 @@ impl Cluster {
 
     /// Deletes a topic, and creates it again.
     pub(super) async fn recreate_topic(&self, name: &str) {
-        let Some((id, plan)) = self.topics.lock().remove(name) else {
-            return;
-        };
+        if let Some(plan) = self.delete_topic(name).await {
+            self.create_topic(&plan).await;
+        }
+    }
+
+    /// `None` if there is no such topic.
+    pub(super) async fn delete_topic(&self, name: &str) -> Option<TopicPlan> {
+        let (id, plan) = self.topics.lock().remove(name)?;
         note!(self.env.trace, "topic {name} is being deleted");
         loop {
             let outcome = self.propose(Command::DeleteTopic(id)).await;
@@ -204,7 +209,7 @@ impl Cluster {
             }
             sleep(COMMAND_RETRY_INTERVAL).await;
         }
-        self.create_topic(&plan).await;
+        Some(plan)
     }
 
     /// The names of the topics that should exist.

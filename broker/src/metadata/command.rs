@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::damage::Damage;
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
-use super::mirror::MirrorCommand;
+use super::mirror::{MirrorChange, MirrorCommand};
 use super::rebalance::RebalanceCommand;
 use super::remote::{RemoteChange, RemoteCommit};
 use super::timeline::{BackupRecord, TimelineCommand};
@@ -325,9 +325,16 @@ impl Command {
     pub fn since(&self) -> ClusterVersion {
         match self {
             Self::UnderLease { command, .. } => command.since(),
-            Self::ReportDamage { .. } | Self::HandOver { .. } | Self::AcceptLoss(..) => {
-                ClusterVersion::INTEGRITY
-            }
+            Self::ReportDamage { .. }
+            | Self::HandOver { .. }
+            | Self::AcceptLoss(..)
+            | Self::Mirror(MirrorCommand::Change {
+                change:
+                    MirrorChange::BeginPromotion {
+                        accepts_loss: true, ..
+                    },
+                ..
+            }) => ClusterVersion::INTEGRITY,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::SetEndpoints {
                 awaits_addresses: true,

@@ -182,7 +182,7 @@ spec:
                 description: Whether quotas are copied, except those of users that have a `ChronikUser`.
                 type: boolean
               replicationFactor:
-                description: Number of replicas of new mirror topics. Defaults to the cluster's `default.replication.factor`.
+                description: Number of replicas of new mirror topics. Defaults to the source's, but at least `default.replication.factor`.
                 format: int32
                 maximum: 32767.0
                 minimum: 1.0

@@ -85,7 +85,7 @@ pub struct ChronikMirrorSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forward_produce: bool,
 
-    /// Number of replicas of new mirror topics. Defaults to the cluster's `default.replication.factor`.
+    /// Number of replicas of new mirror topics. Defaults to the source's, but at least `default.replication.factor`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 32767))]
     pub replication_factor: Option<i32>,

@@ -39,7 +39,8 @@ pub(super) struct SpecArgs {
     /// the promotion
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     forward_produce: Option<bool>,
-    /// Replicas of new mirror topics (default: default.replication.factor)
+    /// Replicas of new mirror topics (default: as at the source, within the nodes here, and at least
+    /// default.replication.factor)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
 }

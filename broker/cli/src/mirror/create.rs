@@ -69,6 +69,9 @@ pub(super) async fn run(args: CreateArgs, session: &mut Session<'_>) -> Result<(
     // The mirror exists even if its topics were not adopted.
     session.stdout().print_results(&results)?;
     adopted?;
+    for finding in response.findings {
+        exit::note(&format!("{}: {}", finding.subject, finding.message));
+    }
     if let Some(timeout) = args.wait.timeout() {
         let request = catch_up::request_for(&name);
         let (mirror, outcome) = catch_up::wait(&request, timeout, session).await?;

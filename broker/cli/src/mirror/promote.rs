@@ -24,6 +24,8 @@ use crate::{Failure, exit};
 
 /// Without a terminal, a promotion that ends sooner does not say what it waits for.
 const SHOW_AFTER: Duration = Duration::from_secs(2);
+/// Clients may be cut off already, so the promotion does not wait long for its preview.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 const ALL_HELP: &str = "All topics and groups; the mirror then ends";
 
 #[derive(Debug, Args)]
@@ -36,10 +38,10 @@ pub(super) struct PromoteArgs {
     topics: TopicArgs,
     /// Let the members of this group join now, although it has members at the source or its offsets are
     /// behind; they may read records again; may be repeated
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["timeout", "fence", "dry_run"])]
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["timeout", "fence", "accept_loss", "dry_run"])]
     group: Vec<String>,
     /// End the running promotion; its topics go back to mirroring
-    #[arg(long, conflicts_with_all = ["timeout", "fence", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["timeout", "fence", "accept_loss", "dry_run"])]
     cancel: bool,
     /// How long to wait for the source's writers to stop, and for the last records
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_timeout)]
@@ -47,7 +49,10 @@ pub(super) struct PromoteArgs {
     /// Stop the writers at the source first
     #[arg(long, value_name = "HOW", value_enum)]
     fence: Option<FenceKind>,
-    /// Only list the obstacles that there are now; exit code 1 if there are any
+    /// Also promote topics that lack older records which the source still has
+    #[arg(long)]
+    accept_loss: bool,
+    /// Only list the obstacles and notes that there are now; exit code 1 if there are obstacles
     #[arg(long)]
     dry_run: bool,
 }
@@ -76,6 +81,9 @@ pub(super) struct ReverseArgs {
     /// How long to wait for open transactions, and for the last records
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_timeout)]
     timeout: Duration,
+    /// Also promote topics that lack older records which the source still has
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 /// The service takes 0 for its default.
@@ -131,10 +139,12 @@ pub(super) async fn run(args: PromoteArgs, session: &Session<'_>) -> Result<(), 
         timeout_ms: u64::try_from(args.timeout.as_millis()).unwrap_or(u64::MAX),
         fence_with_acl: args.fence == Some(FenceKind::Acl),
         dry_run: args.dry_run,
+        accept_loss: args.accept_loss,
     };
     if args.dry_run {
         return list_obstacles(request, session).await;
     }
+    announce(&request, session).await;
     let still_running = format!(
         "the promotion continues in the background, until it succeeds or its time is up; see: {}; to cancel it: {}",
         session.command(&format!("describe {name}")),
@@ -161,6 +171,7 @@ pub(super) async fn reverse(args: ReverseArgs, session: &Session<'_>) -> Result<
         name: args.name,
         topics: args.topics.selection(),
         timeout: args.timeout,
+        accepts_loss: args.accept_loss,
         polling: PollOptions::default(),
     };
     let interrupted = "the reversal is not finished, and the source may refuse writes; repeat this command to finish it";
@@ -221,6 +232,22 @@ fn describe_step(step: &Progress<'_>) -> String {
         }
         Progress::MirroringBack => "making the source mirror this cluster".to_owned(),
         Progress::Unfencing => "allowing writes at the source again".to_owned(),
+    }
+}
+
+/// Says what the copy lacks while the promotion can still be cancelled. If that fails, the promotion
+/// reports the same error, or the same notes at its end.
+async fn announce(request: &PromoteTopicsRequest, session: &Session<'_>) {
+    let dry_run = PromoteTopicsRequest {
+        dry_run: true,
+        ..request.clone()
+    };
+    let mut client = session.client();
+    let answer = tokio::time::timeout(ANNOUNCE_TIMEOUT, client.promote_topics(dry_run)).await;
+    if let Ok(Ok(response)) = answer {
+        for note in response.into_inner().promotion.unwrap_or_default().notes {
+            exit::note(&note);
+        }
     }
 }
 

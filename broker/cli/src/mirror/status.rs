@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_base::io::printable::escape;
-use chronik_mirror::proto::{Mirror, MirrorPhase, TopicState};
+use chronik_mirror::proto::{Mirror, MirrorPhase, Severity, TopicState};
 use serde::Serialize;
 use tonic::{Code, Status};
 
@@ -27,6 +27,8 @@ pub(super) struct MirrorSummary {
     pub(super) failed_topics: u64,
     /// Written at the source after a promotion.
     late_records: u64,
+    /// The findings about what is not copied.
+    errors: u64,
     #[serde(flatten)]
     pub(super) lag: Option<Lag>,
 }
@@ -35,6 +37,7 @@ impl From<&Mirror> for MirrorSummary {
     fn from(mirror: &Mirror) -> Self {
         let topics = &mirror.topics;
         let count = |state| topics.iter().filter(|it| it.state() == state).count() as u64;
+        let findings = mirror.findings.iter();
         let late = topics.iter().map(|it| it.late_records);
         Self {
             name: mirror.name.clone(),
@@ -45,6 +48,9 @@ impl From<&Mirror> for MirrorSummary {
             promoted_topics: count(TopicState::Stopped),
             failed_topics: count(TopicState::Failed),
             late_records: late.fold(0, u64::saturating_add),
+            errors: findings
+                .filter(|it| it.severity() == Severity::Error)
+                .count() as u64,
             lag: Lag::of_mirror(mirror),
         }
     }
@@ -61,9 +67,10 @@ impl MirrorSummary {
             return None;
         } else if self.failed_topics > 0 {
             Some(format!("{} failed", count_of(self.failed_topics, "topic")))
+        } else if self.source_error.is_some() {
+            Some("it can't read the source".to_owned())
         } else {
-            let error = self.source_error.as_ref();
-            error.map(|_| "it can't read the source".to_owned())
+            (self.errors > 0).then(|| "not all is copied".to_owned())
         };
         let line = match problem {
             Some(problem) => {

@@ -286,7 +286,7 @@ fn group_row(Row { mirror, item }: &Row<MirrorGroup>) -> Markup {
             td.optional { (text::name(mirror)) }
             (state_cell(level, word, &item.reason))
             td {
-                @if item.is_promoted { (table::unknown()) }
+                @if item.is_promoted && !item.is_active_at_source { (table::unknown()) }
                 @else if item.is_active_at_source { "Has members" } @else { span.muted { "Empty" } }
             }
             td.number { (table::amount(Some(item.waiting_members.into()))) }

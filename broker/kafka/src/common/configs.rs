@@ -13,7 +13,6 @@ use chronik_config::{
     CLIENT_METRICS_DEFINITIONS, ConfigDefinition, ConfigType, dynamic_broker_definition,
     group_definition, topic_definition,
 };
-use chronik_core::metadata::mirror::is_local_setting;
 use chronik_core::metadata::{Command, ConfigChange, ConfigResource, Image};
 use chronik_protocol::ErrorCode;
 use futures::future::BoxFuture;
@@ -160,7 +159,9 @@ fn keep_mirrored_settings(
     let Some(topic) = image.topic(name).filter(|it| image.is_mirror_topic(it.id)) else {
         return Ok(());
     };
-    for (name, value) in changes.extract_if(.., |(name, _)| !is_local_setting(name)) {
+    for (name, value) in
+        changes.extract_if(.., |(name, _)| !image.may_change_setting(topic.id, name))
+    {
         if current.get(&name) != value.as_ref() {
             check_not_mirrored(image, topic.id, &format!("Change {name}"))?;
         }

@@ -6,22 +6,22 @@ use chronik_client::ClientError;
 use chronik_client::admin::{list_transactions, list_users};
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::Image;
-use chronik_core::metadata::mirror::MirrorSpec;
 use chronik_protocol::{ErrorCode, message};
 use futures::future::join_all;
 use kafka_wire::{DescribeDelegationTokenRequest, ListGroupsRequest};
 
+use super::Check;
 use crate::findings::{error, explained, line, note, some_of, warning};
-use crate::groups::list_source_groups;
-use crate::proto::Finding;
+use crate::groups::{check_settings, list_source_groups};
+use crate::proto::{DescribeNodeRequest, Finding};
 use crate::source_admin::{SourceAdmin, SourceCluster};
 
 /// The groups that would be copied, and the findings about groups.
 pub(super) async fn groups(
-    source_admin: &SourceAdmin,
-    spec: &MirrorSpec,
+    check: &Check<'_>,
     source: &SourceCluster,
 ) -> (Vec<String>, Vec<Finding>) {
+    let (source_admin, spec) = (check.source_admin, check.spec);
     if spec.groups.include.is_empty() {
         let message = "none are included, so consumers would not find their offsets here";
         return (Vec::new(), vec![note("groups", message)]);
@@ -56,7 +56,45 @@ pub(super) async fn groups(
         );
         findings.push(warning("share groups", message));
     }
+    findings.extend(active_here(check, &groups).await);
+    match check_settings(&check.nodes.local.context, source_admin.source(), &groups).await {
+        Ok(warnings) => findings.extend(warnings),
+        Err(why) => findings.push(warning(
+            "groups",
+            format!("their settings can't be read: {why}"),
+        )),
+    }
     (groups.iter().map(line).collect(), findings)
+}
+
+/// Says which of the source's groups get no offsets, because they have members here.
+async fn active_here(check: &Check<'_>, groups: &BTreeSet<String>) -> Vec<Finding> {
+    let request = DescribeNodeRequest {
+        mirror: check.name.to_owned(),
+        groups: false,
+        active_groups: true,
+    };
+    let (nodes, mut findings, mut active) = (check.nodes, Vec::new(), BTreeSet::new());
+    for (node, answer) in nodes
+        .reports(check.image, request, nodes.options.peer_timeout)
+        .await
+    {
+        match answer {
+            Ok(report) => active.extend(report.active_groups),
+            Err(why) => {
+                let message = format!("its groups are not checked: {}", why.message());
+                findings.push(warning(format!("node {node}"), message));
+            }
+        }
+    }
+    if !active.is_disjoint(groups) {
+        let message = format!(
+            "the offsets of {} are not copied while they have members here",
+            some_of(active.intersection(groups))
+        );
+        findings.push(warning("groups", message));
+    }
+    findings
 }
 
 /// A broker that does not answer has failed the listing of all groups already.

@@ -13,6 +13,7 @@ use chronik_core::metadata::{ClusterVersion, Image};
 
 use crate::controller::SyncError;
 use crate::controller::promotion::{known_obstacles, producer_note};
+use crate::controller::replicas::fewer_replicas;
 use crate::controller::security_sync::plan_security;
 use crate::controller::topic_sync::plan_new_topics;
 use crate::controller::topics::{includes, original, other_ids, read_only_topics};
@@ -34,11 +35,19 @@ impl Check<'_> {
         let source = self.source_admin.cluster(None).await?;
         let (names, mut findings) = self.topics(&source).await?;
         let context = &self.nodes.local.context;
+        let included = names.iter().map(String::as_str);
+        findings.extend(fewer_replicas(
+            self.image,
+            &context.settings,
+            self.spec,
+            &source,
+            included,
+        ));
         let (cluster, (security, _), (groups, group_findings), clients, (topics, record_findings)) = tokio::join!(
             biased;
             Box::pin(self.this_cluster()),
             Box::pin(plan_security(context, self.source_admin, self.spec, self.existing())),
-            Box::pin(clients::groups(self.source_admin, self.spec, &source)),
+            Box::pin(clients::groups(self, &source)),
             Box::pin(clients::logins_and_transactions(self.source_admin, self.image)),
             Box::pin(records::read(self.source_admin, &source, &names)),
         );

@@ -3,17 +3,20 @@
 //!
 //! | what follows the source | decisions, without I/O | driver |
 //! | --- | --- | --- |
-//! | topics, partitions, leader epochs | `topics`, `deletions` | `topic_sync` |
+//! | topics, partitions, leader epochs | `topics`, `replicas`, `deletions` | `topic_sync` |
 //! | settings | `settings` | `topic_sync` |
 //! | ACLs and quotas | `security` | `security_sync` |
 //! | promotions | `promotion::verifier` | `promotion`, `acl_fence` |
 //!
-//! `late_writes` watches the source after a promotion, and `report` has what users are shown.
+//! `log_starts` finds records that a copy lacks, `late_writes` watches the source after a promotion, and
+//! `report` has what users are shown.
 
 pub(crate) mod acl_fence;
 mod deletions;
 mod late_writes;
+mod log_starts;
 pub(crate) mod promotion;
+pub(crate) mod replicas;
 mod report;
 mod security;
 pub(crate) mod security_sync;

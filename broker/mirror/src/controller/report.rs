@@ -11,6 +11,7 @@ use crate::proto::{ControllerReport, Finding, LateRecords};
 pub(super) enum SyncTask {
     Topics,
     Settings,
+    LogStarts,
     Security,
     Fence,
     LateWrites,

@@ -51,6 +51,7 @@ pub(crate) fn source(topics: &[(&str, u128, &[i32])]) -> SourceCluster {
         let topic = SourceTopic {
             id: (id > 0).then(|| Cluster::topic_id(id)),
             is_internal: false,
+            replicas: 1,
             partitions: epochs.iter().map(partition).collect(),
         };
         (name.to_owned(), topic)

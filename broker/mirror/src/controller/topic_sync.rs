@@ -12,6 +12,8 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::deletions::{MissingTopics, fate};
+use super::log_starts::{COPY_AGAIN, compare_log_starts};
+use super::replicas::fewer_replicas;
 use super::report::SyncTask;
 use super::settings::{self, SkippedSettings};
 use super::topics::{
@@ -146,6 +148,14 @@ impl Worker {
         findings.extend(other_ids(
             &with_other_id.map(|(it, _)| &*it.name).collect::<Vec<_>>(),
         ));
+        let names = topics.iter().map(|(it, _)| &*it.name);
+        findings.extend(fewer_replicas(
+            &image,
+            &context.settings,
+            &mirror.spec,
+            &source,
+            names,
+        ));
         findings.extend(
             self.fail_lost_topics(&source_admin, &source, &topics, &mut sync_state.missing)
                 .await?,
@@ -159,8 +169,27 @@ impl Worker {
             let findings = self.sync_settings(&source_admin, &topics).await?;
             self.report_findings(SyncTask::Settings, findings);
             sync_state.settings = Some((Instant::now(), topics.len()));
+            self.report_lacking_records(&source_admin, &source, &image, &topics)
+                .await;
         }
         Ok(())
+    }
+
+    /// A partition whose start is unknown is left out. Its fetches report the same error.
+    async fn report_lacking_records(
+        &self,
+        source_admin: &SourceAdmin,
+        source: &SourceCluster,
+        image: &Image,
+        topics: &[(&Topic, &MirrorTopic)],
+    ) {
+        let ids: Vec<_> = topics.iter().map(|(it, _)| it.id).collect();
+        let leaders = self.nodes.leader_reports(image, &ids).await;
+        let short_timeout = source_admin.with_timeout(self.options().peer_timeout);
+        let starts = compare_log_starts(&short_timeout, source, topics, &leaders).await;
+        let findings = (starts.lacking.iter())
+            .map(|(topic, lack)| error(format!("topic {topic}"), format!("{lack}; {COPY_AGAIN}")));
+        self.report_findings(SyncTask::LogStarts, findings.collect());
     }
 
     /// Fails the topics that the source no longer has. Returns findings for those that it only hides.

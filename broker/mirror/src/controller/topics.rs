@@ -18,6 +18,7 @@ use chronik_core::metadata::topic_names::{
 };
 use chronik_core::metadata::{FullDisks, Image, NewTopic, Topic};
 
+use super::replicas::replication_factor;
 use super::settings::{self, SkippedSettings};
 use crate::findings::{NOT_COPIED, error, explained, note, some_of, warning};
 use crate::proto::Finding;
@@ -224,14 +225,13 @@ impl Planner<'_> {
             .map_err(|why| not_copied(name, why))?;
         let partitions =
             &original.partitions[..original.partitions.len().min(PARTITIONS_PER_COMMAND)];
-        let assignment = self
-            .place(partitions.len(), self.replication_factor())
-            .map_err(|why| {
-                not_copied(
-                    name,
-                    format!("{why} Add nodes, or lower the mirror's replication factor"),
-                )
-            })?;
+        let replicas = replication_factor(self.image, self.settings, self.spec, original);
+        let assignment = self.place(partitions.len(), replicas).map_err(|why| {
+            not_copied(
+                name,
+                format!("{why} Add nodes, or lower the mirror's replication factor"),
+            )
+        })?;
         Ok(NewMirrorTopic {
             topic: NewTopic {
                 name: name.to_owned(),
@@ -272,18 +272,6 @@ impl Planner<'_> {
             }
         }
         (changes, findings)
-    }
-
-    fn replication_factor(&self) -> usize {
-        let default = || {
-            self.settings
-                .broker(self.image)
-                .default_replication_factor
-                .max(0) as usize
-        };
-        self.spec
-            .replication_factor
-            .map_or_else(default, usize::from)
     }
 
     fn place(

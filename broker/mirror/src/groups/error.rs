@@ -26,6 +26,8 @@ pub enum GroupSyncError {
     Coordinator(ErrorCode),
     #[error("{0}")]
     Refused(String),
+    #[error("the settings of groups can't be stored: {0}")]
+    Settings(String),
     /// The first group whose offsets are not those of the source.
     #[error(
         "group {group}: {reason}; if that lasts, do without its last offsets: chronik mirror promote NAME --group GROUP"

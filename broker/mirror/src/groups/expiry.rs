@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_coordinator::group::{GroupRequest, LocalGroup, MirrorRequest, Presence};
 use chronik_core::metadata::mirror::Mirror;
@@ -11,11 +12,14 @@ use tokio::time::Instant;
 
 use super::GroupSync;
 use super::error::GroupSyncError;
+use super::round::MAX_CONCURRENT_GROUPS;
 use super::source::{GroupReader, Listing};
 use super::status::Report;
 use crate::source::source_text;
 
-const MAX_CONCURRENT_GROUPS: usize = 32;
+/// For so long, or for the retention time, a coordinator must itself have seen that a group is missing.
+/// The time in the group's mark is of the wall clock, which may be wrong.
+const MAX_OWN_WAIT: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -56,6 +60,25 @@ impl Expiry<'_> {
         let mut steps: Vec<_> = (local.iter())
             .filter_map(|(id, local)| Some((id, next_step(id, *local, listing)?)))
             .collect();
+        for (id, status) in &mut report.groups {
+            if listing.groups.contains_key(id) {
+                status.memory.missing_since = None;
+            } else if listing.error.is_none() {
+                status.memory.missing_since.get_or_insert_with(Instant::now);
+            }
+        }
+        let context = &self.sync.context;
+        let settings = context.settings.broker(&context.metadata.image());
+        let retention =
+            Duration::from_mins(settings.offsets_retention_minutes.unsigned_abs().into());
+        steps.retain(|(id, step)| {
+            let since = report
+                .groups
+                .get(*id)
+                .and_then(|it| it.memory.missing_since);
+            !matches!(step, Step::Delete)
+                || since.is_some_and(|it| it.elapsed() >= retention.min(MAX_OWN_WAIT))
+        });
         // Only deletions wait for the source.
         steps.sort_by_key(|(_, step)| matches!(step, Step::Delete));
         for chunk in steps.chunks(MAX_CONCURRENT_GROUPS) {

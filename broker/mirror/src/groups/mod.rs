@@ -4,17 +4,24 @@
 //! In reading order:
 //! - [`GroupSync`] starts the rounds of each mirror
 //! - `round` reads a group with `source`, decides with `plan`, and passes the result to the group's shard
+//! - `active` compares the groups that are active here, with `difference`
+//! - `settings` copies the settings of the others
 //! - `expiry` deletes the groups that the source has not had for a long time
 //! - `status` keeps the results
+//! - `survey` reads the source for checks and promotions
 //!
 //! The shard has the last word: it refuses offsets for a group that has become active meanwhile.
 
+mod active;
+mod difference;
 mod error;
 mod expiry;
 mod plan;
 mod round;
+mod settings;
 mod source;
 mod status;
+mod survey;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -27,16 +34,18 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_coordinator::group::{GroupRequest, MirrorRequest};
 use chronik_coordinator::{GroupCoordinator, ShareGroups};
 use chronik_core::metadata::mirror::{Mirror, MirrorPhase};
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 pub use self::error::GroupSyncError;
 use self::round::Scope;
-use self::source::GroupReader;
+pub(crate) use self::settings::settings_findings;
 use self::status::Report;
-use crate::source::Source;
+pub(crate) use self::status::WITH_MEMBERS_HERE;
+pub use self::survey::list_source_groups;
+pub(crate) use self::survey::{check_settings, readers_of};
 use crate::{MirrorContext, proto};
 
 static ROUNDS_FAILED: RateLimitedLog = RateLimitedLog::new("failed copies of groups");
@@ -47,6 +56,8 @@ pub struct GroupSyncOptions {
     pub interval: Duration,
     /// Between two copies of the groups whose members wait.
     pub waiting_interval: Duration,
+    /// Between two copies of the settings of a group.
+    pub settings_interval: Duration,
     /// Of a request to the source, or to another node.
     pub request_timeout: Duration,
 }
@@ -56,6 +67,7 @@ impl Default for GroupSyncOptions {
         Self {
             interval: Duration::from_secs(5),
             waiting_interval: Duration::from_millis(500),
+            settings_interval: Duration::from_secs(30),
             request_timeout: Duration::from_secs(10),
         }
     }
@@ -76,17 +88,6 @@ pub struct GroupSync {
     options: GroupSyncOptions,
     /// By the id of the mirror.
     mirrors: Mutex<BTreeMap<u64, Arc<MirrorGroups>>>,
-}
-
-/// The ids of all groups of a source. Fails if a broker does not answer.
-pub async fn list_source_groups(source: &Source) -> Result<BTreeSet<String>, GroupSyncError> {
-    let reader = GroupReader {
-        client: source.client(),
-        timeout: GroupSyncOptions::default().request_timeout,
-    };
-    let listing = reader.list(|_| true).await?;
-    let ids = listing.groups.keys().map(ToString::to_string);
-    listing.error.map_or_else(|| Ok(ids.collect()), Err)
 }
 
 fn keeps_groups(mirror: &Mirror) -> bool {
@@ -182,7 +183,8 @@ impl GroupSync {
     async fn copy(&self, mirror: &Mirror, scope: Scope) -> Report {
         let state = Arc::clone(self.mirrors.lock().entry(mirror.id).or_default());
         let _turn = state.turn.lock().await;
-        let report = Box::pin(round::run(self, mirror, scope)).await;
+        let memories = state.report.lock().memories();
+        let report = round::run(self, mirror, scope, memories).boxed().await;
         if let Some(error) = &report.error
             && let Some(line) = ROUNDS_FAILED.line()
         {
@@ -201,6 +203,14 @@ impl GroupSync {
             let is_paused = mirror.phase == MirrorPhase::Paused;
             state.report.lock().describe(is_paused)
         })
+    }
+
+    /// All groups that this node coordinates and that have members.
+    pub(crate) async fn active_groups(&self) -> Result<Vec<String>, GroupSyncError> {
+        let listed = self.groups.list().await;
+        let listed = listed.map_err(GroupSyncError::Coordinator)?.into_iter();
+        let active = listed.filter(|it| source::is_active(it.state));
+        Ok(active.map(|it| it.group.to_string()).collect())
     }
 
     /// Why the last round may have missed groups.

@@ -14,19 +14,21 @@ use chronik_core::metadata::Image;
 use chronik_core::metadata::mirror::{Mirror, MirrorPhase};
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::GroupSync;
+use super::difference::progress;
 use super::error::GroupSyncError;
 use super::expiry::Expiry;
 use super::plan::{GroupPlan, OffsetMismatch, SourceGroup, SourceIds, Topics, plan_group};
+use super::settings;
 use super::source::{GroupReader, ListedGroup};
-use super::status::{GroupStatus, Report};
+use super::status::{GroupStatus, Memories, Report};
 use crate::source::source_text;
 
 /// So many groups are read before their offsets are stored.
-const GROUPS_PER_STEP: usize = 256;
-const MAX_CONCURRENT_GROUPS: usize = 32;
+pub(super) const GROUPS_PER_STEP: usize = 256;
+pub(super) const MAX_CONCURRENT_GROUPS: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
@@ -38,20 +40,30 @@ pub(super) enum Scope {
     Waiting,
 }
 
-/// A group whose offsets follow the source's.
+/// A group to read at the source.
 type Candidate = (Arc<str>, Option<ListedGroup>);
 
+/// A mirrored group, with what is to be stored.
+type Planned<'a> = (&'a Arc<str>, GroupStatus, SourceGroup, GroupPlan);
+
 pub(super) struct Round<'a> {
-    sync: &'a GroupSync,
-    mirror: &'a Mirror,
+    pub(super) sync: &'a GroupSync,
+    pub(super) mirror: &'a Mirror,
+    scope: Scope,
     topics: NameMatcher,
     local: BTreeMap<Arc<str>, LocalGroup>,
+    memories: Memories,
 }
 
 /// Never fails: what went wrong is in the report.
-pub(super) async fn run(sync: &GroupSync, mirror: &Mirror, scope: Scope) -> Report {
+pub(super) async fn run(
+    sync: &GroupSync,
+    mirror: &Mirror,
+    scope: Scope,
+    memories: Memories,
+) -> Report {
     let mut report = Report::default();
-    if let Err(error) = try_run(sync, mirror, scope, &mut report).await {
+    if let Err(error) = try_run(sync, mirror, scope, memories, &mut report).await {
         report.error = Some(error);
     }
     report
@@ -61,6 +73,7 @@ async fn try_run(
     sync: &GroupSync,
     mirror: &Mirror,
     scope: Scope,
+    memories: Memories,
     report: &mut Report,
 ) -> Result<(), GroupSyncError> {
     if mirror.spec.groups.include.is_empty() {
@@ -72,7 +85,9 @@ async fn try_run(
         sync,
         mirror,
         topics: NameMatcher::new(&mirror.spec.topics)?,
+        scope,
         local: BTreeMap::new(),
+        memories,
     };
     round.read_local(report).await?;
     let is_waiting = |id: &str| round.is_waiting(id);
@@ -103,8 +118,9 @@ async fn try_run(
     let mut candidates: Vec<Candidate> = Vec::new();
     for id in ids {
         let local = round.local.get(id).copied().unwrap_or_default();
-        if !local.is_promoted && !local.has_members {
-            candidates.push((Arc::clone(id), listing.groups.get(id).copied()));
+        let listed = listing.groups.get(id).copied();
+        if listed.is_some() || !local.is_promoted {
+            candidates.push((Arc::clone(id), listed));
         }
     }
     for step in candidates.chunks(GROUPS_PER_STEP) {
@@ -131,7 +147,7 @@ fn led_shards(image: &Image, node: NodeId) -> BTreeSet<PartitionIndex> {
     led.map(|(index, _)| PartitionIndex::new(index)).collect()
 }
 
-fn describe(key: &OffsetKey, mismatch: OffsetMismatch) -> String {
+pub(super) fn describe(key: &OffsetKey, mismatch: OffsetMismatch) -> String {
     format!("{}-{}: {mismatch}", key.topic, key.partition)
 }
 
@@ -167,8 +183,7 @@ impl Round<'_> {
                 self.local.extend(local);
             }
         }
-        let statuses = self.local.iter();
-        let statuses = statuses.map(|(id, local)| (Arc::clone(id), GroupStatus::unread(*local)));
+        let statuses = (self.local.keys()).map(|id| (Arc::clone(id), self.unread(id)));
         report.groups = statuses.collect();
         Ok(())
     }
@@ -212,20 +227,63 @@ impl Round<'_> {
 
         let image = context.metadata.image();
         let topics = self.topics(&image, &source_ids);
-        let mut stores = Vec::new();
+        let (mut plans, mut comparisons) = (Vec::new(), Vec::new());
         for ((id, _), group) in candidates.iter().zip(groups) {
+            let local = self.local.get(id).copied().unwrap_or_default();
             match group {
+                Ok(group) if local.is_promoted || local.has_members => {
+                    comparisons.push(self.compare(id, group, topics));
+                }
                 Ok(group) => {
                     let (is_waiting, now_ms) = (self.is_waiting(id), context.clock.wall_ms());
                     let plan = plan_group(&group, is_waiting, topics, &high_watermarks, now_ms);
-                    stores.push(self.store(id, group, plan, topics));
+                    plans.push((id, self.read(id, &group, topics), group, plan));
                 }
                 Err(error) => report.add(id, self.failed(id, &error)),
             }
         }
+        if let Err(error) = self.copy_settings(reader, &mut plans).await {
+            // Members must not begin with other settings.
+            for (.., plan) in &mut plans {
+                plan.promotes = false;
+            }
+            report.error = Some(error);
+        }
+        let mut stores = Vec::new();
+        for planned in plans {
+            stores.push(self.store(planned, topics));
+        }
         let stores = stream::iter(stores).buffered(MAX_CONCURRENT_GROUPS);
-        for (id, status) in stores.collect::<Vec<_>>().await {
+        let mut statuses = stores.collect::<Vec<_>>().await;
+        let comparisons = stream::iter(comparisons).buffered(MAX_CONCURRENT_GROUPS);
+        statuses.extend(comparisons.collect::<Vec<_>>().await);
+        for (id, status) in statuses {
             report.add(&id, status);
+        }
+        Ok(())
+    }
+
+    /// Copies the settings of those groups for which that is due.
+    async fn copy_settings(
+        &self,
+        reader: GroupReader<'_>,
+        plans: &mut [Planned<'_>],
+    ) -> Result<(), GroupSyncError> {
+        let is_fresh = |at: Instant| at.elapsed() < self.sync.options.settings_interval;
+        let mut due = settings::Groups::new();
+        for (id, status, group, plan) in &*plans {
+            let is_last = plan.promotes || self.scope == Scope::Final;
+            if is_last || !status.memory.settings_at.is_some_and(is_fresh) {
+                due.insert(Arc::clone(id), group.is_active || !group.offsets.is_empty());
+            }
+        }
+        let mut planned = settings::plan(&self.sync.context, reader, &due).await?;
+        settings::apply(&self.sync.context, &planned).await?;
+        for (id, status, ..) in plans {
+            if let Some(settings) = planned.remove(*id) {
+                status.memory.settings_at = Some(Instant::now());
+                status.memory.settings_warning = settings.warning;
+            }
         }
         Ok(())
     }
@@ -266,37 +324,51 @@ impl Round<'_> {
         response.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    fn failed(&self, id: &str, error: &GroupSyncError) -> GroupStatus {
-        let reason = source_text(&error.to_string());
+    fn unread(&self, id: &str) -> GroupStatus {
+        let memory = self.memories.get(id);
+        let local = self.local.get(id).copied().unwrap_or_default();
+        GroupStatus::unread(local, memory.cloned().unwrap_or_default())
+    }
+
+    /// The status of a group that the source has answered for.
+    pub(super) fn read(&self, id: &str, group: &SourceGroup, topics: Topics<'_>) -> GroupStatus {
+        let mut names: Vec<&str> = group.offsets.keys().map(|it| &*it.topic).collect();
+        names.dedup();
+        names.retain(|name| topics.includes(name));
         GroupStatus {
-            delays_promotion: Some(reason.clone()),
+            is_read: true,
+            is_active_at_source: group.is_active,
+            topics: names.into_iter().map(str::to_owned).collect(),
+            ..self.unread(id)
+        }
+    }
+
+    pub(super) fn failed(&self, id: &str, error: &GroupSyncError) -> GroupStatus {
+        let (status, reason) = (self.unread(id), source_text(&error.to_string()));
+        GroupStatus {
+            delays_promotion: (!status.local.is_promoted).then(|| reason.clone()),
             reason: Some(reason),
-            ..GroupStatus::unread(self.local.get(id).copied().unwrap_or_default())
+            ..status
         }
     }
 
     async fn store(
         &self,
-        id: &Arc<str>,
-        group: SourceGroup,
-        plan: GroupPlan,
+        (id, mut status, group, plan): Planned<'_>,
         topics: Topics<'_>,
     ) -> (Arc<str>, GroupStatus) {
         let mut mismatches = plan.mismatches.iter();
-        let mut status = GroupStatus {
-            local: self.local.get(id).copied().unwrap_or_default(),
-            is_read: true,
-            is_active_at_source: group.is_active,
-            reason: plan.mismatches.first().map(|(key, it)| describe(key, *it)),
-            delays_promotion: mismatches
-                .find(|(key, _)| topics.is_stopping(&key.topic))
-                .map(|(key, it)| describe(key, *it)),
-        };
+        status.reason = plan.mismatches.first().map(|(key, it)| describe(key, *it));
+        status.delays_promotion = mismatches
+            .find(|(key, _)| topics.is_stopping(&key.topic))
+            .map(|(key, it)| describe(key, *it));
+        status.memory.left_at = None;
         let promotes = plan.promotes;
         match self.write(id, group.is_share, plan).await {
             Ok(()) if promotes => {
                 tracing::info!(mirror = %self.mirror.name, group = ?id, "promoted a group whose members wait");
                 status.set_promoted();
+                status.memory.left_at = Some(progress(&group));
             }
             Ok(()) => {}
             Err(error) => status = self.failed(id, &error),

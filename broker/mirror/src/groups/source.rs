@@ -8,10 +8,15 @@ use chronik_base::ids::TopicId;
 use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_client::admin::{describe_group, share_offsets};
 use chronik_client::{BrokerConnection, ClientError, NetworkClient};
+use chronik_config::check::ConfigOverrides;
 use chronik_coordinator::group::OffsetKey;
 use chronik_protocol::{ErrorCode, message};
 use futures::{StreamExt as _, stream};
-use kafka_wire::{ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse};
+use kafka_wire::describe_configs_request::DescribeConfigsResource;
+use kafka_wire::{
+    DescribeConfigsRequest, DescribeGroupsRequest, ListGroupsRequest, OffsetFetchRequest,
+    OffsetFetchResponse,
+};
 
 use super::error::GroupSyncError;
 use super::plan::{Position, SourceGroup, SourceIds};
@@ -21,6 +26,11 @@ const OFFSET_FETCH_VERSION: i16 = 7;
 const MAX_CONCURRENT_BROKERS: usize = 32;
 /// The type of a share group, and its protocol type.
 const SHARE: &str = "share";
+/// The version of DescribeGroups in Kafka 4.0, which is the first to have settings of groups.
+const WITH_SETTINGS_VERSION: i16 = 6;
+/// The codes of DescribeConfigs.
+const GROUP_RESOURCE: i8 = 32;
+const SET_ON_GROUP: i8 = 8;
 
 /// What the coordinator of a group has listed.
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +55,7 @@ pub(super) struct GroupReader<'a> {
     pub(super) timeout: Duration,
 }
 
-fn is_active(state: &str) -> bool {
+pub(super) fn is_active(state: &str) -> bool {
     !["Empty", "Dead"]
         .iter()
         .any(|it| it.eq_ignore_ascii_case(state))
@@ -182,6 +192,45 @@ impl GroupReader<'_> {
                 ClientError::refused(format!("fetch the offsets of group {id}"), code, None);
             error.needs(AclOperation::Describe, ResourceType::Group, id)
         })
+    }
+
+    /// For each group, the settings that are set on it, or an error code.
+    pub(super) async fn settings(
+        self,
+        ids: &[Arc<str>],
+    ) -> Result<Vec<Result<ConfigOverrides, i16>>, GroupSyncError> {
+        let none = || vec![Ok(ConfigOverrides::new()); ids.len()];
+        if ids.is_empty() {
+            return Ok(none());
+        }
+        let broker = self.limit(self.client.any_broker()).await?;
+        if broker.version_of::<DescribeGroupsRequest>()? < WITH_SETTINGS_VERSION {
+            return Ok(none());
+        }
+        let resources = ids.iter().map(|id| {
+            message!(DescribeConfigsResource {
+                resource_type: GROUP_RESOURCE,
+                resource_name: (**id).into(),
+                configuration_keys: None,
+            })
+        });
+        let request = message!(DescribeConfigsRequest {
+            resources: resources.collect()
+        });
+        let response = self.limit(broker.send(&request)).await?;
+        let results = response.results.iter();
+        let results: BTreeMap<_, _> = results.map(|it| (it.resource_name.as_str(), it)).collect();
+        let settings = ids.iter().map(|id| {
+            let result = (results.get(&**id)).ok_or(ErrorCode::UnknownServerError.code())?;
+            if result.error_code != ErrorCode::None.code() {
+                return Err(result.error_code);
+            }
+            let own = (result.configs.iter()).filter(|it| it.config_source == SET_ON_GROUP);
+            let own =
+                own.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
+            Ok(own.collect())
+        });
+        Ok(settings.collect())
     }
 
     /// The ids of those of these topics that the source has.

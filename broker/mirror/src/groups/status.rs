@@ -5,14 +5,38 @@ use std::sync::Arc;
 
 use chronik_base::ids::PartitionIndex;
 use chronik_coordinator::group::{LocalGroup, Presence};
+use tokio::time::Instant;
 
 use super::error::GroupSyncError;
 use crate::proto;
 use crate::source::source_text;
 
+/// Why a group that is not promoted gets no offsets.
+pub(crate) const WITH_MEMBERS_HERE: &str =
+    "it has members here from before the mirror began; it is mirrored once they have left";
+
+/// What a round leaves for the next one. A new coordinator begins without it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Memory {
+    /// See [`super::difference::Differences::has_gone_back`].
+    pub(super) left_at: Option<i64>,
+    /// Since when the source's complete listings have lacked the group.
+    pub(super) missing_since: Option<Instant>,
+    /// When its settings were last copied.
+    pub(super) settings_at: Option<Instant>,
+    pub(super) settings_warning: Option<String>,
+}
+
+pub(super) type Memories = BTreeMap<Arc<str>, Memory>;
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct GroupStatus {
     pub(super) local: LocalGroup,
+    pub(super) memory: Memory,
+    /// As in [`proto::MirrorGroup`].
+    pub(super) topics: Vec<String>,
+    pub(super) behind_topics: Vec<String>,
+    pub(super) ahead_topics: Vec<String>,
     /// Whether the round has read the group at the source.
     pub(super) is_read: bool,
     pub(super) is_active_at_source: bool,
@@ -35,25 +59,27 @@ pub(super) struct Report {
 }
 
 impl GroupStatus {
-    pub(super) fn unread(local: LocalGroup) -> Self {
+    pub(super) fn unread(local: LocalGroup, memory: Memory) -> Self {
         Self {
             local,
+            memory,
             ..Self::default()
         }
     }
 
     pub(super) fn set_promoted(&mut self) {
-        *self = Self::unread(LocalGroup {
+        self.local = LocalGroup {
             is_promoted: true,
             ..LocalGroup::default()
-        });
+        };
+        (self.reason, self.delays_promotion, self.memory.left_at) = (None, None, None);
     }
 
     fn reason(&self, is_paused: bool, error: Option<&GroupSyncError>) -> String {
         let text = if self.local.is_promoted {
-            ""
+            self.reason.as_deref().unwrap_or_default()
         } else if self.local.has_members {
-            "it has members here from before the mirror began; it is mirrored once they have left"
+            WITH_MEMBERS_HERE
         } else if is_paused {
             "the mirror is paused"
         } else if let Some(reason) = &self.reason {
@@ -78,6 +104,11 @@ impl GroupStatus {
 impl Report {
     pub(super) fn add(&mut self, group: &Arc<str>, status: GroupStatus) {
         self.groups.insert(Arc::clone(group), status);
+    }
+
+    pub(super) fn memories(&self) -> Memories {
+        let groups = self.groups.iter();
+        (groups.map(|(id, it)| (Arc::clone(id), it.memory.clone()))).collect()
     }
 
     pub(super) fn has_waiting_members(&self) -> bool {
@@ -137,6 +168,10 @@ impl Report {
                 active_at_source: status.is_active_at_source,
                 waiting_members: waiting_members as u32,
                 reason: status.reason(is_paused, self.error.as_ref()),
+                topics: status.topics.clone(),
+                behind_topics: status.behind_topics.clone(),
+                ahead_topics: status.ahead_topics.clone(),
+                settings_warning: status.memory.settings_warning.clone().unwrap_or_default(),
             }
         });
         groups.collect()

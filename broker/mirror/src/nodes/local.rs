@@ -82,6 +82,11 @@ impl MirrorPeers for MirrorPeerService {
         request: Request<DescribeNodeRequest>,
     ) -> Result<Response<NodeReport>, Status> {
         let request = request.into_inner();
+        let active_groups = if request.active_groups {
+            self.groups.active_groups().await.map_err(group_error)?
+        } else {
+            Vec::new()
+        };
         let is_wanted = |name: &str| request.mirror.is_empty() || request.mirror == name;
         let image = self.context.metadata.image();
         let replicas = self.context.partitions.all();
@@ -113,6 +118,7 @@ impl MirrorPeers for MirrorPeerService {
         Ok(Response::new(NodeReport {
             partitions: partitions.collect(),
             mirrors: mirrors.collect(),
+            active_groups,
         }))
     }
 

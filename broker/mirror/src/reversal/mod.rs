@@ -69,6 +69,8 @@ pub struct Reversal {
     pub topics: TopicSelection,
     /// For the end of open transactions, and again for the promotion.
     pub timeout: Duration,
+    /// Whether the topics may lack records from the start of the source's logs.
+    pub accepts_loss: bool,
     pub polling: PollOptions,
 }
 
@@ -241,6 +243,7 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
             topics: Some(self.reversal.topics.clone()),
             timeout_ms: self.reversal.timeout.as_millis() as u64,
             dry_run,
+            accept_loss: self.reversal.accepts_loss,
             ..Default::default()
         }
     }

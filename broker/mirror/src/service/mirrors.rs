@@ -2,18 +2,19 @@
 
 use chronik_base::io::blocking;
 use chronik_coordinator::name_pattern::NameMatcher;
-use chronik_core::metadata::Command;
 use chronik_core::metadata::mirror::{
     MirrorChange, MirrorCommand, MirrorPhase, MirrorSpec, MirrorState, check_mirror_name,
     random_first_producer_id,
 };
+use chronik_core::metadata::{Command, Image};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{MirrorService, ids_of, names_of};
 use crate::check::Check;
 use crate::controller::SyncError;
-use crate::controller::topics::read_only_topics;
+use crate::controller::replicas::fewer_replicas;
+use crate::controller::topics::{includes, read_only_topics};
 use crate::description::unknown_mirror;
 use crate::findings::{STALE_SUBJECT, line, warning};
 use crate::source_admin::SourceAdmin;
@@ -98,6 +99,7 @@ impl MirrorService {
             return Ok(proto::CreateMirrorResponse {
                 source_cluster_id,
                 created: false,
+                findings: Vec::new(),
             });
         }
         let source_admin = self
@@ -105,6 +107,9 @@ impl MirrorService {
             .await
             .map_err(|why| unreadable(&attempt, why))?;
         let source_cluster_id = source_admin.source().cluster_id().to_owned();
+        let replicas = self.check_replicas(&source_admin, &image, &spec).await;
+        let unchecked = |why| Some(warning("replicas", format!("they are not checked: {why}")));
+        let findings = Vec::from_iter(replicas.unwrap_or_else(unchecked));
         let command = MirrorCommand::Create {
             name: name.clone(),
             source_cluster_id: source_cluster_id.clone(),
@@ -119,7 +124,27 @@ impl MirrorService {
         Ok(proto::CreateMirrorResponse {
             source_cluster_id,
             created: true,
+            findings,
         })
+    }
+
+    async fn check_replicas(
+        &self,
+        source_admin: &SourceAdmin,
+        image: &Image,
+        spec: &MirrorSpec,
+    ) -> Result<Option<proto::Finding>, SyncError> {
+        let matcher = NameMatcher::new(&spec.topics)?;
+        let source = source_admin.cluster(None).await?;
+        let included = (source.topics.iter()).filter(|(name, it)| includes(&matcher, name, it));
+        let names = included.map(|(name, _)| name.as_str());
+        Ok(fewer_replicas(
+            image,
+            &self.context().settings,
+            spec,
+            &source,
+            names,
+        ))
     }
 
     pub(super) async fn alter(&self, request: proto::AlterMirrorRequest) -> Result<(), Status> {

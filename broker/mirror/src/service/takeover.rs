@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_coordinator::name_pattern::NameMatcher;
-use chronik_core::metadata::Topic;
 use chronik_core::metadata::mirror::{MirrorChange, MirrorPhase, MirrorState, MirrorTopic};
+use chronik_core::metadata::{ClusterVersion, Topic};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use super::{MirrorRequest, MirrorService, ids_of, names_of, selection};
 use crate::controller::promotion::{
-    Obstacle, PromotionCheck, known_obstacles, listed, producer_note,
+    Gaps, Obstacle, PromotionCheck, known_obstacles, listed, producer_note,
 };
 use crate::controller::topics::read_only_topics;
 use crate::controller::{acl_fence, connect};
@@ -63,9 +63,16 @@ impl MirrorService {
         if mirror.phase == MirrorPhase::Paused {
             return Err(current.refused("it is paused; resume it, or fail over"));
         }
+        if request.accept_loss && current.image.cluster_version() < ClusterVersion::INTEGRITY {
+            return Err(current.refused(format!(
+                "accepting a loss needs cluster version {}; see: chronik cluster upgrade",
+                ClusterVersion::INTEGRITY
+            )));
+        }
         if let Some(running) = mirror.running_promotion().filter(|_| !request.dry_run) {
             let is_repeated = running.ends_mirror == selection.all
                 && running.fences_with_acl == request.fence_with_acl
+                && running.accepts_loss == request.accept_loss
                 && (selection.all || ids_of(&topics) == ids_of(&current.stopping_topics()));
             if is_repeated {
                 return Ok(respond(Some(description::promotion(running, Vec::new()))));
@@ -89,15 +96,16 @@ impl MirrorService {
             );
         }
         if request.dry_run {
-            obstacles.extend(
-                self.present_obstacles(&current, &topics, selection.all)
-                    .await,
-            );
+            let gaps = self
+                .present_gaps(&current, &topics, selection.all, request.accept_loss)
+                .await;
+            obstacles.extend(gaps.obstacles);
             obstacles.sort();
             obstacles.dedup();
             return Ok(respond(Some(proto::Promotion {
                 state: proto::PromotionState::Verifying.into(),
                 obstacles: listed(&obstacles),
+                notes: gaps.notes,
                 ..Default::default()
             })));
         }
@@ -110,6 +118,7 @@ impl MirrorService {
                 deadline_ms: self.context().clock.wall_ms() + timeout.as_millis() as i64,
                 ends_mirror: selection.all,
                 fences_with_acl: request.fence_with_acl,
+                accepts_loss: request.accept_loss,
             })
             .await?;
         let image = self.context().metadata.image();
@@ -136,12 +145,13 @@ impl MirrorService {
         }
     }
 
-    async fn present_obstacles(
+    async fn present_gaps(
         &self,
         current: &MirrorRequest<'_>,
         topics: &[(&Topic, &MirrorTopic)],
         ends_mirror: bool,
-    ) -> Vec<Obstacle> {
+        accepts_loss: bool,
+    ) -> Gaps {
         let examine = async {
             let source_admin =
                 connect(self.context(), &self.nodes().options, &current.mirror).await?;
@@ -152,14 +162,15 @@ impl MirrorService {
                 mirror: &current.mirror,
                 topics,
                 ends_mirror,
+                accepts_loss,
             };
             Box::pin(check.dry_run()).await
         };
-        let obstacles = examine.await;
-        obstacles.unwrap_or_else(|why| {
-            vec![Obstacle::Other(format!(
+        examine.await.unwrap_or_else(|why| Gaps {
+            obstacles: vec![Obstacle::Other(format!(
                 "the promotion can't be verified: {why}"
-            ))]
+            ))],
+            notes: Vec::new(),
         })
     }
 
@@ -217,7 +228,28 @@ impl MirrorService {
         let topics = described.mirrors.into_iter().flat_map(|it| it.topics);
         Ok(proto::FailOverTopicsResponse {
             topics: topics.filter(|it| names.contains(&it.name)).collect(),
-            notes: producer_note(&current.image).into_iter().collect(),
+            notes: (self.retention_note(&current, &selected).into_iter())
+                .chain(producer_note(&current.image))
+                .collect(),
+        })
+    }
+
+    /// A failover may start a retention that the source no longer had (rule 9).
+    fn retention_note(
+        &self,
+        current: &MirrorRequest<'_>,
+        topics: &[(&Topic, &MirrorTopic)],
+    ) -> Option<String> {
+        let names = topics.iter().map(|(it, _)| &*it.name);
+        let limited = some_of(names.filter(|name| {
+            let config = self.context().settings.topic(&current.image, name);
+            config.cleanup_policy.iter().any(|it| it == "delete")
+                && (config.retention_ms >= 0 || config.retention_bytes >= 0)
+        }));
+        (!limited.is_empty()).then(|| {
+            format!(
+                "a failover starts the retention of {limited} again, with the settings that were last copied; to keep older records, first pause the topic, and raise its retention.ms or retention.bytes here"
+            )
         })
     }
 

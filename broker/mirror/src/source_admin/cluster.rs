@@ -25,6 +25,8 @@ pub(crate) struct SourceTopic {
     /// `None` before Kafka 2.8.
     pub(crate) id: Option<TopicId>,
     pub(crate) is_internal: bool,
+    /// Of the partition with the fewest, because one that is being moved has more for a while.
+    pub(crate) replicas: usize,
     /// By index. There is at least one.
     pub(crate) partitions: Vec<SourcePartition>,
 }
@@ -71,9 +73,11 @@ impl SourceTopic {
                 leader_epoch: partition.leader_epoch.try_into().ok(),
             })
         });
+        let replicas = topic.partitions.iter().map(|it| it.replica_nodes.len());
         Ok(Self {
             id: TopicId::from_bytes(*topic.topic_id.as_bytes()),
             is_internal: topic.is_internal,
+            replicas: replicas.min().unwrap_or_default(),
             partitions: partitions.collect::<Result<_, _>>()?,
         })
     }

@@ -40,6 +40,14 @@ impl Limits {
         (applies && (ms.is_some() || bytes.is_some())).then_some(Self { ms, bytes })
     }
 
+    /// A mirror partition has no limits, but the log start that it takes from its source is committed.
+    fn of_partition(partition: &Partition) -> Option<Self> {
+        let config = partition.log().config();
+        let (ms, bytes) = (None, None);
+        let follows = partition.is_mirror() && config.tiering.is_tiered;
+        Self::of(&config).or(follows.then_some(Self { ms, bytes }))
+    }
+
     /// Whether the oldest part of a log has expired. `bytes_after` is the size of the rest.
     fn expires(self, age_ms: u64, bytes_after: u64) -> bool {
         self.ms.is_some_and(|limit| age_ms > limit)
@@ -145,9 +153,7 @@ impl Retention {
     ) -> BTreeMap<TopicPartition, OldestObject> {
         let mut checks = Vec::new();
         for partition in self.context.partitions.all() {
-            let led = partition
-                .led_epoch()
-                .zip(Limits::of(&partition.log().config()));
+            let led = partition.led_epoch().zip(Limits::of_partition(&partition));
             if let Some((epoch, limits)) = led {
                 let oldest = known.get(&partition.id()).copied();
                 checks.push(Box::pin(self.check(partition, epoch, limits, oldest)));
@@ -185,7 +191,7 @@ impl Retention {
             record.log_start
         });
         // The limits may have been raised during the downloads.
-        let is_current = Limits::of(&partition.log().config()) == Some(limits);
+        let is_current = Limits::of_partition(&partition) == Some(limits);
         Check {
             partition,
             epoch,

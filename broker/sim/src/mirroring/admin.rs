@@ -180,6 +180,13 @@ impl Run {
 
     /// Pauses the mirror for a while.
     pub(super) async fn pause_mirror(&self, side: Side, max_ms: u64) {
+        self.pause_all(side).await;
+        self.pause(max_ms).await;
+        self.resume_all(side).await;
+    }
+
+    /// It may fail.
+    pub(super) async fn pause_all(&self, side: Side) {
         let request = proto::PauseMirrorRequest {
             name: NAME.to_owned(),
             topics: Some(selection(None)),
@@ -188,7 +195,9 @@ impl Run {
         // A call that is repeated could take effect after the resumption.
         let paused = self.client(side).await.pause_mirror(request).await;
         note!(self.cluster(side).env.trace, "pause: {:?}", paused.err());
-        self.pause(max_ms).await;
+    }
+
+    pub(super) async fn resume_all(&self, side: Side) {
         let request = proto::ResumeMirrorRequest {
             name: NAME.to_owned(),
             topics: Some(selection(None)),
@@ -199,20 +208,40 @@ impl Run {
     }
 
     async fn promote(&self, side: Side) {
-        while self.try_promotion(side, PROMOTION_TIMEOUT).await.is_err() {
+        let mut accepts_loss = false;
+        while let Err(error) = self
+            .try_promotion(side, PROMOTION_TIMEOUT, accepts_loss)
+            .await
+        {
+            accepts_loss |= self.must_accept_loss(&error);
             self.pause(MAX_BACKOFF_MS).await;
         }
+    }
+
+    /// Whether a promotion was refused because a log starts above the source's. That is right only
+    /// after a deletion of records, which a crash or a failover may have taken back at the source.
+    fn must_accept_loss(&self, error: &ReversalError) -> bool {
+        if !error.to_string().contains("--accept-loss") {
+            return false;
+        }
+        if self.partitions.lock().iter().all(|it| it.deleted_end == 0) {
+            self.report(format!("no record was deleted, but {error}"));
+        }
+        self.count("losses accepted");
+        true
     }
 
     pub(super) async fn try_promotion(
         &self,
         side: Side,
         timeout: Duration,
+        accept_loss: bool,
     ) -> Result<PromotionResult, ReversalError> {
         let request = proto::PromoteTopicsRequest {
             name: NAME.to_owned(),
             topics: Some(selection(None)),
             timeout_ms: timeout.as_millis() as u64,
+            accept_loss,
             ..Default::default()
         };
         let mut client = self.client(side).await;
@@ -223,10 +252,11 @@ impl Run {
     }
 
     async fn reverse(&self, side: Side, mut crashes: u64) {
-        let reversal = Reversal {
+        let mut reversal = Reversal {
             name: NAME.to_owned(),
             topics: selection(None),
             timeout: PROMOTION_TIMEOUT,
+            accepts_loss: false,
             polling: POLLING,
         };
         let progress = |progress: Progress<'_>| log_progress(&progress);
@@ -244,7 +274,8 @@ impl Run {
             match result {
                 // The user may not have seen that it has ended.
                 Ok(Ok(_)) if crashes == 0 => return,
-                Ok(_) => {}
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => reversal.accepts_loss |= self.must_accept_loss(&error),
                 Err(_elapsed) => self.count("crashes of reverse"),
             }
             self.pause(MAX_BACKOFF_MS).await;

@@ -71,6 +71,7 @@ impl Run {
     /// Gives the source a past: several epochs, gaps from compaction, and a log start above 0.
     pub(super) async fn prepare_source(self: &Arc<Self>) -> Result<(), String> {
         let prepare = async {
+            self.limit_retention().await;
             let scratch = self.cluster(Side::East).partitions_of_topic(SCRATCH_TOPIC);
             for id in scratch {
                 Writer::fill(self, id, "scratch", 2).await;

@@ -7,6 +7,7 @@
 //! - `writers`, `reader` and `group`: the load, as Kafka's requests
 //! - `admin`: what the administrator does, over gRPC
 //! - `faults` and `source_faults`: faults of both sides, and what may go wrong at a source
+//! - `stale_settings`: retentions and clocks by which a copy would delete its records
 //! - `committed_log` and `history`: what the checker knows about a partition
 //! - `observer` and `ending`: the rules for replicas during a run, and at its end
 
@@ -21,6 +22,7 @@ mod plan;
 mod reader;
 mod site;
 mod source_faults;
+mod stale_settings;
 mod tests;
 mod writers;
 

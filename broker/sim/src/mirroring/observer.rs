@@ -1,7 +1,8 @@
 //! Follows the replicas and the metadata of both clusters. These rules must hold:
 //! - Each replica has what its cluster has committed, apart from compaction and deleted records.
 //! - A leader drops committed records only if an administrator allows it (mirroring rules 7 and 8).
-//! - A log start passes only what an administrator has deleted (rule 9).
+//! - A log start passes only what an administrator has deleted at a source, whatever the settings and
+//!   the clocks say. So a copy never deletes what may be the last one (rule 9).
 //! - No leader has a batch of a higher epoch than its own (rule 5).
 //! - A partition fails only where the logs part, and a topic only if it is deleted (rules 7 and 12).
 //! - A fenced source commits nothing beyond the end at which it was promoted (rule 20).

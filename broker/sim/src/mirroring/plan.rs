@@ -15,7 +15,7 @@ use crate::scenario::{CleanupPolicy, Fault, Scenario, TopicPlan, one_of};
 /// The group reads its first partition, and administrators delete its records.
 pub(super) const ORDERS_TOPIC: &str = "orders";
 pub(super) const COMPACTED_TOPIC: &str = "table";
-/// Is deleted and created again at the source.
+/// Is deleted at the source, and may be created again.
 pub(super) const SCRATCH_TOPIC: &str = "scratch";
 /// How long a promotion waits for the source's logs to stand still.
 pub(super) const STABLE_END_MS: u64 = 60;
@@ -54,6 +54,22 @@ pub(super) enum GroupMove {
 pub(super) enum SourceFault {
     UncleanElection,
     RecreatedTopic,
+    DeletedTopic,
+    /// The mirror still has the old one.
+    RaisedRetention,
+    /// The destination lowers the retention that a topic inherits.
+    LoweredDefault,
+}
+
+impl SourceFault {
+    fn deletes_topic(self) -> bool {
+        matches!(self, Self::RecreatedTopic | Self::DeletedTopic)
+    }
+
+    /// Whether it only tempts the mirror to delete records.
+    pub(super) fn is_of_settings(self) -> bool {
+        matches!(self, Self::RaisedRetention | Self::LoweredDefault)
+    }
 }
 
 /// One direction of the mirror, up to its reversal.
@@ -118,6 +134,9 @@ impl MirrorPlan {
         let source_fault = match rng.random_range(0..20) {
             0 | 1 => Some(SourceFault::UncleanElection),
             2 => Some(SourceFault::RecreatedTopic),
+            3 => Some(SourceFault::DeletedTopic),
+            4 | 5 => Some(SourceFault::RaisedRetention),
+            6 => Some(SourceFault::LoweredDefault),
             _ => None,
         };
         let mut nodes = match rng.random_range(0..20) {
@@ -136,7 +155,8 @@ impl MirrorPlan {
         faults.retain(|_| rng.random_bool(0.6));
         faults.push(MirrorFault::OfNodes);
         // The topic that is created again would be in the way of a promotion in the other direction.
-        let returns = source_fault != Some(SourceFault::RecreatedTopic) && rng.random_ratio(1, 5);
+        let returns =
+            !source_fault.is_some_and(SourceFault::deletes_topic) && rng.random_ratio(1, 5);
         let has_old_producer_ids = rng.random_bool(0.5);
         Self {
             nodes,
@@ -186,6 +206,7 @@ impl MirrorPlan {
         let groups = &mut options.groups;
         groups.interval = ms(300);
         groups.waiting_interval = ms(60);
+        groups.settings_interval = ms(4_000);
         groups.request_timeout = ms(1_000);
         let backoff = Backoff {
             min: ms(20),
@@ -217,7 +238,7 @@ impl Scenario {
             topic(ORDERS_TOPIC, one_of(rng, [1, 1, 2]), CleanupPolicy::Never),
             topic(COMPACTED_TOPIC, 1, CleanupPolicy::Compaction),
         ];
-        if plan.source_fault == Some(SourceFault::RecreatedTopic) {
+        if plan.source_fault.is_some_and(SourceFault::deletes_topic) {
             topics.push(topic(SCRATCH_TOPIC, 1, CleanupPolicy::Never));
         }
         let mut scenario = Self {

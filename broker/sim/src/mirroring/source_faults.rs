@@ -29,7 +29,10 @@ impl Run {
                     .await?;
                 self.wait_for_lost_markers().await
             }
-            SourceFault::RecreatedTopic => self.recreate_topic().await,
+            SourceFault::RecreatedTopic => self.delete_topic(true).await,
+            SourceFault::DeletedTopic => self.delete_topic(false).await,
+            SourceFault::RaisedRetention => self.raise_retention().await,
+            SourceFault::LoweredDefault => self.lower_default().await,
         }
     }
 
@@ -80,7 +83,7 @@ impl Run {
     }
 
     /// The topic fails at the destination and keeps its records. Only a failover makes it writable.
-    async fn recreate_topic(self: &Arc<Self>) -> Result<(), String> {
+    async fn delete_topic(self: &Arc<Self>, creates_again: bool) -> Result<(), String> {
         let (east, west) = (self.cluster(Side::East), self.cluster(Side::West));
         let id = self.first_partition(SCRATCH_TOPIC);
         wait_for(|| {
@@ -92,24 +95,33 @@ impl Run {
             partition.is_deleted = true;
             Ok(())
         });
-        let recreate = async {
-            east.recreate_topic(SCRATCH_TOPIC).await;
-            Writer::fill(self, self.first_partition(SCRATCH_TOPIC), "new", 8).await;
+        let delete = async {
+            if creates_again {
+                east.recreate_topic(SCRATCH_TOPIC).await;
+                Writer::fill(self, self.first_partition(SCRATCH_TOPIC), "new", 8).await;
+            } else {
+                east.delete_topic(SCRATCH_TOPIC).await;
+            }
         };
-        step("the topic is not created again", recreate).await?;
+        step("the topic is not deleted", delete).await?;
         wait_for(|| {
             let image = west.newest_image();
             let failure = image.and_then(|image| image.mirror_topic(id.topic)?.failure);
             (failure.is_none()).then(|| format!("{SCRATCH_TOPIC} does not fail"))
         })
         .await?;
+        self.move_clocks().await;
         let stopped = self.source_writers.write().await;
         let timeout = Duration::from_millis(4 * STABLE_END_MS);
-        if let Ok(promoted) = self.try_promotion(Side::West, timeout).await {
+        if let Ok(promoted) = self.try_promotion(Side::West, timeout, true).await {
             return Err(format!("a topic has failed, but {promoted:?}"));
         }
         drop(stopped);
-        self.count("topics created again");
+        self.count(if creates_again {
+            "topics created again"
+        } else {
+            "topics deleted"
+        });
         // The copy may lack records of the old topic, and its takeover writes at their offsets.
         self.check_partition(id, |partition| {
             partition.may_part = true;

@@ -9,10 +9,10 @@ use crate::scenario::Scenario;
 use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
 
 /// A seed that finds each of `PlantedBug::OF_MIRRORS`.
-const FINDING_SEEDS: [u64; 4] = [5, 5, 8, 5];
+const FINDING_SEEDS: [u64; 5] = [5, 5, 8, 5, 5];
 /// With these, the seeds above do every kind of work.
 const FURTHER_SEEDS: [u64; 1] = [11];
-const KINDS_OF_WORK: [&str; 12] = [
+const KINDS_OF_WORK: [&str; 15] = [
     "promotions",
     "reversals",
     "crashes of reverse",
@@ -20,6 +20,9 @@ const KINDS_OF_WORK: [&str; 12] = [
     "truncations",
     "unclean elections",
     "topics created again",
+    "topics deleted",
+    "retentions raised",
+    "defaults lowered",
     "faults in takeovers",
     "batches forwarded",
     "rolling moves",

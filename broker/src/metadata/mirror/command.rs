@@ -119,6 +119,7 @@ pub enum MirrorChange {
         deadline_ms: i64,
         ends_mirror: bool,
         fences_with_acl: bool,
+        accepts_loss: bool,
     },
     /// Promotes all `Stopping` topics, or none if one of their leader epochs has changed.
     CompletePromotion {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use chronik_base::ids::{ProducerId, TopicId, TopicPartition};
 use imbl::OrdMap;
 
-use super::{Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState};
+use super::{Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState, is_local_setting};
 use crate::metadata::image::Image;
+use crate::metadata::topology::ClusterVersion;
 
 /// All that concerns mirrors, but for the marks of partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -100,15 +101,32 @@ impl Image {
         self.mirror_topic(id).is_some_and(|it| !it.is_stopped())
     }
 
-    /// Whether the partition's leader is to fetch from the source.
-    pub fn is_copied(&self, id: &TopicPartition) -> bool {
-        self.mirror_topic(id.topic).is_some_and(|topic| {
+    /// Whether the topic is a mirror topic whose records and settings follow the source's.
+    pub fn follows_source(&self, id: TopicId) -> bool {
+        self.mirror_topic(id).is_some_and(|topic| {
             let phase = self.mirror(&topic.mirror).map(|mirror| mirror.phase);
             phase == Some(MirrorPhase::Running)
                 && matches!(topic.state, MirrorState::Mirroring | MirrorState::Stopping)
                 && topic.failure.is_none()
-                && !topic.failed_partitions.contains_key(&id.partition)
         })
+    }
+
+    /// Whether the partition's leader is to fetch from the source.
+    pub fn is_copied(&self, id: &TopicPartition) -> bool {
+        let topic = self.mirror_topic(id.topic);
+        self.follows_source(id.topic)
+            && topic.is_some_and(|it| !it.failed_partitions.contains_key(&id.partition))
+    }
+
+    /// Whether users may change this setting of a topic (rule 13). They can raise the retention of a copy
+    /// that no longer follows its source, so that a failover does not delete its records.
+    pub fn may_change_setting(&self, id: TopicId, name: &str) -> bool {
+        let is_retention = matches!(name, "retention.ms" | "retention.bytes");
+        !self.is_mirror_topic(id)
+            || is_local_setting(name)
+            || is_retention
+                && !self.follows_source(id)
+                && self.cluster_version >= ClusterVersion::INTEGRITY
     }
 
     /// Whether a mirror may make an ACL or a quota its own that is the same here and at the source

@@ -106,6 +106,8 @@ pub struct Promotion {
     pub ends_mirror: bool,
     /// Whether an ACL denies writes at the source, which a refusal has to remove (rule 20).
     pub fences_with_acl: bool,
+    /// Whether the logs may start above the source's (rule 21).
+    pub accepts_loss: bool,
     pub state: PromotionState,
 }
 

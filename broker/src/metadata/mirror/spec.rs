@@ -36,7 +36,7 @@ pub struct MirrorSpec {
     pub copies_quotas: bool,
     /// Rule 23.
     pub forwards_produce: bool,
-    /// Of new mirror topics. `None` is `default.replication.factor`.
+    /// Of new mirror topics. `None` follows the source's topic (rule 13).
     pub replication_factor: Option<u16>,
     /// Such as `User:alice`. Something else manages their ACLs and quotas.
     pub skipped_principals: Vec<String>,

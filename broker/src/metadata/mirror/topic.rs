@@ -50,12 +50,12 @@ impl MirrorTopic {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TopicFailure {
     #[error(
-        "the topic was deleted at the source, and keeps its records here; fail it over to use them, or delete it"
+        "the topic was deleted at the source, and keeps its records here; fail it over to use them, which starts its retention again, or delete it"
     )]
     Deleted,
     /// The source has another id, or fewer partitions, under this name.
     #[error(
-        "the topic was re-created at the source, and keeps its old records here; fail it over to use them, or delete it to copy the new topic"
+        "the topic was re-created at the source, and keeps its old records here; fail it over to use them, which starts its retention again, or delete it to copy the new topic"
     )]
     Recreated,
 }

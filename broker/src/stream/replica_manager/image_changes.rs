@@ -194,7 +194,34 @@ impl<'a> ImageChanges<'a> {
             for topic in self.image.topics() {
                 self.configure(&topic.name);
             }
+        } else if !self.image.has_same_mirrors(before) {
+            let role = |image: &Image, id| (image.is_mirror_topic(id), image.follows_source(id));
+            let ids = self.image.mirror_topics().chain(before.mirror_topics());
+            let changed = ids.filter(|(id, _)| role(self.image, *id) != role(before, *id));
+            for topic in changed.filter_map(|(id, _)| self.image.topic_by_id(id)) {
+                self.configure(&topic.name);
+            }
         }
+    }
+
+    /// The settings of a topic's logs. Those of a mirror topic may be out of date, and its logs may be
+    /// the last ones, so they delete only what the source has deleted (mirroring rule 9).
+    fn log_config(&self, topic: &str) -> Arc<LogConfig> {
+        let image = self.image;
+        let mut config = self.manager.settings.log_config(image, topic);
+        #[cfg(any(test, feature = "testing"))]
+        if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::MirrorAppliesRetention)
+        {
+            return config;
+        }
+        if let Some(topic) = image.topic(topic).filter(|it| image.is_mirror_topic(it.id)) {
+            let config = Arc::make_mut(&mut config);
+            config.cleanup_policy.delete = false;
+            if !image.follows_source(topic.id) {
+                config.min_compaction_lag_ms = u64::MAX;
+            }
+        }
+        config
     }
 
     /// Whether this node has a replica of the partition.
@@ -252,7 +279,7 @@ impl<'a> ImageChanges<'a> {
             })
         });
         let name = Arc::clone(&replicas.name);
-        let config = self.manager.settings.log_config(self.image, &name);
+        let config = self.log_config(&name);
         let min_insync = self.manager.settings.min_insync_replicas(self.image, &name);
         for (id, registration) in partitions {
             let existing = replicas.get(id.partition.get()).cloned();
@@ -418,7 +445,7 @@ impl<'a> ImageChanges<'a> {
         let Some(replicas) = self.replicas.by_name.get(topic) else {
             return;
         };
-        let config = self.manager.settings.log_config(self.image, topic);
+        let config = self.log_config(topic);
         let min_insync = self.manager.settings.min_insync_replicas(self.image, topic);
         for partition in replicas.partitions.iter().flatten() {
             let registration = self.image.partition(&partition.id());

@@ -248,6 +248,57 @@ fn mirror_rule_9_every_replica_begins_again_where_the_leader_does() {
 }
 
 #[test]
+fn mirror_rule_9_no_replica_applies_retention_until_the_takeover() {
+    let config = LogConfig {
+        retention_bytes: Some(0),
+        ..LogConfig::default()
+    };
+    let mut cluster = Cluster::with_config(ClusterVersion::NEWEST, 3, 2, 1, &config);
+    cluster.adopt();
+    cluster.copy(&[fetched("a", 0, 2, 1)]);
+    cluster.run(4);
+    cluster.stop(2);
+    cluster.restart(2, false);
+    cluster.run(20);
+    for member in 0..3 {
+        cluster.members[member].apply_retention();
+        assert_eq!(cluster.values(member), "a0 a1");
+    }
+    cluster.fail_over();
+    let replica = cluster.replica(0).expect("it runs");
+    assert_eq!(*replica.log().config(), config);
+}
+
+#[test]
+fn mirror_rule_9_a_topic_that_does_not_follow_its_source_is_not_compacted() {
+    let config = LogConfig {
+        segment_bytes: 200,
+        min_cleanable_dirty_ratio: 0.0,
+        cleanup_policy: CleanupPolicy {
+            delete: false,
+            compact: true,
+        },
+        ..LogConfig::default()
+    };
+    for is_paused in [true, false] {
+        let mut cluster = Cluster::with_config(ClusterVersion::NEWEST, 1, 1, 1, &config);
+        cluster.adopt();
+        for base in 0..12 {
+            let batch = BatchBuilder::new(Compression::None);
+            let batch = batch.record(1000, Some(b"key"), Some(base.to_string().as_bytes()));
+            cluster.copy(&[stored_batch(&batch.build(), base, 1)]);
+        }
+        cluster.run(8);
+        for paused in [true, is_paused] {
+            cluster.change(MirrorChange::SetPaused(paused));
+            cluster.deliver_images();
+        }
+        cluster.members[0].compact();
+        assert_eq!(cluster.values(0).starts_with("0 1 2 "), is_paused);
+    }
+}
+
+#[test]
 fn mirror_rule_22_aborts_that_a_full_disk_refuses_are_written_again() {
     for is_written_to in [false, true] {
         let mut cluster = Cluster::new(1, 1);

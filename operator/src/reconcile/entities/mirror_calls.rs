@@ -147,6 +147,7 @@ impl MirrorCalls<'_> {
             timeout_ms: u64::from(timeout_seconds(promote).unsigned_abs()) * 1000,
             fence_with_acl: promote.fence_with_acl,
             dry_run,
+            accept_loss: false,
         };
         let mut client = self.brokers.mirrors_client();
         let begun = self.change_topics("promote", client.promote_topics(request));

@@ -111,7 +111,7 @@ fn fill(source: &Cluster) {
         "authentication": { "type": "scram-sha-512", "password": password },
         "authorization": { "acls": [
             acl("topic", "*", &["Read", "Describe", "DescribeConfigs"]),
-            acl("group", "*", &["Describe"]),
+            acl("group", "*", &["Describe", "DescribeConfigs"]),
             { "resource": { "type": "cluster" }, "operations": ["Describe", "DescribeConfigs"] },
         ] },
     });

@@ -14,7 +14,7 @@ const SPEC: &str = "--topics .* --exclude-topics private --groups .* --acls --qu
 /// What `docs/operate/mirroring.md` says that the mirror's user needs.
 const RIGHTS: [&str; 3] = [
     "--topic * --operation read --operation describe-configs",
-    "--group * --operation describe",
+    "--group * --operation describe --operation describe-configs",
     "--cluster --operation describe --operation describe-configs",
 ];
 

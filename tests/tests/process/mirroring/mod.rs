@@ -2,5 +2,6 @@
 
 mod copy;
 mod failover;
+mod losses;
 mod promotion;
 mod site;

@@ -53,7 +53,7 @@ fn heading(mirror: &MirrorRow) -> String {
             .then(|| format!("quotas: {} copied", mirror.quotas)),
         filter("skipped principals", skipped, &[]),
         spec.replication_factor
-            .map(|factor| format!("replication factor: {factor}")),
+            .map(|factor| format!("replication factor of new topics: {factor}")),
         spec.forward_produce
             .then(|| "records that clients send here are forwarded to the source".to_owned()),
     ];
@@ -157,7 +157,7 @@ fn group_table(groups: &[GroupRow]) -> String {
             it.name.clone(),
             it.state.to_owned(),
             cell_or_dash(is_mirrored.then_some(offsets)),
-            cell_or_dash(is_mirrored.then_some(at_source)),
+            cell_or_dash((is_mirrored || it.active_at_source).then_some(at_source)),
             cell_or_dash(is_mirrored.then_some(it.waiting_members)),
             it.reason.clone().unwrap_or_default(),
         ]

@@ -55,6 +55,8 @@ pub enum MirrorRequest {
     StartShareChange(u64, Arc<str>, StateRequest, GroupReply<StateChange>),
     /// Promotes a group, whatever its state at the source.
     Promote(u64, Arc<str>, GroupReply<()>),
+    /// Mirrors a promoted group again, unless it is in use here.
+    Demote(u64, Arc<str>, GroupReply<()>),
     /// Notes whether the source lacks a group.
     SetMissing(u64, Arc<str>, bool, GroupReply<()>),
     /// Deletes a group that is [`Presence::Expired`]. For a share group with state, it only begins to
@@ -67,7 +69,10 @@ impl MirrorRequest {
     pub(super) fn reject_write(self, error: ErrorCode) -> Option<Self> {
         match self {
             Self::List(..) => return Some(self),
-            Self::Store(_, reply) | Self::Promote(_, _, reply) | Self::SetMissing(.., reply) => {
+            Self::Store(_, reply)
+            | Self::Promote(_, _, reply)
+            | Self::Demote(_, _, reply)
+            | Self::SetMissing(.., reply) => {
                 respond(reply, Err(error.into()));
             }
             Self::Expire(.., reply) => respond(reply, Err(error.into())),
@@ -113,7 +118,25 @@ impl GroupCoordinatorShard {
                 });
                 self.respond_when_committed(reply, result);
             }
+            MirrorRequest::Demote(mirror, id, reply) => {
+                let result = self.demote(mirror, &id, now);
+                self.respond_when_committed(reply, result);
+            }
         }
+    }
+
+    fn demote(&mut self, mirror: u64, id: &Arc<str>, now: CurrentTime) -> Result<(), GroupError> {
+        if self.check_included(mirror, id)? != MirrorPhase::Running {
+            let message = "The mirror is not running.";
+            return Err(GroupError::new(ErrorCode::InvalidRequest, message));
+        }
+        let entry = self.groups.get(id);
+        if self.has_members(id) || entry.is_some_and(|it| it.offsets.has_changes()) {
+            let message = "The group is active in this cluster.";
+            return Err(GroupError::new(ErrorCode::NonEmptyGroup, message));
+        }
+        self.write_roles(id, &[mirror], MirrorRole::Mirrored, now);
+        Ok(())
     }
 
     fn has_members(&self, id: &str) -> bool {

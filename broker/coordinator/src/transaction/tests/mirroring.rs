@@ -51,6 +51,7 @@ fn mirror_rule_12_no_transaction_adds_a_mirror_partition() {
         deadline_ms: 0,
         ends_mirror: false,
         fences_with_acl: false,
+        accepts_loss: false,
     };
     change(&mut h, promotion);
     assert_eq!(h.run(add(client, 0..1)), Err(CoordinatorNotAvailable));

@@ -8,8 +8,10 @@ use chronik_client::admin::list_transactions;
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{Mirror, MirrorTopic};
 use chronik_core::metadata::{Image, Topic};
+use futures::FutureExt as _;
 use tokio::time::Instant;
 
+use super::gaps::Gaps;
 use super::obstacle::{MAX_LISTED, Obstacle, Producer};
 use super::verifier::{Observation, Verifier, difference, epoch_mismatch};
 use crate::controller::deletions::fate;
@@ -27,10 +29,11 @@ pub(crate) struct PromotionCheck<'a> {
     pub(crate) mirror: &'a Mirror,
     pub(crate) topics: &'a [(&'a Topic, &'a MirrorTopic)],
     pub(crate) ends_mirror: bool,
+    pub(crate) accepts_loss: bool,
 }
 
 impl PromotionCheck<'_> {
-    fn names(&self) -> BTreeSet<String> {
+    pub(super) fn names(&self) -> BTreeSet<String> {
         self.topics
             .iter()
             .map(|(it, _)| it.name.to_string())
@@ -252,8 +255,8 @@ impl PromotionCheck<'_> {
         }
     }
 
-    /// The obstacles that there are now. It looks twice, to notice writers.
-    pub(crate) async fn dry_run(&self) -> Result<Vec<Obstacle>, SyncError> {
+    /// The obstacles and the notes that there are now. It looks twice, to notice writers.
+    pub(crate) async fn dry_run(&self) -> Result<Gaps, SyncError> {
         let stable_end_time = self.nodes.options.stable_end_time;
         let mut verifier = Verifier::new(stable_end_time);
         // Only the ends matter, which the verifier keeps.
@@ -264,9 +267,14 @@ impl PromotionCheck<'_> {
         obstacles.retain(|it| !matches!(it, Obstacle::Settling(_)));
         obstacles.extend(self.lost_topics(&seen.source).await);
         obstacles.extend(self.left_behind(&seen.source).await?);
+        let Gaps {
+            obstacles: more,
+            notes,
+        } = self.gaps(&seen).boxed().await;
+        obstacles.extend(more);
         obstacles.sort();
         obstacles.dedup();
         self.name_producers(&seen.source, &mut obstacles).await;
-        Ok(obstacles)
+        Ok(Gaps { obstacles, notes })
     }
 }

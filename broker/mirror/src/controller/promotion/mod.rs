@@ -2,6 +2,7 @@
 //! begins the verification again, with the same deadline.
 
 mod check;
+mod gaps;
 mod obstacle;
 #[cfg(test)]
 mod tests;
@@ -14,12 +15,14 @@ use chronik_core::metadata::Image;
 use chronik_core::metadata::mirror::{
     Mirror, MirrorChange, MirrorState, Promotion, PromotionState,
 };
+use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::check::PromotionCheck;
+pub(crate) use self::gaps::Gaps;
 pub(crate) use self::obstacle::{Obstacle, listed};
-use self::verifier::Verifier;
 pub(crate) use self::verifier::known_obstacles;
+use self::verifier::{Observation, Verifier};
 use super::acl_fence::{fence_of, leftovers};
 use super::report::SyncTask;
 use super::topics::read_only_topics;
@@ -206,6 +209,7 @@ impl Worker {
             mirror: &mirror,
             topics: &topics,
             ends_mirror: attempt.promotion.ends_mirror,
+            accepts_loss: attempt.promotion.accepts_loss,
         };
         let seen = check.observe().await?;
         let lost = check.lost_topics(&seen.source).await;
@@ -229,20 +233,42 @@ impl Worker {
             return Ok(Round::Blocked(obstacles));
         }
 
-        let (copied, left_behind, diverged) = tokio::join!(
+        self.conclude(attempt, &check, &seen).boxed().await
+    }
+
+    /// The steps that follow when the logs have ended at the same offsets for long enough.
+    async fn conclude(
+        &self,
+        attempt: &mut Attempt<'_>,
+        check: &PromotionCheck<'_>,
+        seen: &Observation,
+    ) -> Result<Round, SyncError> {
+        let copy = async {
+            let obstacles = self.copy_once_more(check).await;
+            if obstacles.is_empty() {
+                return check.gaps(seen).await;
+            }
+            let notes = Vec::new();
+            Gaps { obstacles, notes }
+        };
+        let (gaps, left_behind, diverged) = tokio::join!(
             biased;
-            Box::pin(self.copy_once_more(&check)),
+            Box::pin(copy),
             Box::pin(check.left_behind(&seen.source)),
-            Box::pin(check.divergences(&seen)),
+            Box::pin(check.divergences(seen)),
         );
-        let obstacles = [copied, left_behind?, diverged].concat();
+        let mut obstacles = [gaps.obstacles, left_behind?, diverged].concat();
+        if obstacles.iter().any(Obstacle::is_final) {
+            obstacles.sort();
+            return Ok(Round::Blocked(obstacles));
+        }
         if !obstacles.is_empty() {
             self.report_obstacles(attempt.promotion, &obstacles);
             // These steps are too much work for the source to repeat them at once.
             sleep(self.options().stable_end_time / 10).await;
             return Ok(Round::StillBlocked);
         }
-        self.complete(attempt, &check).await
+        self.complete(attempt, check, gaps.notes).await
     }
 
     /// Copies settings, ACLs, quotas and offsets. Returns what could not be copied.
@@ -281,6 +307,7 @@ impl Worker {
         &self,
         attempt: &mut Attempt<'_>,
         check: &PromotionCheck<'_>,
+        mut notes: Vec<String>,
     ) -> Result<Round, SyncError> {
         let seen = check.observe().await?;
         let topics = match attempt.verifier.judge(check.topics, &seen) {
@@ -292,7 +319,7 @@ impl Worker {
             let why = "the source answers too slowly to show that its log ends stand still";
             return Ok(Round::Blocked(vec![Obstacle::Other(why.to_owned())]));
         }
-        let mut notes = Vec::from_iter(producer_note(check.image).filter(|_| !topics.is_empty()));
+        notes.extend(producer_note(check.image).filter(|_| !topics.is_empty()));
         if attempt.promotion.fences_with_acl {
             let names = some_of(check.topics.iter().map(|(it, _)| &it.name));
             notes.push(line(format!(

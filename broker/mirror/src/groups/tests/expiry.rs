@@ -6,12 +6,17 @@ use super::*;
 const RETENTION_MS: i64 = 60_000;
 
 impl Fixture {
-    fn pass_retention(&self) {
+    async fn pass_retention(&self) {
+        tokio::time::advance(Duration::from_millis(RETENTION_MS as u64)).await;
+        self.move_date();
+    }
+
+    fn move_date(&self) {
         let now = &self.clock.wall_ms;
         now.fetch_add(RETENTION_MS, Ordering::Relaxed);
     }
 
-    async fn round(&self) {
+    pub(super) async fn round(&self) {
         let mirror = self.sync.mirror("m").unwrap();
         self.sync.copy(&mirror, Scope::All).await;
     }
@@ -46,7 +51,7 @@ async fn mirror_rule_14_a_group_expires_when_the_source_has_lacked_it_for_the_re
             test.round().await;
             assert!(test.exists("g").await);
             assert!(test.status("g").reason.contains("it expires here"));
-            test.pass_retention();
+            test.pass_retention().await;
             if comes_back {
                 test.source.0.lock().groups.insert("g", group);
             }
@@ -72,7 +77,7 @@ async fn mirror_rule_14_no_group_expires_while_the_source_does_not_answer() {
     for is_noted in [false, true] {
         test.source.0.lock().is_coordinator_silent = true;
         test.round().await;
-        test.pass_retention();
+        test.pass_retention().await;
         test.round().await;
         assert!(test.has_offset("g", 4).await);
         test.source.0.lock().is_coordinator_silent = false;
@@ -91,8 +96,18 @@ async fn mirror_rule_14_a_group_that_is_only_not_listed_does_not_expire() {
         let (test, _) = Fixture::with_group(false, is_share).await;
         test.source.0.lock().lists_nothing = true;
         test.round().await;
-        test.pass_retention();
+        test.pass_retention().await;
         test.round().await;
         assert!(test.exists("g").await);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn mirror_rule_14_no_group_expires_because_the_clock_jumps() {
+    let (test, _) = Fixture::with_group(false, false).await;
+    test.source.0.lock().groups.clear();
+    test.round().await;
+    test.move_date();
+    test.round().await;
+    assert!(test.has_offset("g", 4).await);
 }

@@ -1,7 +1,9 @@
 //! Tests of the sync, with real coordinators and a source in memory. The mirror is `m`, its topic `t`.
 
+mod active;
 mod expiry;
 mod plan;
+mod settings;
 pub(crate) mod source;
 
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -282,6 +284,7 @@ async fn mirror_rule_21_the_last_copy_fails_while_an_offset_of_a_stopping_topic_
         deadline_ms: 0,
         ends_mirror: true,
         fences_with_acl: false,
+        accepts_loss: false,
     });
     let error = async || test.sync.sync_now("m").await.unwrap_err().to_string();
     assert!(error().await.starts_with("group g: t-0: the records"));

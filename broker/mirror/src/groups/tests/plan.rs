@@ -175,6 +175,7 @@ fn mirror_rule_14_offsets_of_a_promoted_topic_skip_no_local_record() {
         deadline_ms: 0,
         ends_mirror: false,
         fences_with_acl: false,
+        accepts_loss: false,
     });
     let image = case.cluster.image();
     let partitions = vec![(LeaderEpoch::new(10), Offset::new(50))];

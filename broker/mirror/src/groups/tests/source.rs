@@ -11,17 +11,18 @@ use chronik_core::metadata::testing::Cluster;
 use chronik_protocol::{ErrorCode, StrBytes, Uuid, message};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use kafka_wire::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_wire::describe_share_group_offsets_response as share_offsets;
 use kafka_wire::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use kafka_wire::offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 use kafka_wire::{
-    ApiVersionsRequest, ApiVersionsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, KafkaRequest, ListGroupsRequest, ListGroupsResponse, MetadataRequest,
-    MetadataResponse, OffsetFetchRequest, OffsetFetchResponse, RequestResponsePair,
-    ShareGroupDescribeRequest, ShareGroupDescribeResponse, api_versions_response,
-    describe_groups_response, list_groups_response, response_header_version_for,
-    share_group_describe_response,
+    ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+    DescribeGroupsRequest, DescribeGroupsResponse, DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
+    KafkaRequest, ListGroupsRequest, ListGroupsResponse, MetadataRequest, MetadataResponse,
+    OffsetFetchRequest, OffsetFetchResponse, RequestResponsePair, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse, api_versions_response, describe_groups_response,
+    list_groups_response, response_header_version_for, share_group_describe_response,
 };
 use kafka_wire_core::{ApiKey, ApiVersion, DecodeLimits, KafkaDecode, KafkaEncode};
 use parking_lot::Mutex;
@@ -48,6 +49,9 @@ pub(super) struct SourceState {
     /// As while a coordinator moves.
     pub(super) lists_nothing: bool,
     pub(super) groups: BTreeMap<&'static str, FakeGroup>,
+    /// Those that are set on each group.
+    pub(super) settings: Vec<(&'static str, &'static str)>,
+    pub(super) settings_error: i16,
 }
 
 #[derive(Clone, Default)]
@@ -141,6 +145,8 @@ impl SourceState {
             request.answer(|it: DescribeGroupsRequest| self.describe(&it.groups[0]))
         } else if api == ShareGroupDescribeRequest::API_KEY {
             request.answer(|it: ShareGroupDescribeRequest| self.describe_share(&it.group_ids[0]))
+        } else if api == DescribeConfigsRequest::API_KEY {
+            request.answer(|it: DescribeConfigsRequest| self.settings(&it))
         } else if api == OffsetFetchRequest::API_KEY {
             request.answer(|it: OffsetFetchRequest| self.offsets(&it))
         } else {
@@ -155,7 +161,8 @@ impl SourceState {
             (MetadataRequest::API_KEY, 7, 12),
             (FindCoordinatorRequest::API_KEY, 2, 3),
             (ListGroupsRequest::API_KEY, 2, 5),
-            (DescribeGroupsRequest::API_KEY, 2, 5),
+            (DescribeGroupsRequest::API_KEY, 2, 6),
+            (DescribeConfigsRequest::API_KEY, 2, 4),
             (OffsetFetchRequest::API_KEY, 5, 10),
             (ShareGroupDescribeRequest::API_KEY, -1, 1),
             (DescribeShareGroupOffsetsRequest::API_KEY, -1, 0),
@@ -221,6 +228,29 @@ impl SourceState {
         });
         message!(ShareGroupDescribeResponse {
             groups: vec![group]
+        })
+    }
+
+    fn settings(&self, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
+        assert!(!self.is_old, "it knows no settings of groups");
+        let own = self.settings.iter().map(|&(name, value)| (name, value, 8));
+        let inherited = ("share.delivery.count.limit", "7", 5);
+        let configs = own.chain([inherited]).map(|(name, value, config_source)| {
+            message!(DescribeConfigsResourceResult {
+                name: name.into(),
+                value: Some(value.into()),
+                config_source
+            })
+        });
+        let results = request.resources.iter().map(|it| {
+            message!(DescribeConfigsResult {
+                error_code: self.settings_error,
+                resource_name: it.resource_name.clone(),
+                configs: configs.clone().collect()
+            })
+        });
+        message!(DescribeConfigsResponse {
+            results: results.collect()
         })
     }
 

@@ -53,6 +53,8 @@ fn mirror(mirror: proto::Mirror) -> Mirror {
 
 fn topic(topic: proto::MirrorTopic) -> MirrorTopic {
     let retried = topic.partitions.iter().find(|it| !it.error.is_empty());
+    let missed = topic.partitions.iter().map(|it| it.missed_offsets);
+    let missed = missed.fold(0, u64::saturating_add);
     MirrorTopic {
         state: match topic.state() {
             TopicState::Mirroring | TopicState::Unspecified => MirrorTopicState::Mirroring,
@@ -68,6 +70,9 @@ fn topic(topic: proto::MirrorTopic) -> MirrorTopic {
                 topic.late_records
             ),
             Some(it) if topic.reason.is_empty() => format!("partition {}: {}", it.index, it.error),
+            None if topic.reason.is_empty() && missed > 0 => {
+                format!("the source deleted {missed} offsets before they were copied")
+            }
             _ => topic.reason,
         },
         name: topic.name,

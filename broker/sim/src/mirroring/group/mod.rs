@@ -199,7 +199,7 @@ impl Member {
     /// The offsets of the first source must not point into what the destination has written later.
     fn check_nothing_skipped(&self, start: i64) {
         let (run, side) = (&self.run, self.side);
-        if self.number != 1 || run.plan.source_fault.is_some() {
+        if self.number != 1 || run.plan.source_fault.is_some_and(|it| !it.is_of_settings()) {
             return;
         }
         run.check_partition(run.first_partition(ORDERS_TOPIC), |partition| {

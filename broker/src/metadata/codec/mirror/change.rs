@@ -73,11 +73,13 @@ pub(super) fn change_to(change: &MirrorChange) -> Change {
             deadline_ms,
             ends_mirror,
             fences_with_acl,
+            accepts_loss,
         } => Change::BeginPromotion(proto::BeginPromotion {
             topics: topic_ids_to(topics),
             deadline_ms: *deadline_ms,
             ends_mirror: *ends_mirror,
             fences_with_acl: *fences_with_acl,
+            accepts_loss: *accepts_loss,
         }),
         MirrorChange::CompletePromotion {
             promotion,
@@ -140,6 +142,7 @@ pub(super) fn change_from(message: Change) -> Result<MirrorChange, DecodeError> 
             deadline_ms: message.deadline_ms,
             ends_mirror: message.ends_mirror,
             fences_with_acl: message.fences_with_acl,
+            accepts_loss: message.accepts_loss,
         },
         Change::CompletePromotion(message) => MirrorChange::CompletePromotion {
             promotion: message.promotion,

@@ -9,7 +9,7 @@ use chronik_base::ids::{ProducerId, TopicId};
 use super::State;
 use crate::metadata::mirror::{
     InvalidMirror, MAX_MIRRORS, Mirror, MirrorChange, MirrorCommand, MirrorPhase, MirrorSpec,
-    MirrorState, check_mirror_name,
+    MirrorState, Promotion, PromotionState, check_mirror_name,
 };
 use crate::metadata::outcome::{Outcome, Refused};
 
@@ -106,8 +106,17 @@ impl State {
                 deadline_ms,
                 ends_mirror,
                 fences_with_acl,
+                accepts_loss,
             } => {
-                self.begin_promotion(mirror, &topics, deadline_ms, ends_mirror, fences_with_acl)?;
+                let promotion = Promotion {
+                    id: self.image.mirrors.next_id(),
+                    deadline_ms,
+                    ends_mirror,
+                    fences_with_acl,
+                    accepts_loss,
+                    state: PromotionState::Verifying,
+                };
+                self.begin_promotion(mirror, &topics, promotion)?;
             }
             MirrorChange::CompletePromotion {
                 promotion,

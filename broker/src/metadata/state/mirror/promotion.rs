@@ -20,9 +20,7 @@ impl State {
         &mut self,
         mirror: &Mirror,
         topics: &[TopicId],
-        deadline_ms: i64,
-        ends_mirror: bool,
-        fences_with_acl: bool,
+        promotion: Promotion,
     ) -> Result<(), Refused> {
         if mirror.running_promotion().is_some() {
             return Err(Refused::PromotionRunning);
@@ -33,20 +31,14 @@ impl State {
             }
             self.set_state(id, MirrorState::Stopping);
         }
-        if ends_mirror {
+        if promotion.ends_mirror {
             self.replace_states(
                 &mirror.name,
                 &MirrorState::Mirroring,
                 &MirrorState::Stopping,
             );
         }
-        let promotion = Promotion {
-            id: self.image.mirrors.next_id(),
-            deadline_ms,
-            ends_mirror,
-            fences_with_acl,
-            state: PromotionState::Verifying,
-        };
+        let fences_with_acl = promotion.fences_with_acl;
         let mirrors = &mut self.image.mirrors;
         mirrors.change(&mirror.name, |it| {
             it.promotion = Some(promotion);

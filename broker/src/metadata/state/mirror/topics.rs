@@ -8,7 +8,6 @@ use chronik_base::ids::{PartitionIndex, TopicId};
 use crate::metadata::command::ConfigChange;
 use crate::metadata::mirror::{
     MAX_RAISED_EPOCH, Mirror, MirrorPhase, MirrorState, MirrorTopic, NewMirrorTopic, TopicFailure,
-    is_local_setting,
 };
 use crate::metadata::outcome::Refused;
 use crate::metadata::state::State;
@@ -34,7 +33,7 @@ impl State {
         is_allowed.then_some(()).ok_or(Refused::MirrorTopic)
     }
 
-    /// Rule 13: only the local settings of a mirror topic can get another value.
+    /// Rule 13: the settings that a mirror copies keep their values.
     pub(in crate::metadata::state) fn check_mirror_allows_changes(
         &self,
         resource: &ConfigResource,
@@ -44,11 +43,14 @@ impl State {
             return Ok(());
         };
         let image = &self.image;
-        let is_copied = |(name, value): &ConfigChange| {
-            !is_local_setting(name) && image.config(resource, name) != value.as_deref()
+        let Some(topic) = image.topic(name) else {
+            return Ok(());
         };
-        let topic = image.topic(name);
-        if topic.is_some_and(|it| image.is_mirror_topic(it.id)) && changes.iter().any(is_copied) {
+        let is_copied = |(name, value): &ConfigChange| {
+            !image.may_change_setting(topic.id, name)
+                && image.config(resource, name) != value.as_deref()
+        };
+        if changes.iter().any(is_copied) {
             return Err(Refused::MirrorTopic);
         }
         Ok(())

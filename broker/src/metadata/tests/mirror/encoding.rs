@@ -38,6 +38,7 @@ fn begin_fenced() -> MirrorChange {
         deadline_ms: 8,
         ends_mirror: true,
         fences_with_acl: true,
+        accepts_loss: false,
     }
 }
 

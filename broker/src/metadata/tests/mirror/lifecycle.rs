@@ -3,12 +3,12 @@
 use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, ProducerId};
 
 use super::*;
-use crate::metadata::ConfigResource;
 use crate::metadata::mirror::{
     InvalidMirror, MAX_MIRRORS, MAX_RAISED_EPOCH, MirrorPhase, MirrorSpec, NewMirrorTopic,
     TopicFailure, check_mirror_name, random_first_producer_id,
 };
 use crate::metadata::testing::ids;
+use crate::metadata::{ClusterVersion, ConfigResource};
 
 fn create(source: &str, spec: MirrorSpec) -> Command {
     Command::Mirror(MirrorCommand::Create {
@@ -170,6 +170,46 @@ fn mirror_rule_12_only_the_mirror_adds_partitions_and_changes_copied_settings() 
     done(&mut cluster, fail_over(Some(&[1])));
     assert_eq!(change(&mut cluster, copy), Err(Refused::NotMirrorTopic));
     cluster.done(set("retention.ms", "6"));
+}
+
+#[test]
+fn mirror_rule_13_the_retention_of_a_topic_that_does_not_follow_its_source_can_be_changed() {
+    let set = |name: &str| Command::SetConfigs {
+        resource: ConfigResource::Topic("t".into()),
+        changes: vec![(name.to_owned(), Some("-1".to_owned()))],
+    };
+    for stop in [
+        MirrorChange::PauseTopics(topics(&[1])),
+        MirrorChange::FailTopics(vec![(Cluster::topic_id(1), TopicFailure::Deleted)]),
+        MirrorChange::SetPaused(true),
+    ] {
+        let (mut old, mut new) = (cluster(), cluster());
+        let refused = Err(Refused::MirrorTopic);
+        new.done(Command::SetClusterVersion(ClusterVersion::INTEGRITY));
+        assert_eq!(attempt(&mut new, set("retention.ms")), refused);
+        done(&mut old, stop.clone());
+        done(&mut new, stop);
+        assert_eq!(attempt(&mut old, set("retention.ms")), refused);
+        assert_eq!(attempt(&mut new, set("retention.ms")), Ok(()));
+        assert_eq!(attempt(&mut new, set("segment.ms")), refused);
+    }
+}
+
+#[test]
+fn mirror_rule_21_a_promotion_that_accepts_a_loss_needs_version_5() {
+    let mut accepting = begin(&[1], false);
+    if let MirrorChange::BeginPromotion { accepts_loss, .. } = &mut accepting {
+        *accepts_loss = true;
+    }
+    let mut cluster = cluster();
+    let command = change_mirror(&cluster.image(), "m", accepting);
+    assert_eq!(command.since(), ClusterVersion::INTEGRITY);
+    cluster.done(command);
+    assert!(
+        mirror(&cluster)
+            .running_promotion()
+            .is_some_and(|it| it.accepts_loss)
+    );
 }
 
 #[test]

@@ -107,6 +107,7 @@ fn begin(numbers: &[u128], ends_mirror: bool) -> MirrorChange {
         deadline_ms: 60_000,
         ends_mirror,
         fences_with_acl: false,
+        accepts_loss: false,
     }
 }
 

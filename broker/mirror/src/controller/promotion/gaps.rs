@@ -1,0 +1,192 @@
+//! What the copy lacks although its logs end where the source's do: older records, offsets and replicas
+//! (mirroring rule 21). Changes nothing.
+
+use std::collections::BTreeSet;
+
+use chronik_coordinator::name_pattern::NameMatcher;
+
+use super::check::PromotionCheck;
+use super::obstacle::{MAX_LISTED, Obstacle};
+use super::verifier::Observation;
+use crate::controller::log_starts::{COPY_AGAIN, compare_log_starts};
+use crate::controller::replicas::fewer_replicas;
+use crate::findings::{explained, line, some_of};
+use crate::groups::{GroupSyncError, WITH_MEMBERS_HERE, readers_of, settings_findings};
+use crate::proto::{DescribeNodeRequest, GroupState, MirrorGroup};
+
+#[derive(Debug, Default)]
+pub(crate) struct Gaps {
+    pub(crate) obstacles: Vec<Obstacle>,
+    /// What a user should know, but is no loss, or one that was accepted.
+    pub(crate) notes: Vec<String>,
+}
+
+impl PromotionCheck<'_> {
+    /// Takes the groups as their last round has left them.
+    pub(super) async fn gaps(&self, seen: &Observation) -> Gaps {
+        let (mut gaps, groups, excluded) = tokio::join!(
+            biased;
+            Box::pin(self.record_gaps(seen)),
+            Box::pin(self.group_gaps()),
+            Box::pin(self.excluded_groups()),
+        );
+        gaps.obstacles.extend(groups.obstacles);
+        gaps.notes.extend(groups.notes.into_iter().chain(excluded));
+        let replicas = fewer_replicas(
+            self.image,
+            &self.nodes.local.context.settings,
+            &self.mirror.spec,
+            &seen.source,
+            self.topics.iter().map(|(it, _)| &*it.name),
+        );
+        gaps.notes
+            .extend(replicas.map(|it| format!("{}: {}", it.subject, it.message)));
+        gaps.notes = gaps.notes.iter().map(line).collect();
+        gaps
+    }
+
+    async fn record_gaps(&self, seen: &Observation) -> Gaps {
+        let starts =
+            compare_log_starts(self.source_admin, &seen.source, self.topics, &seen.leaders).await;
+        let mut gaps = Gaps::default();
+        gaps.obstacles
+            .extend(starts.unknown.iter().map(|(key, why)| {
+                let why = format!("its start at the source is unknown: {}", explained(why));
+                Obstacle::of_partition(key, why)
+            }));
+        let lacking = starts.lacking.iter();
+        let lacking = lacking.map(|(topic, lack)| format!("topic {topic}: {lack}"));
+        if self.accepts_loss {
+            let count = lacking.len();
+            gaps.notes.extend(lacking.take(MAX_LISTED));
+            let more = count.checked_sub(MAX_LISTED).filter(|it| *it > 0);
+            gaps.notes
+                .extend(more.map(|it| format!("{it} more topics lack offsets")));
+        } else {
+            gaps.obstacles.extend(lacking.map(|it| {
+                Obstacle::Final(format!(
+                    "{it}; {COPY_AGAIN}; to do without them, pass --accept-loss"
+                ))
+            }));
+        }
+        let missed = self.topics.iter().filter_map(|(topic, state)| {
+            let counts = state.missed_offsets.values().copied();
+            let count = counts.reduce(u64::saturating_add)?;
+            Some(format!("{count} of {}", topic.name))
+        });
+        gaps.notes.extend(note(missed, |counts| {
+            format!("the source has deleted offsets before they were copied: {counts}")
+        }));
+        gaps
+    }
+
+    async fn group_gaps(&self) -> Gaps {
+        if self.mirror.spec.groups.include.is_empty() {
+            return Gaps::default();
+        }
+        let request = DescribeNodeRequest {
+            mirror: self.mirror.name.to_string(),
+            groups: true,
+            ..Default::default()
+        };
+        let limit = self.nodes.options.peer_timeout;
+        let (mut groups, mut unknown) = (Vec::new(), BTreeSet::new());
+        for (node, answer) in self.nodes.reports(self.image, request, limit).await {
+            match answer {
+                Ok(report) => {
+                    for mirror in report.mirrors {
+                        groups.extend(mirror.groups);
+                        unknown.extend(Some(mirror.group_error).filter(|it| !it.is_empty()));
+                    }
+                }
+                Err(why) => drop(unknown.insert(format!("node {node}: {}", why.message()))),
+            }
+        }
+        groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        let mut gaps = judge_groups(&groups, &self.names(), self.ends_mirror);
+        gaps.notes.extend(note(unknown, |why| {
+            format!("not all groups are checked: {why}")
+        }));
+        gaps
+    }
+
+    async fn excluded_groups(&self) -> Option<String> {
+        let search = async {
+            let included = NameMatcher::new(&self.mirror.spec.groups)?;
+            let (source, limit) = (self.source_admin.source(), self.nodes.options.peer_timeout);
+            let readers =
+                readers_of(source, &self.names(), |it| !included.matches(it), limit).await?;
+            Ok::<_, GroupSyncError>(readers)
+        };
+        match search.await {
+            Ok(readers) => note(readers, |groups| {
+                format!(
+                    "these groups have offsets in the topics at the source, but the mirror does not include them, so here they begin where auto.offset.reset says: {groups}"
+                )
+            }),
+            Err(why) => Some(format!(
+                "groups that the mirror does not include may have offsets in the topics at the source: {why}"
+            )),
+        }
+    }
+}
+
+/// `None` if there are no items.
+fn note(
+    items: impl IntoIterator<Item = impl std::fmt::Display>,
+    text: impl FnOnce(String) -> String,
+) -> Option<String> {
+    Some(some_of(items)).filter(|it| !it.is_empty()).map(text)
+}
+
+/// What the groups mean for a promotion of these topics.
+pub(super) fn judge_groups(
+    groups: &[MirrorGroup],
+    topics: &BTreeSet<String>,
+    ends_mirror: bool,
+) -> Gaps {
+    let concerns = |names: &[String]| names.iter().any(|it| topics.contains(it));
+    let (mut gaps, mut concerned) = (Gaps::default(), Vec::new());
+    let (mut active, mut behind, mut ahead) = (Vec::new(), Vec::new(), Vec::new());
+    for group in groups {
+        if !ends_mirror && !concerns(&group.topics) {
+            continue;
+        }
+        let name = group.name.as_str();
+        concerned.push((name, group.settings_warning.as_str()));
+        active.extend(group.active_at_source.then_some(name));
+        ahead.extend(concerns(&group.ahead_topics).then_some(name));
+        if concerns(&group.behind_topics) && group.state() == GroupState::Promoted {
+            behind.push(name);
+        } else if concerns(&group.behind_topics) {
+            let error = GroupSyncError::Group {
+                group: name.to_owned(),
+                reason: WITH_MEMBERS_HERE.to_owned(),
+            };
+            gaps.obstacles.push(Obstacle::Other(error.to_string()));
+        }
+    }
+    let notes = [
+        note(active, |groups| {
+            format!(
+                "these groups still have members at the source, which get no new records after the promotion, and whose commits may stay there: {groups}"
+            )
+        }),
+        note(behind, |groups| {
+            format!(
+                "these groups are active here, and lack offsets that they have at the source, so they may repeat records, or skip them where they have no offset: {groups}"
+            )
+        }),
+        note(ahead, |groups| {
+            format!(
+                "these groups have read further here than at the source, and continue from there: {groups}; to undo a trial run, delete its group here before the promotion"
+            )
+        }),
+    ];
+    gaps.notes.extend(notes.into_iter().flatten());
+    let settings = settings_findings(concerned).into_iter();
+    let settings = settings.take(MAX_LISTED);
+    gaps.notes
+        .extend(settings.map(|it| format!("{}: {}", it.subject, it.message)));
+    gaps
+}
