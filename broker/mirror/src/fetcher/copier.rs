@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_base::ids::TopicPartition;
 use chronik_base::io::propagate_panic;
+use chronik_core::stream::TopicSettings as _;
 use kafka_wire::{FetchResponse, MetadataResponse};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -121,6 +123,9 @@ impl Copier {
                     .filter(|slot| Arc::ptr_eq(&slot.partition, &partition))
                     .unwrap_or_else(|| Slot::new(partition, state.source_id, &self.leaders, now));
                 slot.follow_metadata(&image, state, registration, now);
+                let config = context.settings.log_config(&image, slot.partition.topic());
+                let retention = config.retention_ms.filter(|_| config.cleanup_policy.delete);
+                slot.source_retention = retention.map(Duration::from_millis);
                 slot.maintain(options, now);
                 slots.insert(id, slot);
             }

@@ -72,6 +72,8 @@ pub(super) struct Slot {
     pub(super) is_copied: bool,
     /// Whether a promotion waits for it.
     pub(super) is_stopping: bool,
+    /// As the topic has copied it. The log has none (mirroring rule 9).
+    pub(super) source_retention: Option<Duration>,
     pub(super) leader: Result<Leader, RetryReason>,
     pub(super) phase: Phase,
     pub(super) lag: Lag,
@@ -100,6 +102,7 @@ impl Slot {
             partition_epoch: PartitionEpoch::FIRST,
             is_copied: false,
             is_stopping: false,
+            source_retention: None,
             leader: leader.map_err(RetryReason::new),
             phase: Phase::Waiting(now),
             lag: Lag::new(now, partition.log().last_append_ms()),
@@ -309,12 +312,7 @@ impl Slot {
     pub(super) fn status(&self, now: Instant, options: &FetcherOptions) -> PartitionStatus {
         let committed = self.partition.offsets().high_watermark;
         let lag = self.lag.time(now, committed, 4 * options.max_wait);
-        let config = self.partition.log().config();
-        let retention = config.retention_ms.filter(|_| config.cleanup_policy.delete);
-        let retentions = [
-            retention.map(Duration::from_millis),
-            self.delete_retention(options),
-        ];
+        let retentions = [self.source_retention, self.delete_retention(options)];
         let retention = retentions.into_iter().flatten().min();
         PartitionStatus {
             source_end: self.lag.source_end(),
