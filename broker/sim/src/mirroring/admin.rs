@@ -18,7 +18,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use super::plan::Takeover;
+use super::plan::{SCRATCH_TOPIC, SourceFault, Takeover};
 use super::site::Side;
 use super::{POLL_INTERVAL, Run, step, wait_for};
 use crate::network::{METADATA_PORT, ProcessId};
@@ -138,9 +138,12 @@ impl Run {
     }
 
     async fn create_mirror(&self, side: Side) {
+        // A fail-back would bring it back with another id, which the checker does not follow.
+        let is_deleted = self.plan.source_fault == Some(SourceFault::DeletedTopic);
+        let excluded = (is_deleted && side == Side::East).then_some(SCRATCH_TOPIC);
         let request = proto::CreateMirrorRequest {
             name: NAME.to_owned(),
-            spec: Some(self.spec(None)),
+            spec: Some(self.spec(excluded)),
             ..Default::default()
         };
         let call = |mut client: Client, it| async move { client.create_mirror(it).await };
