@@ -40,8 +40,10 @@ fn with_expired_records() -> (Site, Site) {
     const INTERVAL: &str = "log.retention.check.interval.ms";
     let old = Site::start_with("old", 1, |node| node.set(INTERVAL, "3600000"));
     let new = Site::start_with("new", 1, |node| node.set(INTERVAL, "100"));
-    old.done("topic create t --config retention.ms=1");
     new.done("topic create clock --config retention.ms=1");
+    // The source has started earlier, so its only check is over too.
+    new.pass_retention_check();
+    old.done("topic create t --config retention.ms=1");
     old.cluster[0].produce("t", "a\nb\n");
     new.copy(&old, "");
     (old, new)
