@@ -14,7 +14,7 @@ use super::backup_check::BackupCheck;
 use super::damage::Damage;
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
-use super::mirror::MirrorCommand;
+use super::mirror::{MirrorChange, MirrorCommand};
 use super::rebalance::RebalanceCommand;
 use super::remote::{RemoteChange, RemoteCommit};
 use super::timeline::{BackupRecord, TimelineCommand};
@@ -331,7 +331,14 @@ impl Command {
             Self::RecordBackupCheck(_)
             | Self::ReportDamage { .. }
             | Self::HandOver { .. }
-            | Self::AcceptLoss(..) => ClusterVersion::INTEGRITY,
+            | Self::AcceptLoss(..)
+            | Self::Mirror(MirrorCommand::Change {
+                change:
+                    MirrorChange::BeginPromotion {
+                        accepts_loss: true, ..
+                    },
+                ..
+            }) => ClusterVersion::INTEGRITY,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::CommitRemoteLogs(commits) if commits.iter().any(RemoteCommit::names_pack) => {
                 ClusterVersion::INTEGRITY
