@@ -55,7 +55,7 @@ objectStorage: null
 # How often backups are taken and how long they are kept, such as {interval: 5m, retention: 7d}.
 backup: {}
 
-# Makes a new cluster begin with a backup, such as {backup: latest}. Later upgrades of the release must keep the value.
+# Makes a new cluster begin with a backup, such as {backup: latest}. Remove it afterwards; it can't be changed.
 restore: null
 
 # Container image of the brokers. Defaults to the operator's default image at the time when the cluster is created.

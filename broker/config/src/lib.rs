@@ -40,6 +40,7 @@ mod settings;
 mod tiering;
 mod tls;
 mod topic;
+mod topic_defaults;
 mod value;
 
 pub use broker::{
@@ -63,7 +64,7 @@ pub use offset_reset::OffsetReset;
 pub use pools::{COORDINATOR_LOAD_BYTES, MAX_BLOCKING_THREADS, PoolSettings, PoolSizes, Resources};
 pub use remote::{
     BackupChoice, BackupConfig, CloudConfig, CloudCredentials, CloudService, RemoteConfig,
-    RestoreConfig, StoreConfig, StoreLocation,
+    RestoreConfig, RestoreMode, StoreConfig, StoreLocation,
 };
 pub use sasl::{EnabledMechanism, JwksConfig, JwksEndpoint, JwksTrust, SaslConfig};
 pub use security_settings::{ListenerSettings, SecuritySettings};
@@ -72,4 +73,5 @@ pub use tls::TlsConfig;
 pub use topic::{
     TopicConfig, broker_synonym, topic_definition, topic_definitions, usable_segment_bytes,
 };
+pub use topic_defaults::TopicDefaults;
 pub use value::{ConfigType, ConfigValue};

@@ -536,7 +536,22 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         name: "chronik.restore.read.only",
         default: "false",
         documentation: "Whether the restored cluster changes nothing in the store, so that the original cluster can go \
-                        on using it.",
+                        on using it. It takes no backups, and retention deletes none of its records. An explicit \
+                        `false` counts as `chronik.restore.take.over=true`, unless that is set too.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.restore.take.over",
+        default: "false",
+        documentation: "Whether a restore takes the prefix at once, even from a cluster that still runs. Otherwise it \
+                        first watches the prefix for up to 30 seconds, and refuses if a cluster writes to it.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.restore.url",
+        default: "",
+        documentation: "The prefix that has the backup, if it is not `chronik.remote.url`. The restore only reads it, and \
+                        copies the backup to `chronik.remote.url`, which must be empty.",
         synonyms: &[],
     },
 ];

@@ -29,8 +29,19 @@ pub struct BackupConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreConfig {
     pub backup: BackupChoice,
-    /// Whether the restored cluster leaves the store as it is.
-    pub is_read_only: bool,
+    pub mode: RestoreMode,
+}
+
+/// What a restore does to the prefix that has the backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestoreMode {
+    /// It takes the prefix over, unless a cluster still writes to it.
+    TakeOverIfUnused,
+    TakeOver,
+    /// It leaves the prefix as it is, and the cluster takes no backups.
+    ReadOnly,
+    /// It only reads this prefix, and copies the backup to the cluster's own.
+    CopyFrom(Box<StoreConfig>),
 }
 
 /// The backup that a new cluster starts from.

@@ -140,10 +140,14 @@ impl Settings {
                 return read(settings);
             }
             let config = topic_config(&cache.layers, image, topic);
+            let mut log_config =
+                config.log_config(&cache.broker, self.config.max_decompressed_batch_bytes);
+            // A drill must show all records of its backup, however old that is.
+            if image.is_read_only_restore() {
+                (log_config.retention_ms, log_config.retention_bytes) = (None, None);
+            }
             let settings = CachedTopicSettings {
-                log_config: Arc::new(
-                    config.log_config(&cache.broker, self.config.max_decompressed_batch_bytes),
-                ),
+                log_config: Arc::new(log_config),
                 min_insync_replicas: config.min_insync_replicas.max(1) as usize,
             };
             let result = read(&settings);

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! timelines/{timeline}
+//! alive/{timeline}-{sequence}-{period in ms}
 //! backups/{timeline}-{Raft index}
 //! logs/{topic id}/{partition}/{timeline}-{leader epoch}-{sequence}
 //! ```
@@ -13,6 +14,7 @@ use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use chronik_core::metadata::{BackupId, ObjectId, Timeline};
 
 pub const TIMELINES: &str = "timelines/";
+pub const ALIVE: &str = "alive/";
 pub const BACKUPS: &str = "backups/";
 pub const LOGS: &str = "logs/";
 

@@ -125,6 +125,7 @@ impl Remote {
         tokio::join!(
             biased;
             self.ownership.run(),
+            self.ownership.show_life(self.context.node),
             self.follow_ownership(),
             self.recovery.run(),
             self.uploader.run(),

@@ -16,6 +16,7 @@ use super::features::FeatureUpdate;
 use super::mirror::MirrorCommand;
 use super::rebalance::RebalanceCommand;
 use super::remote::{RemoteChange, RemoteCommit};
+use super::restore::RestoreCommand;
 use super::timeline::{BackupRecord, TimelineCommand};
 use super::topology::{ClusterVersion, ConfigResource, Node};
 
@@ -233,6 +234,8 @@ pub enum Command {
     Timeline(TimelineCommand),
     /// Gives topics of a restored cluster their replicas and leaders.
     PlaceRestoredTopics(Vec<TopicPlacement>),
+    /// Restores a single topic, lets a restore skip lost objects, or undoes the takeover of the prefix.
+    Restore(RestoreCommand),
     /// Changes a mirror, its partitions, or the write fence of a source.
     Mirror(MirrorCommand),
     /// Sets and removes dynamic settings. Either all changes apply or none.
@@ -325,9 +328,10 @@ impl Command {
     pub fn since(&self) -> ClusterVersion {
         match self {
             Self::UnderLease { command, .. } => command.since(),
-            Self::ReportDamage { .. } | Self::HandOver { .. } | Self::AcceptLoss(..) => {
-                ClusterVersion::INTEGRITY
-            }
+            Self::ReportDamage { .. }
+            | Self::HandOver { .. }
+            | Self::AcceptLoss(..)
+            | Self::Restore(_) => ClusterVersion::INTEGRITY,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::SetEndpoints {
                 awaits_addresses: true,

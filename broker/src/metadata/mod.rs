@@ -85,6 +85,7 @@ pub use remote::{
     LeaderRecovery, MAX_REMOTE_COMMITS, ManifestLocation, ObjectId, RemoteChange, RemoteCommit,
     RemoteLog,
 };
+pub use restore::RestoreCommand;
 pub use safety::{QuorumSafety, StopSafety, is_safe_to_stop, leaders_left};
 pub use state::State;
 pub use timeline::{BackupId, BackupRecord, ClaimState, Timeline, TimelineClaim, TimelineCommand};

@@ -3,14 +3,20 @@
 //!
 //! The new cluster has no nodes yet, so its topics begin *unplaced*: they are kept apart from the
 //! ordinary ones until the controller has chosen their replicas. No node serves before that.
+//!
+//! A single topic is restored into a running cluster under a new id. Each of its leaders first copies the
+//! objects of its *origin*, the partition in the backup, and then recovers as after any restore (rule 23).
 
 use std::sync::Arc;
 
-use chronik_base::ids::{LeaderEpoch, NodeId, ProducerId, TopicId};
-use imbl::OrdMap;
+use chronik_base::ids::{LeaderEpoch, NodeId, ProducerId, TopicId, TopicPartition};
+use imbl::{OrdMap, OrdSet};
+use uuid::Uuid;
 
+use super::command::NewTopic;
 use super::image::Image;
-use super::timeline::TimelineClaim;
+use super::remote::{LeaderRecovery, RemoteLog};
+use super::timeline::{ClaimState, Timeline, TimelineClaim};
 use super::topic_names::TRANSACTION_STATE_TOPIC;
 use super::topology::{ClusterVersion, ConfigResource, Topic};
 
@@ -31,6 +37,46 @@ pub struct RestoreTarget<'a> {
     pub initial_voters: Vec<NodeId>,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestoreCommand {
+    /// Creates a topic that begins with the records of one in a backup.
+    Topic {
+        topic: NewTopic,
+        /// The first epoch of all its partitions. No record has a higher one.
+        leader_epoch: LeaderEpoch,
+        /// The remote logs in the backup, with the ids that the partitions have there.
+        logs: Vec<(TopicPartition, RemoteLog)>,
+    },
+    /// The leader has copied the objects of the partition's origin. Begins a new leader epoch, so that
+    /// uploads have higher keys than the copies.
+    Copied {
+        partition: TopicPartition,
+        /// The epoch in which the proposer leads. The command is refused in any other.
+        leader_epoch: LeaderEpoch,
+        log: RemoteLog,
+    },
+    /// Lets the restore of a topic leave out the records of objects that are missing or damaged.
+    SkipLost(TopicId),
+    /// The cluster has created the object of a further timeline, after a restore had taken its prefix.
+    Reclaim {
+        /// The token of the claim that the proposer saw.
+        replaces: Uuid,
+        timeline: Timeline,
+        /// The id of the object, which becomes the token.
+        object: Uuid,
+        /// Whether objects may have been deleted. The cluster then forgets its backups, and the remote
+        /// logs of the topics that are not tiered.
+        uploads_anew: bool,
+    },
+}
+
+/// The partition in a backup whose objects the leader of a restored partition has yet to copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Origin {
+    pub partition: TopicPartition,
+    pub log: RemoteLog,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("its leader epochs or producer ids are too high to be raised for a new cluster")]
 pub struct EpochsExhausted;
@@ -46,6 +92,9 @@ pub(super) struct Restore {
     /// The topics that got fewer replicas than they had, with their replication factors. Nodes that
     /// register later get the missing replicas.
     pub narrowed: OrdMap<TopicId, u32>,
+    pub origins: OrdMap<TopicPartition, Origin>,
+    /// See [`RestoreCommand::SkipLost`].
+    pub skips_lost: OrdSet<TopicId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,6 +139,7 @@ impl Image {
                 image.restore.unplaced.insert(topic.id, unplaced);
             }
         }
+        image.restore.origins = self.restore.origins.clone();
         image.restore.initial_voters = target.initial_voters;
         image.restore.source_nodes = self.nodes_for_replicas().count() as u32;
         image.remote_logs = self
@@ -118,6 +168,38 @@ impl Image {
         image.mirrors = self.mirrors.restored();
         image.claim = Some(target.claim);
         Ok(image)
+    }
+
+    /// Gives a topic of a restored image a setting of its own.
+    pub fn set_topic_config(&mut self, topic: &Arc<str>, name: &str, value: &str) {
+        let resource = ConfigResource::Topic(Arc::clone(topic));
+        let settings = self.configs.entry(resource).or_default();
+        Arc::make_mut(settings).insert(name.to_owned(), value.to_owned());
+    }
+
+    pub fn origin(&self, id: &TopicPartition) -> Option<&Origin> {
+        self.restore.origins.get(id)
+    }
+
+    /// Whether the restore of a single topic still needs the objects of its backup.
+    pub fn has_origins(&self) -> bool {
+        !self.restore.origins.is_empty()
+    }
+
+    /// Whether a partition is being restored, and may do without objects that are lost. A partition is
+    /// restored only once, so the permission never applies to a later recovery.
+    pub fn skips_lost_objects(&self, id: &TopicPartition) -> bool {
+        self.is_being_restored(id) && self.restore.skips_lost.contains(&id.topic)
+    }
+
+    pub fn is_being_restored(&self, id: &TopicPartition) -> bool {
+        self.partition(id)
+            .is_some_and(|it| it.recovery == Some(LeaderRecovery::Restore))
+    }
+
+    pub fn is_read_only_restore(&self) -> bool {
+        self.claim
+            .is_some_and(|it| it.state == ClaimState::ReadOnly)
     }
 
     /// Whether topics of a restore still wait for their replicas.

@@ -144,7 +144,7 @@ impl Image {
         claim.map(|claim| claim.timeline)
     }
 
-    /// The newest backup of the cluster's own timeline.
+    /// The newest backup that the cluster has taken. It is of an earlier timeline after a reclaim.
     pub fn last_backup(&self) -> Option<&BackupRecord> {
         self.last_backup.as_ref()
     }

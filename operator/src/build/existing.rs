@@ -12,8 +12,9 @@ use serde_json::Value;
 
 use super::containers::{ANY_IPV4, broker_container};
 use super::layout::{Layout, ListenerPort};
-use super::{Kind, console, object_storage};
+use super::{Kind, console, object_storage, restore};
 use crate::certificates::listeners::CLIENTS_CA;
+use crate::crd::Restore;
 use crate::names;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub struct ExistingObjects {
     console_listeners: BTreeSet<Option<String>>,
     /// The URLs of the brokers' object stores.
     store_urls: BTreeSet<String>,
+    /// The restore that the cluster's pods were made for.
+    restore: Option<Restore>,
     /// The rules of the NetworkPolicy.
     ingress_rules: Vec<Value>,
     /// The images of brokers that listen on IPv4 addresses only.
@@ -118,6 +121,10 @@ impl ExistingObjects {
         }
         let store_url = variable(object_storage::URL_VARIABLE).and_then(|it| it.value.clone());
         self.store_urls.extend(store_url);
+        self.restore = self
+            .restore
+            .take()
+            .or_else(|| restore::read(metadata, broker));
         let mut variables = broker.env.iter().flatten();
         let is_ipv4 = variables.any(|variable| {
             let address = variable.value.as_deref().unwrap_or_default();
@@ -183,6 +190,10 @@ impl ExistingObjects {
     /// Empty if no StatefulSet and no pod has an object store.
     pub fn store_urls(&self) -> &BTreeSet<String> {
         &self.store_urls
+    }
+
+    pub(super) fn restore(&self) -> Option<&Restore> {
+        self.restore.as_ref()
     }
 
     pub(super) fn pods(&self) -> i32 {

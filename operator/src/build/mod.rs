@@ -16,6 +16,7 @@ mod object_storage;
 mod objects;
 mod pod;
 mod policy;
+mod restore;
 mod routes;
 mod services;
 mod source_ranges;

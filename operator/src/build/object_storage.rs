@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::DesiredCluster;
+use super::{DesiredCluster, restore};
 use crate::certificates::CA;
 use crate::crd::{ChronikClusterSpec, ObjectStorage, StoreCredentials, duration_ms};
 
@@ -16,7 +16,7 @@ pub const OBJECT_STORAGE_VERSION: i32 = 4;
 pub(super) const URL_VARIABLE: &str = "CHRONIK_REMOTE_URL";
 
 /// The brokers' settings that follow from the spec, each with its field.
-pub const STORE_SETTINGS: [(&str, &str); 12] = [
+pub const STORE_SETTINGS: [(&str, &str); 14] = [
     ("chronik.remote.url", "objectStorage.url"),
     ("chronik.remote.endpoint", "objectStorage.endpoint"),
     ("chronik.remote.region", "objectStorage.region"),
@@ -29,6 +29,8 @@ pub const STORE_SETTINGS: [(&str, &str); 12] = [
     ("chronik.backup.retention.ms", "backup.retention"),
     ("chronik.restore.backup", "restore.backup"),
     ("chronik.restore.read.only", "restore.readOnly"),
+    ("chronik.restore.take.over", "restore.takeOver"),
+    ("chronik.restore.url", "restore.url"),
 ];
 
 pub(super) const KEYS_VOLUME: &str = "chronik-store-keys";
@@ -63,7 +65,7 @@ impl<'a> DesiredStore<'a> {
 
     /// The names and values of the brokers' environment variables.
     pub(super) fn variables(&self) -> Vec<(&'static str, String)> {
-        let (store, restore) = (self.spec, self.cluster.restore.as_ref());
+        let store = self.spec;
         let backup = self.cluster.backup.clone().unwrap_or_default();
         let credentials = store.credentials.map(|it| match it {
             StoreCredentials::Keys => "keys",
@@ -101,18 +103,10 @@ impl<'a> DesiredStore<'a> {
             ),
             ("CHRONIK_BACKUP_INTERVAL_MS", backup.interval.map(ms)),
             ("CHRONIK_BACKUP_RETENTION_MS", backup.retention.map(ms)),
-            // Nodes that have metadata or join a cluster ignore these, so they stay, and nothing restarts.
-            (
-                "CHRONIK_RESTORE_BACKUP",
-                restore.map(|it| it.backup.clone()),
-            ),
-            (
-                "CHRONIK_RESTORE_READ_ONLY",
-                on_if(restore.is_some_and(|it| it.read_only)),
-            ),
         ];
         all.into_iter()
             .filter_map(|(name, value)| Some((name, value?)))
+            .chain(self.cluster.restore.iter().flat_map(restore::variables))
             .collect()
     }
 

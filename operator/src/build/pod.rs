@@ -8,7 +8,9 @@ use super::containers::{
 };
 use super::listener_settings::jwks_volume;
 use super::object_storage::DesiredStore;
-use super::{DesiredCluster, DesiredPool, config, earlier, hash, mirrors, profile, template_hash};
+use super::{
+    DesiredCluster, DesiredPool, config, earlier, hash, mirrors, profile, restore, template_hash,
+};
 use crate::certificates::CA;
 use crate::crd::{PoolTemplate, SecretRef};
 use crate::names;
@@ -22,9 +24,20 @@ const HOST_NAME: &str = "kubernetes.io/hostname";
 /// Annotation of a pod: the hash of the configuration file, whose settings need a restart.
 pub(super) const CONFIG_HASH: &str = "chronik.io/config-hash";
 
+/// The template as it is hashed. It may still have a `spec.restore` that was removed.
+pub(super) fn template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
+    let is_needed = |template: &Value| {
+        desired.cluster_version.is_none() || desired.existing.has_template(&template_hash(template))
+    };
+    let before = restore::before_removal(desired).map(|before| template_of_spec(&before, pool));
+    before
+        .filter(is_needed)
+        .unwrap_or_else(|| template_of_spec(desired, pool))
+}
+
 /// An upgrade of the operator must not restart pods. So existing pods keep the template of earlier
 /// operators as long as nothing else in it changes, and the cluster has no mirror, which needs a volume.
-pub(super) fn template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
+fn template_of_spec(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
     let current = current_template(desired, pool);
     if desired.existing.has_mirrors() {
         return current;

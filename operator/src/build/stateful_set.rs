@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{DesiredCluster, DesiredPool, Kind, Object, pod, template_hash};
+use super::{DesiredCluster, DesiredPool, Kind, Object, pod, restore, template_hash};
 use crate::crd::{ClaimTemplate, Pool};
 use crate::names;
 
@@ -13,6 +13,7 @@ pub(super) fn stateful_set(desired: &DesiredCluster, pool: &DesiredPool) -> Obje
     let mut template = pod::template(desired, pool);
     let hash = template_hash(&template);
     template["metadata"]["annotations"][names::TEMPLATE_HASH] = Value::String(hash);
+    restore::drop_if_removed(desired, &mut template);
 
     let name = &pool.pool.name;
     let mut annotations = BTreeMap::from([(names::POOL_SPEC.to_owned(), pool_spec(&pool.pool))]);

@@ -92,8 +92,8 @@ use super::status::ChronikClusterStatus;
     validation = Rule::new("has(self.objectStorage) || !has(self.restore) || oldSelf.hasValue()")
         .optional_old_self(true)
         .message("restore needs objectStorage, with the URL of the cluster that made the backup."),
-    validation = Rule::new("has(self.restore) == has(oldSelf.restore) && (!has(self.restore) || self.restore == oldSelf.restore)")
-        .message("restore can't be added, changed or removed, because a restore makes a new cluster. It has no further effect once it is done. To restore another backup, create another ChronikCluster."),
+    validation = Rule::new("!has(self.restore) || (has(oldSelf.restore) && self.restore == oldSelf.restore)")
+        .message("restore can't be added or changed, because a restore makes a new cluster. Remove it once it is done. To restore another backup, create another ChronikCluster."),
 )]
 pub struct ChronikClusterSpec {
     /// Pools of identical nodes. Each pool is one StatefulSet. A pool that is removed from this
@@ -183,8 +183,8 @@ pub struct ChronikClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
 
-    /// Makes a new cluster begin with a backup from `objectStorage`. It can't be added, changed or
-    /// removed later. It has no effect if an earlier cluster of this name has left volumes with data.
+    /// Makes a new cluster begin with a backup from `objectStorage`. It can't be added or changed later.
+    /// Its removal restarts no node. It has no effect if an earlier cluster of this name has left volumes with data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
 

@@ -34,8 +34,7 @@ pub struct ObjectStorage {
     /// Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Or
     /// `file:///PATH`, a volume that all pools mount in their `template`. Each cluster needs a prefix of its own.
     #[schemars(length(max = 1024))]
-    #[x_kube(validation = Rule::new("self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[-A-Za-z0-9._=]+)*/?|file:///[^$?#]+)$')")
-        .message("url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH. A prefix has letters, digits and - . _ = /. The server's address belongs in endpoint."))]
+    #[x_kube(validation = url_rule())]
     pub url: String,
 
     /// Address of the server, as `https://HOST[:PORT]` or `http://HOST[:PORT]`. Defaults to that of the cloud.
@@ -113,6 +112,10 @@ pub struct Backup {
 /// The restore of a backup.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(
+    validation = Rule::new("(self.readOnly ? 1 : 0) + (self.?takeOver.orValue(false) ? 1 : 0) + (has(self.url) ? 1 : 0) <= 1")
+        .message("Set only one of readOnly, takeOver and url: a restore reads the prefix, takes it over, or copies it."),
+)]
 pub struct Restore {
     /// `latest`, or the name of a backup from `chronik backup list`.
     #[schemars(length(max = 32))]
@@ -120,10 +123,27 @@ pub struct Restore {
         .message("backup must be latest, or a name that `chronik backup list` shows."))]
     pub backup: String,
 
-    /// Whether the cluster leaves the bucket as it is, for drills. It then takes no backups.
-    /// Otherwise it takes the prefix over, and the cluster that made the backup stops its uploads.
+    /// Whether the cluster leaves the bucket as it is, for drills. It then takes no backups, and
+    /// retention deletes none of its records.
     #[serde(default)]
     pub read_only: bool,
+
+    /// Whether the cluster takes the prefix even from a cluster that still runs, whose backups then
+    /// stop. By default the restore fails if another cluster writes to the prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub take_over: Option<bool>,
+
+    /// The prefix that has the backup, if it is not `objectStorage.url`. It is only read, with the same
+    /// endpoint and credentials. The backup is copied to `objectStorage.url`, which must be empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    #[x_kube(validation = url_rule())]
+    pub url: Option<String>,
+}
+
+fn url_rule() -> Rule {
+    Rule::new("self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[-A-Za-z0-9._=]+)*/?|file:///[^$?#]+)$')")
+        .message("url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH. A prefix has letters, digits and - . _ = /. The server's address belongs in endpoint.")
 }
 
 fn duration_rule() -> Rule {

@@ -54,7 +54,7 @@ async fn a_store_needs_the_fields_of_its_kind() {
 }
 
 #[tokio::test]
-async fn backups_and_restores_need_a_store_and_a_restore_is_immutable() {
+async fn backups_and_restores_need_a_store_and_a_restore_can_only_be_removed() {
     let Some(namespace) = test_namespace().await else {
         return;
     };
@@ -62,7 +62,7 @@ async fn backups_and_restores_need_a_store_and_a_restore_is_immutable() {
     let with =
         |field: &str, value| json!({ "objectStorage": { "url": "file:///store" }, field: value });
     let restore = |backup: &str| with("restore", json!({ "backup": backup }));
-    let fixed = "can't be added, changed or removed";
+    let fixed = "can't be added or changed";
     for (name, fields, refusal) in [
         ("old", json!({ "backup": {} }), "backup needs objectStorage"),
         (
@@ -87,9 +87,26 @@ async fn backups_and_restores_need_a_store_and_a_restore_is_immutable() {
             "restore needs objectStorage",
         ),
         ("new", restore("yesterday"), "chronik backup list"),
+        (
+            "new",
+            with(
+                "restore",
+                json!({ "backup": "latest", "url": "file:///live", "takeOver": true }),
+            ),
+            "only one of",
+        ),
+        (
+            "copy",
+            with(
+                "restore",
+                json!({ "backup": "latest", "url": "file:///live" }),
+            ),
+            "",
+        ),
+        ("copy", with("backup", json!({})), ""),
+        ("copy", restore("latest"), fixed),
         ("new", restore("000001-0000000000004711"), ""),
         ("new", restore("latest"), fixed),
-        ("new", with("backup", json!({})), fixed),
         // A restored cluster can give its store up.
         (
             "new",

@@ -2,7 +2,9 @@
 
 mod list;
 mod now;
+mod reclaim;
 mod report;
+mod restore;
 mod verify;
 
 use std::path::PathBuf;
@@ -44,6 +46,13 @@ enum BackupCommand {
         after_help = "Example: chronik backup verify latest --records --set chronik.remote.url=file:///mnt/backups"
     )]
     Verify(verify::VerifyArgs),
+    /// Restore one topic into the running cluster, with the offsets of its records
+    #[command(after_help = "Example: chronik backup restore orders --as orders-restored")]
+    Restore(restore::RestoreArgs),
+    /// Let the restore of a topic go on without the records of missing or damaged objects
+    SkipLost(restore::SkipLostArgs),
+    /// Take the prefix back from a cluster that was restored from it, and take a backup
+    Reclaim(reclaim::ReclaimArgs),
     /// Forget all uploads, and back up everything again, after the nodes were given a new, empty prefix
     Reset(AdminArgs),
 }
@@ -79,18 +88,20 @@ impl BackupArgs {
     /// The `--admin` flag that a suggested command needs to reach the same cluster.
     pub(super) fn admin_flag(&self) -> String {
         match &self.command {
-            BackupCommand::Now(now::NowArgs { admin, .. }) | BackupCommand::Reset(admin) => {
-                admin.admin_flag()
-            }
+            BackupCommand::Now(now::NowArgs { admin, .. })
+            | BackupCommand::Restore(restore::RestoreArgs { admin, .. })
+            | BackupCommand::SkipLost(restore::SkipLostArgs { admin, .. })
+            | BackupCommand::Reclaim(reclaim::ReclaimArgs { admin, .. })
+            | BackupCommand::Reset(admin) => admin.admin_flag(),
             BackupCommand::List(_) | BackupCommand::Verify(_) => String::new(),
         }
     }
 
     /// Whether the command has the flag `--admin`.
     pub(super) fn uses_admin(&self) -> bool {
-        matches!(
+        !matches!(
             self.command,
-            BackupCommand::Now(_) | BackupCommand::Reset(_)
+            BackupCommand::List(_) | BackupCommand::Verify(_)
         )
     }
 }
@@ -100,6 +111,9 @@ pub(super) async fn run(args: BackupArgs, global: &GlobalArgs) -> Result<(), Fai
         BackupCommand::Now(now) => now::run(now, args.admin_source, global).await,
         BackupCommand::List(store) => list::run(&store.open()?, global.stdout()).await,
         BackupCommand::Verify(verify) => verify::run(&verify, global.stdout()).await,
+        BackupCommand::Restore(it) => restore::run(it, args.admin_source, global).await,
+        BackupCommand::SkipLost(it) => restore::skip_lost(it, args.admin_source, global).await,
+        BackupCommand::Reclaim(it) => reclaim::run(it, args.admin_source, global).await,
         BackupCommand::Reset(admin) => reset(&admin, args.admin_source, global).await,
     }
 }

@@ -10,7 +10,7 @@ use super::store_url::{self, Scheme, StoreUrl};
 use super::{EffectiveSettings, optional_setting, parse, setting};
 use crate::{
     BackupChoice, BackupConfig, CloudConfig, CloudCredentials, CloudService, ConfigError,
-    NodeConfig, RemoteConfig, RestoreConfig, StoreConfig, StoreLocation,
+    NodeConfig, RemoteConfig, RestoreConfig, RestoreMode, StoreConfig, StoreLocation,
 };
 
 const URL: &str = "chronik.remote.url";
@@ -21,6 +21,9 @@ const CA_FILE: &str = "chronik.remote.ca.file";
 const CREDENTIALS: &str = "chronik.remote.credentials";
 const KEYS_DIR: &str = "chronik.remote.keys.dir";
 const RESTORE: &str = "chronik.restore.backup";
+const READ_ONLY: &str = "chronik.restore.read.only";
+const TAKE_OVER: &str = "chronik.restore.take.over";
+const RESTORE_URL: &str = "chronik.restore.url";
 
 const CREDENTIAL_KINDS: [&str; 4] = ["keys", "web-identity", "pod-identity", "instance"];
 
@@ -46,7 +49,7 @@ pub(super) fn is_remote_setting(name: &str) -> bool {
 /// Whether somebody may have put a key into this value, so that errors must not quote it.
 pub(super) fn may_be_secret(name: &str, value: &str) -> bool {
     match name {
-        URL | ENDPOINT => store_url::may_have_secret(value.trim()),
+        URL | RESTORE_URL | ENDPOINT => store_url::may_have_secret(value.trim()),
         CREDENTIALS => !CREDENTIAL_KINDS.contains(&value.trim()),
         _ => false,
     }
@@ -120,19 +123,71 @@ pub(super) fn check(config: &NodeConfig) -> Result<Vec<String>, ConfigError> {
 }
 
 fn restore_config(settings: &EffectiveSettings) -> Result<Option<RestoreConfig>, ConfigError> {
-    const READ_ONLY: &str = "chronik.restore.read.only";
-    let is_read_only = setting(settings, READ_ONLY, parse::boolean)?;
+    let read_only = optional_setting(settings, READ_ONLY, parse::boolean)?;
+    let take_over = optional_setting(settings, TAKE_OVER, parse::boolean)?;
+    let source = source_store(settings)?.map(|it| RestoreMode::CopyFrom(Box::new(it)));
+    let modes = [
+        (
+            READ_ONLY,
+            (read_only == Some(true)).then_some(RestoreMode::ReadOnly),
+        ),
+        (
+            TAKE_OVER,
+            (take_over == Some(true)).then_some(RestoreMode::TakeOver),
+        ),
+        (RESTORE_URL, source),
+    ];
+    let mut chosen = modes
+        .into_iter()
+        .filter_map(|(name, mode)| Some((name, mode?)));
+    let mode = match (chosen.next(), chosen.next()) {
+        (Some((one, _)), Some((other, _))) => {
+            return Err(ConfigError::Contradiction(format!(
+                "{} and {} exclude each other: a restore reads the prefix, takes it over, or copies it",
+                settings[one], settings[other]
+            )));
+        }
+        // The cluster would start empty, perhaps in a store that it is meant to leave alone.
+        (Some((name, _)), None) if name != TAKE_OVER && !settings.contains_key(RESTORE) => {
+            return Err(missing(RESTORE, &settings[name].to_string()));
+        }
+        (Some((_, mode)), None) => mode,
+        // Whoever spells this out asks for a takeover.
+        (None, _) if read_only == Some(false) && take_over.is_none() => RestoreMode::TakeOver,
+        (None, _) => RestoreMode::TakeOverIfUnused,
+    };
     let backup = match settings.get(RESTORE).map(|raw| raw.value.trim()) {
-        // The cluster would write to a store that it is meant to leave alone.
-        None if is_read_only => return Err(missing(RESTORE, &settings[READ_ONLY].to_string())),
         None => return Ok(None),
         Some("latest") => BackupChoice::Latest,
         Some(name) => BackupChoice::Named(name.to_owned()),
     };
-    Ok(Some(RestoreConfig {
-        backup,
-        is_read_only,
-    }))
+    Ok(Some(RestoreConfig { backup, mode }))
+}
+
+/// The store of `chronik.restore.url`. Its other settings are those of the cluster's own store.
+fn source_store(settings: &EffectiveSettings) -> Result<Option<StoreConfig>, ConfigError> {
+    let Some(url) = optional_setting(settings, RESTORE_URL, store_url::store_url)? else {
+        return Ok(None);
+    };
+    let own = optional_setting(settings, URL, store_url::store_url)?;
+    if own.as_ref() == Some(&url) {
+        return Err(ConfigError::Contradiction(format!(
+            "{} is the same as {URL}, which must be an empty prefix for the new cluster's own backups",
+            settings[RESTORE_URL]
+        )));
+    }
+    if let (StoreUrl::Bucket { scheme, .. }, Some(StoreUrl::Bucket { scheme: other, .. })) =
+        (&url, &own)
+        && scheme != other
+    {
+        return Err(ConfigError::Contradiction(format!(
+            "{} is in another cloud than {URL}, but both have the same credentials",
+            settings[RESTORE_URL]
+        )));
+    }
+    let mut of_source = settings.clone();
+    of_source.insert(URL, settings[RESTORE_URL].clone());
+    store_config(&of_source, &mut Vec::new())
 }
 
 /// Returns the settings of the store, if there is one. Those that it has no use for are added to

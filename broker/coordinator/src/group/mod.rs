@@ -10,6 +10,7 @@
 //! - `classic` has the rules of the classic protocol
 //! - `modern` is the interface of all types but the classic one
 //! - `mirroring` knows which groups are active at the source of a mirror
+//! - `topic_offsets` reads the offsets in one topic from the log of a backup
 //! - `records` encodes the state for the log
 //!
 //! Each of these uses only the ones after it, and `timers`.
@@ -28,6 +29,7 @@ pub mod streams;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod topic_offsets;
 
 use std::sync::Arc;
 
@@ -53,6 +55,7 @@ pub use self::shard::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
     LocalGroup, MirrorRequest, MirroredOffsets, Presence, ShareGroupRequest, StableOffsets,
 };
+pub use self::topic_offsets::TopicOffsets;
 use super::high_watermarks::HighWatermarks;
 use crate::context::CoordinatorContext;
 use crate::runtime::{CoordinatorRuntime, Reply};

@@ -23,7 +23,7 @@ pub(crate) const MAX_QUEUED_RECORDS: usize = 100_000;
 
 /// The reason for which a batch cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BatchReadError {
+pub enum BatchReadError {
     #[error(transparent)]
     Header(#[from] BatchError),
     #[error(transparent)]
@@ -132,7 +132,7 @@ impl<R: LogRecord, C> WriteQueue<R, C> {
 
 /// What the log of a coordinator holds.
 #[derive(Debug)]
-pub(super) enum LogEntry<R> {
+pub(crate) enum LogEntry<R> {
     Record(R, RecordPosition),
     /// The end of a producer's transaction.
     Marker(ProducerId, TransactionResult),
@@ -141,7 +141,7 @@ pub(super) enum LogEntry<R> {
 /// Reads complete batches and passes each record to `handle`. Returns the offset after the last
 /// batch, or `None` without batches. Malformed records, and those of unknown versions, are skipped
 /// with a warning.
-pub(super) fn read_batches<R: LogRecord>(
+pub(crate) fn read_batches<R: LogRecord>(
     topic: &str,
     mut batches: &[u8],
     mut handle: impl FnMut(LogEntry<R>),

@@ -26,7 +26,8 @@ use chronik_protocol::ErrorCode;
 use parking_lot::RwLock;
 
 #[cfg(test)]
-pub(crate) use self::batch::MAX_QUEUED_RECORDS;
+pub use self::batch::BatchReadError;
+pub(crate) use self::batch::{LogEntry, MAX_QUEUED_RECORDS, read_batches};
 use self::load_report::LoadReporter;
 pub use self::marker::{Producer, TransactionMarker};
 pub use self::reply::{Reply, respond};

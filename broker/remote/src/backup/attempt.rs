@@ -15,12 +15,13 @@ use std::time::Duration;
 
 use chronik_base::io::blocking;
 use chronik_base::io::clock::Clock;
-use chronik_config::BackupConfig;
+use chronik_config::{BackupConfig, Settings};
 use chronik_core::metadata::topic_names::{
     OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, has_group_offsets,
 };
 use chronik_core::metadata::{
-    BackupId, BackupRecord, Command, Image, Membership, MembershipError, ProposeError, Refused,
+    BackupId, BackupRecord, ClusterVersion, Command, Image, Membership, MembershipError,
+    ProposeError, Refused,
 };
 use tokio::time::Instant;
 
@@ -74,6 +75,7 @@ pub struct BackupContext {
     pub ownership: Arc<Ownership>,
     pub leaders: Arc<dyn Leaders>,
     pub clock: Arc<dyn Clock>,
+    pub settings: Arc<Settings>,
     pub options: BackupOptions,
 }
 
@@ -237,6 +239,9 @@ impl BackupContext {
         );
         backup.header.group_offsets_time_ms = offsets_time_ms;
         name_missing_records(&mut backup, &uploads.steps);
+        if image.cluster_version() >= ClusterVersion::INTEGRITY {
+            backup.topic_defaults = self.settings.layers(&image).deleting_defaults();
+        }
 
         let catalog = match previous.filter(|it| it.header.id.timeline == timeline) {
             Some(previous) => Some(previous.header.clone()),

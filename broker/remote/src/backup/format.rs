@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use chronik_base::ids::PartitionIndex;
+use chronik_config::TopicDefaults;
 use chronik_core::metadata::codec::DecodeError;
 use chronik_core::metadata::{BackupId, Image, Timeline, snapshot};
 use crc_fast::crc32_iscsi as crc32c;
@@ -97,6 +98,8 @@ pub struct Backup {
     pub behind: Vec<PartitionBehind>,
     /// The topics whose newer records it lacks because of `remote.log.copy.disable`.
     pub topics_not_copied: Vec<String>,
+    /// Those of the controller's node. Empty before cluster version 5.
+    pub topic_defaults: TopicDefaults,
 }
 
 impl Backup {
@@ -121,6 +124,7 @@ impl Backup {
             image,
             behind: Vec::new(),
             topics_not_copied: Vec::new(),
+            topic_defaults: TopicDefaults::new(),
         }
     }
 
@@ -135,6 +139,7 @@ impl Backup {
             snapshot: snapshot::encode(&self.image).into(),
             behind: behind.collect(),
             topics_not_copied: self.topics_not_copied.clone(),
+            topic_defaults: self.topic_defaults.clone(),
         };
         let (header, body) = (self.header.message().encode_to_vec(), body.encode_to_vec());
         let mut preamble = MAGIC.to_vec();
@@ -180,6 +185,7 @@ impl Backup {
             image,
             behind: behind.collect::<Result<_, BackupError>>()?,
             topics_not_copied: body.topics_not_copied,
+            topic_defaults: body.topic_defaults,
         })
     }
 }
@@ -342,6 +348,8 @@ struct BodyMessage {
     behind: Vec<BehindMessage>,
     #[prost(string, repeated, tag = "3")]
     topics_not_copied: Vec<String>,
+    #[prost(btree_map = "string, string", tag = "10")]
+    topic_defaults: TopicDefaults,
 }
 
 #[derive(prost::Message)]

@@ -12,7 +12,7 @@ use chronik_base::io::clock::Clock;
 use chronik_base::io::rng::Rng;
 use chronik_base::record::batch::set_offset_and_epoch;
 use chronik_base::record::{BatchBuilder, Compression};
-use chronik_config::{BackupChoice, RestoreConfig};
+use chronik_config::{RestoreMode, Settings};
 use chronik_core::metadata::testing::{InMemoryMetadata, TestMember, ids, node};
 use chronik_core::metadata::{
     Command, Image, MetadataPlane as _, NewTopic, ObjectId, Outcome, RemoteChange, RemoteCommit,
@@ -261,14 +261,7 @@ impl TestController {
     /// Stops this cluster, and starts one from its last backup. Its leaders have the same logs.
     pub(crate) async fn restore(self) -> Self {
         drop(self.tasks);
-        let request = RestoreRequest {
-            config: RestoreConfig {
-                backup: BackupChoice::Latest,
-                is_read_only: false,
-            },
-            cluster_id: "restored".to_owned(),
-            initial_voters: vec![NodeId::FIRST],
-        };
+        let request = RestoreRequest::of_latest(RestoreMode::TakeOver);
         let image = first_image(&self.store, &request, &Rng::seeded(2)).await;
         let plane = InMemoryMetadata::with_state(State::new(image.expect("it is whole")));
         let logs = std::mem::take(&mut *self.leaders.logs.lock());
@@ -318,6 +311,9 @@ impl TestController {
             ownership: ownership.clone(),
             leaders: leaders.clone(),
             clock: Arc::new(TokioClock(Instant::now())),
+            settings: Arc::new(Settings::new(
+                chronik_config::load(None, [], []).expect("valid"),
+            )),
             options,
         });
         let mut tasks = JoinSet::new();

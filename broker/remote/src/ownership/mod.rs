@@ -7,8 +7,10 @@
 //! - `timeline_object`: the objects in `timelines/`
 //! - `not_owner`: the reasons not to write
 //! - this file: [`Ownership`], which claims a timeline and checks it
+//! - `signs_of_life`: how the owner shows that it still runs
 
 mod not_owner;
+mod signs_of_life;
 #[cfg(test)]
 mod tests;
 mod timeline_object;
@@ -23,6 +25,7 @@ use chronik_core::metadata::{
 };
 use futures::TryStreamExt as _;
 pub use not_owner::{NotOwner, ResetError};
+pub(crate) use signs_of_life::{MAX_PERIOD, SignOfLife};
 pub(crate) use timeline_object::TimelineError;
 pub use timeline_object::TimelineObject;
 use tokio::sync::{Mutex, watch};
@@ -263,8 +266,16 @@ impl Ownership {
         earlier: &Image,
     ) -> Result<Option<u64>, NotOwner> {
         let ids = backup_ids(&self.store).await?;
+        // Somebody has deleted the timeline of a restore, and `latest` still means its backups.
+        if let Some(&later) = ids.last().filter(|id| id.timeline > timeline) {
+            let (store, key) = (self.store.name().to_owned(), keys::backup(later));
+            return Err(NotOwner::LaterBackup { store, key });
+        }
         let newest = ids.into_iter().rfind(|id| id.timeline == timeline);
-        match earlier.last_backup() {
+        match earlier
+            .last_backup()
+            .filter(|it| it.id.timeline == timeline)
+        {
             Some(last) if newest < Some(last.id) => Err(self.missing(keys::backup(last.id))),
             _ => Ok(newest.map(|id| id.index)),
         }

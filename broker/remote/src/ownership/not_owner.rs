@@ -8,6 +8,7 @@ use crate::store::StoreError;
 
 const NEW_PREFIX: &str =
     "set chronik.remote.url to an empty prefix on all nodes, and run: chronik backup reset";
+const RECLAIM: &str = "take the prefix back with `chronik backup reclaim`";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotOwner {
@@ -33,7 +34,7 @@ pub enum NotOwner {
         cluster_id: Option<String>,
     },
     #[error(
-        "cluster {} was restored from {store}, and has taken it over with timeline {timeline}; stop this cluster, or {NEW_PREFIX}",
+        "cluster {} was restored from {store}, and has taken it over with timeline {timeline}; stop this cluster, or {RECLAIM}, or {NEW_PREFIX}",
         escape(cluster_id)
     )]
     Superseded {
@@ -41,6 +42,10 @@ pub enum NotOwner {
         cluster_id: String,
         timeline: Timeline,
     },
+    #[error(
+        "{store}/{key} is a backup of a cluster that was restored from this prefix, and a restore would take it for the latest; {RECLAIM}"
+    )]
+    LaterBackup { store: String, key: String },
     #[error(
         "{store}/{key} does not exist, so objects were deleted, or this is not the store that the cluster has written to; correct chronik.remote.url or bring the objects back, or else {NEW_PREFIX}"
     )]
@@ -84,7 +89,7 @@ impl NotOwner {
             Self::Unreachable(_) => "unreachable",
             Self::ReadOnly => "read_only",
             Self::PrefixInUse { .. } => "prefix_in_use",
-            Self::Superseded { .. } => "superseded",
+            Self::Superseded { .. } | Self::LaterBackup { .. } => "superseded",
             Self::Missing { .. } => "missing",
             Self::Diverged => "diverged",
             Self::Damaged { .. } => "damaged",

@@ -1,5 +1,6 @@
 //! Downloads a remote log in order, with several requests at once and bounded memory.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,7 +9,8 @@ use chronik_core::metadata::ObjectId;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use crate::format::Block;
+use super::holes::aborted_across;
+use crate::format::{Block, OpenTransaction};
 use crate::manifest::{self, ObjectEntry, ObjectError};
 use crate::memory::{MemoryBudget, Reservation};
 use crate::store::Store;
@@ -22,30 +24,46 @@ const REQUESTS_AT_ONCE: usize = 8;
 pub(super) struct Piece {
     pub batches: Bytes,
     pub end: Offset,
+    /// The transactions that are open at `end`, and abort later.
+    pub aborted: Vec<OpenTransaction>,
     _memory: Reservation,
 }
 
-/// The blocks of `objects`, from the one with the offset `from` on.
+/// Blocks that could not be downloaded.
+pub(super) struct FailedPiece {
+    pub offsets: Range<Offset>,
+    pub error: ObjectError,
+}
+
+/// The blocks of `objects`, from the one with the offset `from` on. With `one_by_one` each piece is one
+/// block, so that a damaged one does not take its neighbours with it.
 pub(super) fn pieces(
     store: &Store,
     memory: &Arc<MemoryBudget>,
     partition: TopicPartition,
     mut objects: Vec<ObjectEntry>,
     from: Offset,
-) -> BoxStream<'static, Result<Piece, ObjectError>> {
+    one_by_one: bool,
+) -> BoxStream<'static, Result<Piece, FailedPiece>> {
     objects.retain(|object| object.end > from);
-    let piece_bytes = PIECE_BYTES.min(memory.total() / 16) as u64;
+    let max_bytes = if one_by_one { 0 } else { PIECE_BYTES };
+    let piece_bytes = max_bytes.min(memory.total() / 16) as u64;
     let (index_store, store, memory) = (store.clone(), store.clone(), Arc::clone(memory));
     stream::iter(objects)
         .map(move |object| requests(index_store.clone(), partition, object, from, piece_bytes))
         .buffered(REQUESTS_AT_ONCE)
-        .map_ok(|requests| stream::iter(requests).map(Ok))
-        .try_flatten()
+        .flat_map(|requests| {
+            stream::iter(match requests {
+                Ok(requests) => requests.into_iter().map(Ok).collect(),
+                Err(failed) => vec![Err(failed)],
+            })
+        })
         // One after the other: if a later piece got memory first, it could keep an earlier one
         // waiting for ever.
         .and_then(move |request| reserve(Arc::clone(&memory), request))
-        .map_ok(move |(request, memory)| download(store.clone(), partition, request, memory))
-        .try_buffered(REQUESTS_AT_ONCE)
+        // Not `try_buffered`, with which a failure would overtake the pieces before it.
+        .map(move |reserved| download(store.clone(), partition, reserved))
+        .buffered(REQUESTS_AT_ONCE)
         .boxed()
 }
 
@@ -54,6 +72,13 @@ struct Request {
     id: ObjectId,
     blocks: Vec<Block>,
     bytes: u64,
+    aborted: Vec<OpenTransaction>,
+}
+
+impl Request {
+    fn offsets(&self) -> Range<Offset> {
+        self.blocks[0].start..self.blocks[self.blocks.len() - 1].end
+    }
 }
 
 async fn requests(
@@ -62,10 +87,17 @@ async fn requests(
     object: ObjectEntry,
     from: Offset,
     piece_bytes: u64,
-) -> Result<Vec<Request>, ObjectError> {
-    let index = manifest::load_index(&store, partition, &object).await?;
+) -> Result<Vec<Request>, FailedPiece> {
+    let offsets = object.start.max(from)..object.end;
+    let index = manifest::load_index(&store, partition, &object).await;
+    let index = index.map_err(|error| FailedPiece { offsets, error })?;
     let mut requests: Vec<Request> = Vec::new();
-    for block in index.blocks.into_iter().filter(|block| block.end > from) {
+    for block in index
+        .blocks
+        .iter()
+        .copied()
+        .filter(|block| block.end > from)
+    {
         let bytes = u64::from(block.extent.len);
         match requests.last_mut() {
             Some(last) if last.bytes + bytes <= piece_bytes => {
@@ -76,8 +108,12 @@ async fn requests(
                 id: object.id,
                 blocks: vec![block],
                 bytes,
+                aborted: Vec::new(),
             }),
         }
+    }
+    for request in &mut requests {
+        request.aborted = aborted_across(&index, request.offsets().end);
     }
     Ok(requests)
 }
@@ -85,7 +121,7 @@ async fn requests(
 async fn reserve(
     memory: Arc<MemoryBudget>,
     request: Request,
-) -> Result<(Request, Reservation), ObjectError> {
+) -> Result<(Request, Reservation), FailedPiece> {
     let reservation = memory.reserve(request.bytes as usize).await;
     Ok((request, reservation))
 }
@@ -93,12 +129,17 @@ async fn reserve(
 async fn download(
     store: Store,
     partition: TopicPartition,
-    request: Request,
-    memory: Reservation,
-) -> Result<Piece, ObjectError> {
-    Ok(Piece {
-        batches: manifest::load_blocks(&store, partition, request.id, &request.blocks).await?,
-        end: request.blocks[request.blocks.len() - 1].end,
-        _memory: memory,
-    })
+    reserved: Result<(Request, Reservation), FailedPiece>,
+) -> Result<Piece, FailedPiece> {
+    let (request, memory) = reserved?;
+    let offsets = request.offsets();
+    match manifest::load_blocks(&store, partition, request.id, &request.blocks).await {
+        Ok(batches) => Ok(Piece {
+            batches,
+            end: offsets.end,
+            aborted: request.aborted,
+            _memory: memory,
+        }),
+        Err(error) => Err(FailedPiece { offsets, error }),
+    }
 }

@@ -6,8 +6,12 @@
 //! as long as the leader epoch lasts.
 
 mod download;
+mod holes;
 #[cfg(test)]
 mod mirror_tests;
+mod origin;
+#[cfg(test)]
+mod restore_tests;
 #[cfg(test)]
 mod tests;
 
@@ -15,12 +19,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
-use chronik_core::metadata::{LeaderRecovery, Refused, RemoteChange};
+use chronik_core::metadata::{LeaderRecovery, ProposeError, Refused, RemoteChange, RemoteLog};
 use chronik_core::stream::{LogRecovery, Partition, PartitionError};
-use futures::TryStreamExt as _;
+use download::FailedPiece;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -28,11 +35,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::commit::Committer;
 use crate::context::RemoteContext;
-use crate::manifest::{self, Manifest, ObjectError};
+use crate::format::OpenTransaction;
+use crate::manifest::{Manifest, ObjectError};
 use crate::memory::MemoryBudget;
+use crate::ownership::NotOwner;
 use crate::upload::UploadOptions;
 
 static FAILED_RECOVERIES: RateLimitedLog = RateLimitedLog::new("failed recoveries");
+
+/// The end of [`Recovery::last_error`] if a restore needs an object that is missing or damaged.
+pub const LOST_IN_RESTORE: &str = "; put the object back, restore an earlier backup, or do without its records (see: chronik backup skip-lost)";
 
 /// Numbers for the metrics. The counters begin with the process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -51,6 +63,10 @@ enum RecoveryError {
     Log(#[from] PartitionError),
     #[error("the end of the recovery was refused: {0}")]
     Refused(#[from] Refused),
+    #[error("cannot copy the objects of the backup: {0}")]
+    NotOwner(#[from] NotOwner),
+    #[error(transparent)]
+    NotCommitted(#[from] ProposeError),
 }
 
 /// How far an attempt has got. A failure of the store doesn't lose that.
@@ -59,6 +75,8 @@ struct Attempt {
     manifest: Option<Manifest>,
     /// The next offset to download, once the log is dropped.
     next: Option<Offset>,
+    /// The transactions that are open at `next`, and abort later.
+    aborted: Vec<OpenTransaction>,
 }
 
 /// A partition in one leader epoch.
@@ -76,6 +94,8 @@ pub struct Recovery {
     errors: Mutex<BTreeMap<Leadership, Option<String>>>,
     downloaded_bytes: AtomicU64,
     failures: AtomicU64,
+    /// For the keys of copied objects (rule 3).
+    next_sequence: AtomicU64,
 }
 
 impl Recovery {
@@ -94,6 +114,7 @@ impl Recovery {
             errors: Mutex::default(),
             downloaded_bytes: AtomicU64::new(0),
             failures: AtomicU64::new(0),
+            next_sequence: AtomicU64::new(0),
         }
     }
 
@@ -108,6 +129,29 @@ impl Recovery {
     /// Why the last attempt of some partition has failed. `None` if none has.
     pub fn last_error(&self) -> Option<String> {
         self.errors.lock().values().find_map(Clone::clone)
+    }
+
+    /// The batches of any remote log, in the memory of the recoveries.
+    pub async fn read(
+        &self,
+        partition: TopicPartition,
+        log: &RemoteLog,
+    ) -> Result<BoxStream<'static, Result<Bytes, ObjectError>>, ObjectError> {
+        let (store, mut objects) = (&self.context.store, Vec::new());
+        if let Some(at) = log.manifest {
+            let manifest = holes::load_manifest(store, partition, log, at).await?;
+            objects = holes::load_objects(store, &manifest, at, false).await?;
+        }
+        let pieces = download::pieces(
+            store,
+            &self.memory,
+            partition,
+            objects,
+            log.log_start,
+            false,
+        );
+        let batches = pieces.map(|it| it.map(|piece| piece.batches).map_err(|failed| failed.error));
+        Ok(batches.boxed())
     }
 
     /// Runs a task for each leader that waits. Never returns; they end when the future is dropped.
@@ -147,6 +191,12 @@ impl Recovery {
     async fn recover(self: Arc<Self>, log: LogRecovery) {
         let (partition, epoch) = (Arc::clone(log.partition()), log.epoch());
         let leadership = (partition.id(), epoch);
+        let has_origin = self
+            .context
+            .metadata
+            .image()
+            .origin(&partition.id())
+            .is_some();
         let (mut attempt, mut failures) = (Some(Attempt::new(log)), 0_u32);
         loop {
             let before = attempt.as_ref().and_then(|attempt| attempt.next);
@@ -164,7 +214,11 @@ impl Recovery {
             tokio::time::sleep(self.options.backoff.delay(failures, &self.context.rng)).await;
         }
         let (topic, partition) = (partition.topic(), partition.index());
-        tracing::info!(%topic, %partition, "the log continues the one in the object store");
+        if has_origin {
+            tracing::info!(%topic, %partition, "copied the objects of the backup");
+        } else {
+            tracing::info!(%topic, %partition, "the log continues the one in the object store");
+        }
     }
 
     /// Goes on with the `kept` attempt, or begins a new one. Leaves it there if it can be continued.
@@ -179,6 +233,21 @@ impl Recovery {
             own.next().map(Attempt::new)
         };
         let mut attempt = kept.take().or_else(new).ok_or(PartitionError::NotLeader)?;
+        let image = self.context.metadata.image();
+        if image
+            .partition(&id)
+            .is_none_or(|it| it.leader_epoch != epoch)
+        {
+            // The origin may be gone already, which must not let this epoch recover an empty log.
+            return Err(PartitionError::NotLeader.into());
+        }
+        let origin = image.origin(&id).copied();
+        drop(image);
+        if let Some(origin) = origin {
+            let result = self.copy_origin(&mut attempt, &origin).await;
+            *kept = Some(attempt);
+            return result;
+        }
         match self.copy(&mut attempt).await {
             Ok(()) => {
                 let open = attempt.manifest.map(|manifest| manifest.open);
@@ -217,6 +286,11 @@ impl Recovery {
             && !partition.log().config().tiering.is_tiered
     }
 
+    fn skips_lost_objects(&self, recovery: &LogRecovery) -> bool {
+        let image = self.context.metadata.image();
+        image.skips_lost_objects(&recovery.partition().id())
+    }
+
     /// Replaces the log with the remote log, if it does not continue that.
     async fn copy(&self, attempt: &mut Attempt) -> Result<(), RecoveryError> {
         let (id, remote) = (attempt.log.partition().id(), attempt.log.remote_log());
@@ -226,8 +300,20 @@ impl Recovery {
             return Ok(());
         }
         let _turn = self.turns.acquire().await;
+        let skips = self.skips_lost_objects(&attempt.log);
         if let Some(at) = remote.manifest.filter(|_| attempt.manifest.is_none()) {
-            attempt.manifest = Some(manifest::load_first_level(store, id, at).await?);
+            match holes::load_manifest(store, id, &remote, at).await {
+                // Never for a log that an earlier attempt has downloaded, which is the last copy then.
+                Err(error) if skips && error.is_lost() && attempt.log.needs_restart() => {
+                    holes::report(
+                        attempt.log.partition(),
+                        remote.log_start..remote.end,
+                        &error,
+                    );
+                    return Ok(attempt.log.skip_all().await?);
+                }
+                loaded => attempt.manifest = Some(loaded?),
+            }
         }
         let empty = Manifest::empty(id, remote.next_offset(), 0);
         let manifest = attempt.manifest.as_ref().unwrap_or(&empty);
@@ -246,17 +332,24 @@ impl Recovery {
         else {
             return Ok(());
         };
-        let objects = if manifest.pages.is_empty() {
-            manifest.objects.clone()
-        } else {
-            manifest::load(store, id, at).await?.objects
-        };
-        let mut pieces = download::pieces(store, &self.memory, id, objects, next);
-        while let Some(piece) = pieces.try_next().await? {
-            let bytes = piece.batches.len() as u64;
-            attempt.log.append(piece.batches).await?;
-            attempt.next = Some(piece.end);
-            self.downloaded_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let objects = holes::load_objects(store, manifest, at, skips).await?;
+        let mut pieces = download::pieces(store, &self.memory, id, objects, next, skips);
+        while let Some(piece) = pieces.next().await {
+            match piece {
+                Ok(piece) => {
+                    let bytes = piece.batches.len() as u64;
+                    attempt.log.append(piece.batches).await?;
+                    (attempt.next, attempt.aborted) = (Some(piece.end), piece.aborted);
+                    self.downloaded_bytes.fetch_add(bytes, Ordering::Relaxed);
+                }
+                Err(FailedPiece { offsets, error }) if skips && error.is_lost() => {
+                    let aborted = std::mem::take(&mut attempt.aborted);
+                    attempt.log.skip(offsets.end, aborted).await?;
+                    attempt.next = Some(offsets.end);
+                    holes::report(attempt.log.partition(), offsets, &error);
+                }
+                Err(failed) => return Err(failed.error.into()),
+            }
         }
         Ok(())
     }
@@ -270,8 +363,14 @@ impl Recovery {
             // The task is about to be ended.
             return;
         }
+        let is_restore = self
+            .context
+            .metadata
+            .image()
+            .is_being_restored(&partition.id());
         let (topic, partition) = (partition.topic(), partition.index());
         let remedy = match error {
+            RecoveryError::Object(error) if error.is_lost() && is_restore => LOST_IN_RESTORE,
             RecoveryError::Object(error) if error.is_lost() => {
                 "; put the object back, or delete the topic"
             }
@@ -294,6 +393,7 @@ impl Attempt {
             log,
             manifest: None,
             next: None,
+            aborted: Vec::new(),
         }
     }
 }

@@ -3,25 +3,41 @@
 //! metadata. The records follow later, as each partition's leader recovers.
 //!
 //! A restore that is interrupted begins again. It may have left an unused timeline, which does no harm.
+//!
+//! - `watch`: whether the owner of the prefix still runs
+//! - `copy`: a restore into another prefix
+//! - `reclaim`: takes a prefix back from a restored cluster
+//! - `topic`: a single topic, for a cluster that runs
 
+mod copy;
+#[cfg(test)]
+mod live_source_tests;
+mod reclaim;
 #[cfg(test)]
 mod tests;
+mod topic;
+mod watch;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::printable::escape;
 use chronik_base::io::rng::Rng;
-use chronik_config::{BackupChoice, RestoreConfig};
+use chronik_config::{BackupChoice, ConfigLayers, RestoreConfig, RestoreMode};
 use chronik_core::metadata::restore::{EpochsExhausted, RestoreTarget};
 use chronik_core::metadata::timeline::InvalidBackupName;
+use chronik_core::metadata::topic_names::is_internal;
 use chronik_core::metadata::{
     BackupId, ClaimState, ConfigResource, Image, Timeline, TimelineClaim,
 };
+pub use reclaim::{ReclaimError, ReclaimRequest, reclaim};
 use tokio::time::Instant;
+pub use topic::{BackedUpTopic, FindTopicError};
+use watch::Watcher;
 
 use crate::backup::{self, Backup, BackupError};
-use crate::ownership::{TimelineError, TimelineObject, timelines};
+use crate::ownership::{TimelineError, TimelineObject, backup_ids, timelines};
 use crate::store::{ErrorKind, Store, StoreError};
 
 /// How long a restore tries again while the store is down. Then the process ends, so that whatever
@@ -29,12 +45,37 @@ use crate::store::{ErrorKind, Store, StoreError};
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+const LEAVE_IT: &str = "set chronik.restore.read.only=true, or name this prefix in chronik.restore.url and an empty one in chronik.remote.url";
+
 /// The cluster to restore into.
 #[derive(Debug, Clone)]
 pub struct RestoreRequest {
     pub config: RestoreConfig,
     pub cluster_id: String,
     pub initial_voters: Vec<NodeId>,
+    /// The store of [`RestoreMode::CopyFrom`].
+    pub source: Option<Store>,
+    /// The static settings of the node.
+    pub layers: ConfigLayers,
+    pub backup_interval: Duration,
+    pub now_ms: i64,
+}
+
+#[cfg(test)]
+impl RestoreRequest {
+    /// A node with the default settings, long after the last backup.
+    pub(crate) fn of_latest(mode: RestoreMode) -> Self {
+        let backup = BackupChoice::Latest;
+        Self {
+            config: RestoreConfig { backup, mode },
+            cluster_id: "restored".to_owned(),
+            initial_voters: vec![NodeId::FIRST],
+            source: None,
+            layers: ConfigLayers::default(),
+            backup_interval: Duration::from_mins(5),
+            now_ms: i64::MAX,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -68,6 +109,24 @@ pub enum RestoreError {
     EpochsExhausted(BackupId, EpochsExhausted),
     #[error("another cluster, {}, is being restored from the same store at this moment", escape(.0))]
     AnotherRestore(String),
+    #[error(
+        "{store} is in use by a cluster that still runs{}; for a drill, {LEAVE_IT}; to replace that cluster, stop it, or set chronik.restore.take.over=true",
+        owner.as_ref().map(|id| format!(", whose id is {}", escape(id))).unwrap_or_default()
+    )]
+    InUse {
+        store: String,
+        owner: Option<String>,
+    },
+    #[error(
+        "the cluster that uses {0} may still run, because its next backup is not due yet; if it is gone, set chronik.restore.take.over=true; for a drill, {LEAVE_IT}"
+    )]
+    MayBeInUse(String),
+    #[error(
+        "{0} is not empty; with chronik.restore.url, set chronik.remote.url to an empty prefix; to restore the backups that are there, remove chronik.restore.url"
+    )]
+    NotEmpty(String),
+    #[error("backup {0} is too large to be copied")]
+    TooLarge(BackupId),
     /// The store refuses this node, so the settings or the permissions must change.
     #[error("{0}")]
     Denied(StoreError),
@@ -113,7 +172,8 @@ pub async fn first_image(
     request: &RestoreRequest,
     rng: &Rng,
 ) -> Result<Image, RestoreError> {
-    let deadline = Instant::now() + RETRY_TIMEOUT;
+    // From the first failure on, because an attempt may take long.
+    let mut deadline = None;
     let restore = Restore {
         store,
         request,
@@ -121,7 +181,10 @@ pub async fn first_image(
     };
     loop {
         match restore.attempt().await {
-            Err(RestoreError::Transient(error)) if Instant::now() < deadline => {
+            Err(RestoreError::Transient(error))
+                if Instant::now()
+                    < *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT) =>
+            {
                 tracing::warn!(%error, "cannot restore the backup yet; retrying");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -137,21 +200,21 @@ struct Restore<'a> {
 }
 
 impl Restore<'_> {
+    /// The store that has the backup.
+    fn source(&self) -> &Store {
+        self.request.source.as_ref().unwrap_or(self.store)
+    }
+
     async fn attempt(&self) -> Result<Image, RestoreError> {
-        let kept = backup::kept(self.store).await?;
-        let backup = backup::read(self.store, self.choose(&kept)?).await?;
+        let kept = backup::kept(self.source()).await?;
+        let backup = backup::read(self.source(), self.choose(&kept)?).await?;
         let id = backup.header.id;
         if backup.header.cluster_id == self.request.cluster_id {
             let cluster_id = backup.header.cluster_id;
             return Err(RestoreError::SameClusterId { id, cluster_id });
         }
-        // A copy of the bucket may lack `timelines/`.
-        let used = kept
-            .iter()
-            .map(|it| it.timeline)
-            .chain(timelines(self.store).await?);
-        let next = used.fold(id.timeline, Timeline::max).next();
-        let is_read_only = self.request.config.is_read_only;
+        let next = self.prepare(&backup).await?;
+        let is_read_only = self.request.config.mode == RestoreMode::ReadOnly;
         let claim = TimelineClaim {
             timeline: if is_read_only { id.timeline } else { next },
             token: self.rng.uuid(),
@@ -168,7 +231,8 @@ impl Restore<'_> {
             timelines_since: (next.get() - id.timeline.get()).max(1),
             initial_voters: self.request.initial_voters.clone(),
         });
-        let image = image.map_err(|why| RestoreError::EpochsExhausted(id, why))?;
+        let mut image = image.map_err(|why| RestoreError::EpochsExhausted(id, why))?;
+        self.keep_defaults(&backup, &mut image);
         if !is_read_only {
             self.take_over(&claim, id).await?;
         }
@@ -176,12 +240,68 @@ impl Restore<'_> {
         Ok(image)
     }
 
+    /// Makes sure that the prefix may be taken, and has the backup. Returns its next timeline.
+    async fn prepare(&self, backup: &Backup) -> Result<Timeline, RestoreError> {
+        let (request, own) = (self.request, backup.header.id.timeline);
+        // Before any wait, so that of two restores at the same time only one gets it.
+        let next = newest_timeline(self.source()).await?.unwrap_or(own).next();
+        if let Some(source) = &request.source {
+            let reserved = match self.reserved_timeline(source).await? {
+                Some(reserved) if reserved > own => reserved,
+                Some(_) => return Err(RestoreError::NotEmpty(self.store.name().to_owned())),
+                None => self.reserve(source, backup, next).await.map(|()| next)?,
+            };
+            self.copy(source, backup).await?;
+            // A second process with the same settings may have finished meanwhile.
+            self.reserved_timeline(source).await?;
+            let newest = newest_timeline(self.store).await?.unwrap_or(reserved);
+            return Ok(newest.max(next).next());
+        }
+        if request.config.mode == RestoreMode::TakeOverIfUnused {
+            let watcher = Watcher {
+                store: self.store,
+                cluster_id: &request.cluster_id,
+                backup_interval: request.backup_interval,
+                now_ms: request.now_ms,
+            };
+            watcher.until_unused().await?;
+        }
+        Ok(next)
+    }
+
+    /// Gives the topics those defaults of the source as their own settings that this cluster has not.
+    fn keep_defaults(&self, backup: &Backup, image: &mut Image) {
+        // The image has no settings of single nodes.
+        let layers = self.request.layers.with_image(image, NodeId::FIRST);
+        for (name, value) in layers.defaults_to_keep(&backup.topic_defaults) {
+            let mut topics = 0;
+            for topic in backup.image.topics().filter(|it| !is_internal(&it.name)) {
+                let resource = ConfigResource::Topic(Arc::clone(&topic.name));
+                if image.config(&resource, &name).is_none() {
+                    image.set_topic_config(&topic.name, &name, &value);
+                    topics += 1;
+                }
+            }
+            let why = if backup.topic_defaults.is_empty() {
+                "the backup does not say which default they had, and this node has no log.retention.ms"
+            } else {
+                "this node has another default than their cluster had"
+            };
+            if topics > 0 {
+                tracing::warn!(
+                    topics,
+                    "restored topics get the setting {name}={value}, because {why}"
+                );
+            }
+        }
+    }
+
     fn choose(&self, kept: &[BackupId]) -> Result<BackupId, RestoreError> {
         let wanted = match &self.request.config.backup {
             BackupChoice::Latest => None,
             BackupChoice::Named(name) => Some(name.parse()?),
         };
-        let store = self.store.name().to_owned();
+        let store = self.source().name().to_owned();
         let Some(&newest) = kept.last() else {
             return Err(RestoreError::NoBackups(store));
         };
@@ -212,7 +332,7 @@ impl Restore<'_> {
                 RestoreError::AnotherRestore(stored.cluster_id)
             });
         }
-        if backup::kept(self.store).await?.contains(&id) {
+        if self.request.source.is_some() || backup::kept(self.store).await?.contains(&id) {
             Ok(())
         } else {
             Err(RestoreError::Transient(format!(
@@ -220,6 +340,12 @@ impl Restore<'_> {
             )))
         }
     }
+}
+
+/// The newest timeline that a store knows of. A copy of a bucket may lack `timelines/`.
+async fn newest_timeline(store: &Store) -> Result<Option<Timeline>, StoreError> {
+    let of_backups = backup_ids(store).await?.pop().map(|id| id.timeline);
+    Ok(timelines(store).await?.pop().max(of_backups))
 }
 
 /// Says what is restored, and what is not.

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::io::rng::Rng;
-use chronik_config::{BackupChoice, RestoreConfig};
+use chronik_config::{BackupChoice, RestoreMode};
 use chronik_core::metadata::testing::{Cluster, InMemoryMetadata};
 use chronik_core::metadata::{BackupId, Command, Image, MetadataPlane as _, State, Timeline};
 
@@ -63,14 +63,9 @@ fn request(backup: &str) -> RestoreRequest {
         "latest" => BackupChoice::Latest,
         name => BackupChoice::Named(name.to_owned()),
     };
-    RestoreRequest {
-        config: RestoreConfig {
-            backup,
-            is_read_only: false,
-        },
-        cluster_id: "restored".to_owned(),
-        initial_voters: Vec::new(),
-    }
+    let mut request = RestoreRequest::of_latest(RestoreMode::TakeOverIfUnused);
+    request.config.backup = backup;
+    request
 }
 
 fn origin(image: &Image) -> Option<BackupId> {
@@ -105,7 +100,7 @@ async fn rule_21_a_read_only_restore_changes_nothing() {
     let source = Source::new(1).await;
     source.back_up(&[]).await;
     let (mut request, before) = (request("latest"), source.store.keys(""));
-    request.config.is_read_only = true;
+    request.config.mode = RestoreMode::ReadOnly;
     let image = source.restore(&request).await.expect("a backup");
     assert_eq!(
         check_restored(&source.store, image).await,
@@ -191,7 +186,7 @@ async fn a_restore_owns_the_store_despite_faults_crashes_and_a_source_that_runs_
             damage_rate: 0.02,
             ..Faults::default()
         });
-        let request = request("latest");
+        let request = RestoreRequest::of_latest(RestoreMode::TakeOver);
         let lifetime = Duration::from_millis(rng.below(600));
         // The process may end at any point, also when it has claimed a timeline.
         drop(tokio::time::timeout(lifetime, first_image(&store, &request, &rng)).await);

@@ -72,7 +72,7 @@ impl AdminService {
         Arc::new(GrpcLeaders { remote, nodes })
     }
 
-    fn storage(&self, attempt: &str) -> Result<&ObjectStorage, Status> {
+    pub(super) fn storage(&self, attempt: &str) -> Result<&ObjectStorage, Status> {
         let node = self.options.node;
         if self.options.settings.config().remote.is_none() {
             return Err(Status::failed_precondition(format!(
@@ -220,7 +220,7 @@ impl AdminService {
     }
 }
 
-fn audit(requester: &Requester, event: &str) {
+pub(super) fn audit(requester: &Requester, event: &str) {
     tracing::info!(
         target: "audit",
         principal = requester.principal,

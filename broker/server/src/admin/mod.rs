@@ -18,6 +18,7 @@
 //! - `rebalance` plans, starts and cancels rebalances, with the `load_reports` of all nodes.
 //!   `rebalance_reports` describes them.
 //! - `backups` takes backups, and has leaders upload for them. `object_storage` describes their state.
+//!   `restores` restores single topics, and takes the prefix back from a restored cluster.
 //! - `damage` describes damaged replicas, and accepts losses. `scrub` checks this node's logs.
 //! - `proposals` proposes the commands, `refusal` explains errors to people.
 //! - [`nodes`], [`replica_sizes`] and [`quorum`] ask other nodes, `drain_watch` follows a drain.
@@ -45,6 +46,7 @@ mod rebalance_reports;
 mod refusal;
 pub mod replica_plan;
 pub mod replica_sizes;
+mod restores;
 mod scrub;
 pub mod service;
 pub mod stops;

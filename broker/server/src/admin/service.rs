@@ -336,6 +336,42 @@ impl Admin for AdminService {
         answer(self.reset_storage(&requester(&request)).await?)
     }
 
+    async fn reclaim_prefix(
+        &self,
+        request: Request<proto::ReclaimPrefixRequest>,
+    ) -> RpcResult<proto::ReclaimPrefixResponse> {
+        answer(
+            self.reclaim(&requester(&request), request.into_inner())
+                .await?,
+        )
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Request<proto::RestoreTopicRequest>,
+    ) -> RpcResult<proto::RestoreTopicResponse> {
+        answer(
+            self.begin_topic_restore(&requester(&request), request.into_inner())
+                .await?,
+        )
+    }
+
+    async fn describe_topic_restore(
+        &self,
+        request: Request<proto::DescribeTopicRestoreRequest>,
+    ) -> RpcResult<proto::TopicRestore> {
+        answer(self.topic_restore(&request.into_inner().topic).await?)
+    }
+
+    async fn skip_lost_objects(
+        &self,
+        request: Request<proto::SkipLostObjectsRequest>,
+    ) -> RpcResult<proto::SkipLostObjectsResponse> {
+        self.skip_lost(&requester(&request), &request.get_ref().topic)
+            .await?;
+        answer(proto::SkipLostObjectsResponse {})
+    }
+
     async fn upload_partitions(
         &self,
         request: Request<proto::UploadPartitionsRequest>,

@@ -72,6 +72,23 @@ impl AdminService {
         })
     }
 
+    /// Checks and places a topic that is not in `image`.
+    pub(super) async fn plan_new_topic(
+        &self,
+        attempt: &str,
+        image: Arc<Image>,
+        request: ApplyTopicRequest,
+    ) -> Result<NewTopic, Status> {
+        let planner = TopicPlanner {
+            image,
+            settings: Arc::clone(&self.options.settings),
+            full_disks: self.options.metadata.full_disks(),
+            attempt: attempt.to_owned(),
+            request,
+        };
+        blocking(move || planner.new_topic()).await
+    }
+
     pub(super) async fn delete_topic_if_present(
         &self,
         request: DeleteTopicRequest,
@@ -107,7 +124,7 @@ impl AdminService {
     }
 }
 
-fn check_topic_name(attempt: &str, name: &str) -> Result<(), Status> {
+pub(super) fn check_topic_name(attempt: &str, name: &str) -> Result<(), Status> {
     if is_internal(name) || name == CLUSTER_METADATA {
         return Err(invalid(
             attempt,
@@ -119,7 +136,7 @@ fn check_topic_name(attempt: &str, name: &str) -> Result<(), Status> {
 
 /// Mirroring rule 12: a mirror manages its topics until their promotion, and reserves the names of those
 /// that it has yet to create.
-fn check_not_mirrored(attempt: &str, image: &Image, name: &str) -> Result<(), Status> {
+pub(super) fn check_not_mirrored(attempt: &str, image: &Image, name: &str) -> Result<(), Status> {
     let mirror = if let Some(topic) = image.topic(name) {
         let record = image.mirror_topic(topic.id).filter(|it| !it.is_stopped());
         record.map(|record| &record.mirror)
@@ -141,7 +158,7 @@ fn parse_topic_id(text: &str) -> Option<TopicId> {
 }
 
 /// The replicas of the first partition, after its reassignment.
-fn replication_factor(topic: &Topic) -> usize {
+pub(super) fn replication_factor(topic: &Topic) -> usize {
     topic.partitions.first().map_or(1, |it| it.target().len())
 }
 

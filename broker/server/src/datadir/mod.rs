@@ -41,6 +41,8 @@ const LOCK_FILE: &str = ".lock";
 const UNFLUSHED_FILE: &str = "unflushed";
 /// This file exists if the node found its cluster by the quorum variables of Kafka's images.
 const QUORUM_MARK_FILE: &str = "kafka-quorum";
+/// This file has a line with the cluster id for each restore that found its prefix in use.
+const REFUSED_RESTORES_FILE: &str = "refused-restores";
 /// Apache Kafka writes this file into each of its data directories.
 pub(crate) const KAFKA_IDENTITY_FILE: &str = "meta.properties";
 const WAL_DIR: &str = "wal";
@@ -413,6 +415,26 @@ impl DataDir {
             (true, false) if !self.formed => self.remove(QUORUM_MARK_FILE),
             _ => Ok(()),
         }
+    }
+
+    /// How often a restore into this cluster has found its prefix in use.
+    pub fn refused_restores(&self, cluster_id: &str) -> Result<usize, DataDirError> {
+        let bytes = files::read(self.disk.as_ref(), &self.path.join(REFUSED_RESTORES_FILE))?;
+        let text = String::from_utf8_lossy(bytes.as_deref().unwrap_or_default());
+        Ok(text.lines().filter(|line| *line == cluster_id).count())
+    }
+
+    pub fn set_refused_restores(&self, cluster_id: &str, count: usize) -> Result<(), DataDirError> {
+        if count == 0 {
+            return self.remove(REFUSED_RESTORES_FILE);
+        }
+        let lines = format!("{cluster_id}\n").repeat(count);
+        replace(
+            self.disk.as_ref(),
+            &self.path,
+            REFUSED_RESTORES_FILE,
+            lines.as_bytes(),
+        )
     }
 
     /// The broker epoch of the last run, if it ended with a clean shutdown. `None` at the first

@@ -23,6 +23,7 @@ pub(super) fn start(
         ownership: remote.ownership.clone(),
         leaders: admin.leaders(remote.clone()),
         clock: remote.context.clock.clone(),
+        settings: remote.context.settings.clone(),
         options: remote.options.backup.clone(),
     });
     let storage = ObjectStorage {

@@ -144,9 +144,8 @@ pub(super) async fn join(
             };
             match &action {
                 BootstrapAction::Form(version) => {
-                    let (cluster_id, rng) = (&local_node.cluster_id, &options.rng);
                     let image =
-                        restore::first_image(config, store, cluster_id, *version, rng).await?;
+                        restore::first_image(config, store, &options, dir, *version).await?;
                     RaftNode::form_from(&options, image)
                 }
                 BootstrapAction::Join(members) => RaftNode::join(&options, members.iter().cloned()),

@@ -3,17 +3,20 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use chronik_base::io::rng::Rng;
-use chronik_config::{NodeConfig, RestoreConfig};
+use chronik_config::{ConfigLayers, NodeConfig, RestoreConfig, RestoreMode};
 use chronik_core::metadata::{ClusterVersion, Image, LeaderRecovery, MetadataPlane as _};
-use chronik_core::raft::RaftNode;
+use chronik_core::raft::{RaftNode, RaftOptions};
 use chronik_remote::restore::{self, RestoreError, RestoreRequest};
 use chronik_remote::store::Store;
 
 use super::{METADATA_PLANE_ENDED, NodeError, failed, refused};
+use crate::datadir::DataDir;
 
 /// How often a node logs again that it waits for the others.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// After so many refusals a supervisor restarts the node. It would get the prefix in the first outage of
+/// the cluster that uses it, with nobody watching.
+const MAX_REFUSALS: usize = 3;
 
 fn restore_config(config: &NodeConfig) -> Option<&RestoreConfig> {
     config.remote.as_ref()?.restore.as_ref()
@@ -24,11 +27,14 @@ fn restore_config(config: &NodeConfig) -> Option<&RestoreConfig> {
 pub(super) async fn first_image(
     config: &NodeConfig,
     store: Option<&Store>,
-    cluster_id: &str,
+    options: &RaftOptions,
+    dir: &DataDir,
     version: ClusterVersion,
-    rng: &Rng,
 ) -> Result<Image, NodeError> {
-    let Some((restore, store)) = restore_config(config).zip(store) else {
+    let (cluster_id, rng): (&str, _) = (&options.local.cluster_id, &options.rng);
+    let (Some(remote), Some(restore), Some(store)) =
+        (&config.remote, restore_config(config), store)
+    else {
         return Ok(Image::empty_at(cluster_id, version));
     };
     if version < ClusterVersion::NEWEST {
@@ -36,13 +42,39 @@ pub(super) async fn first_image(
             "cannot restore a backup: another initial voter runs an earlier release; run this one on all nodes",
         ));
     }
+    let refusals = dir.refused_restores(cluster_id).map_err(failed)?;
+    let source = match &restore.mode {
+        RestoreMode::TakeOverIfUnused if refusals >= MAX_REFUSALS => {
+            return Err(refused(format!(
+                "cannot restore a backup: {} was in use by another cluster at {refusals} starts, so this node no longer takes it by itself; for a drill, set chronik.restore.read.only=true; to replace that cluster, set chronik.restore.take.over=true",
+                store.name()
+            )));
+        }
+        RestoreMode::CopyFrom(source) => {
+            Some(Store::open(source, options.disk.clone(), rng.clone()).map_err(refused)?)
+        }
+        _ => None,
+    };
     let voters = config.cluster.initial_voters.iter();
     let request = RestoreRequest {
         config: restore.clone(),
         cluster_id: cluster_id.to_owned(),
         initial_voters: voters.map(|voter| voter.node).collect(),
+        source,
+        layers: ConfigLayers::from_static(config),
+        backup_interval: remote.backup.interval,
+        now_ms: options.clock.wall_ms(),
     };
     let image = restore::first_image(store, &request, rng).await;
+    let count = match &image {
+        Ok(_) => 0,
+        Err(RestoreError::InUse { .. }) => refusals + 1,
+        Err(_) => refusals,
+    };
+    if count != refusals {
+        dir.set_refused_restores(cluster_id, count)
+            .map_err(failed)?;
+    }
     image.map_err(|error| {
         let message = format!("cannot restore a backup: {error}");
         match error {

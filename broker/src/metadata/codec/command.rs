@@ -158,6 +158,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::PlaceRestoredTopics(message) => {
             Command::PlaceRestoredTopics(each_from(message.topics, remote::placement_from)?)
         }
+        Kind::Restore(message) => Command::Restore(remote::restore_command_from(message)?),
         Kind::Mirror(message) => Command::Mirror(mirror::command_from(message)?),
         Kind::AcquireOperatorLease(message) => Command::AcquireOperatorLease {
             holder: message.holder,
@@ -387,6 +388,7 @@ fn kind_of(command: &Command) -> proto::command::Kind {
         }),
         Command::RecordBackup(backup) => Kind::RecordBackup(remote::backup_to(*backup)),
         Command::Timeline(command) => Kind::Timeline(remote::timeline_command_to(*command)),
+        Command::Restore(command) => Kind::Restore(remote::restore_command_to(command)),
         Command::PlaceRestoredTopics(topics) => {
             Kind::PlaceRestoredTopics(proto::PlaceRestoredTopics {
                 topics: topics.iter().map(remote::placement_to).collect(),

@@ -1,8 +1,8 @@
 //! Encodes and decodes the commands and the state of object storage.
 
-use chronik_base::ids::LeaderEpoch;
+use chronik_base::ids::{LeaderEpoch, TopicPartition};
 
-use super::command::required_partition;
+use super::command::{each_from, new_topic_from, new_topic_to, required_partition};
 use super::{
     DecodeError, directory_from, directory_to, replicas_from, replicas_to, topic_id_from,
     topic_id_to, topic_partition_to,
@@ -13,7 +13,7 @@ use crate::metadata::proto;
 use crate::metadata::remote::{
     LeaderRecovery, ManifestLocation, ObjectId, RemoteChange, RemoteCommit, RemoteLog,
 };
-use crate::metadata::restore::{Restore, UnplacedTopic};
+use crate::metadata::restore::{Origin, Restore, RestoreCommand, UnplacedTopic};
 use crate::metadata::timeline::{
     BackupId, BackupRecord, ClaimState, Timeline, TimelineClaim, TimelineCommand,
 };
@@ -211,6 +211,85 @@ pub(super) fn placement_from(
     })
 }
 
+fn partition_log_to(partition: TopicPartition, log: &RemoteLog) -> proto::PartitionRemoteLog {
+    proto::PartitionRemoteLog {
+        partition: Some(topic_partition_to(partition)),
+        log: Some(log_to(log)),
+    }
+}
+
+fn partition_log_from(
+    message: proto::PartitionRemoteLog,
+) -> Result<(TopicPartition, RemoteLog), DecodeError> {
+    let partition = required_partition(message.partition.as_ref())?;
+    Ok((partition, log_from(message.log)?))
+}
+
+pub(super) fn restore_command_to(command: &RestoreCommand) -> proto::RestoreCommand {
+    use proto::restore_command::Kind;
+    let kind = match command {
+        RestoreCommand::Topic {
+            topic,
+            leader_epoch,
+            logs,
+        } => Kind::Topic(proto::RestoreTopic {
+            topic: Some(new_topic_to(topic)),
+            leader_epoch: leader_epoch.get(),
+            logs: logs
+                .iter()
+                .map(|(id, log)| partition_log_to(*id, log))
+                .collect(),
+        }),
+        RestoreCommand::Copied {
+            partition,
+            leader_epoch,
+            log,
+        } => Kind::Copied(proto::RestoredObjectsCopied {
+            partition: Some(topic_partition_to(*partition)),
+            leader_epoch: leader_epoch.get(),
+            log: Some(log_to(log)),
+        }),
+        RestoreCommand::SkipLost(topic) => Kind::SkipLost(topic_id_to(*topic)),
+        &RestoreCommand::Reclaim {
+            replaces,
+            timeline,
+            object,
+            uploads_anew,
+        } => Kind::Reclaim(proto::ReclaimPrefix {
+            replaces: directory_to(replaces),
+            timeline: timeline.get(),
+            object: directory_to(object),
+            uploads_anew,
+        }),
+    };
+    proto::RestoreCommand { kind: Some(kind) }
+}
+
+pub(super) fn restore_command_from(
+    message: proto::RestoreCommand,
+) -> Result<RestoreCommand, DecodeError> {
+    use proto::restore_command::Kind;
+    Ok(match message.kind.ok_or(DecodeError::UnknownKind)? {
+        Kind::Topic(message) => RestoreCommand::Topic {
+            topic: new_topic_from(message.topic.ok_or(DecodeError::Missing("topic"))?)?,
+            leader_epoch: message.leader_epoch.try_into()?,
+            logs: each_from(message.logs, partition_log_from)?,
+        },
+        Kind::Copied(message) => RestoreCommand::Copied {
+            partition: required_partition(message.partition.as_ref())?,
+            leader_epoch: message.leader_epoch.try_into()?,
+            log: log_from(message.log)?,
+        },
+        Kind::SkipLost(topic) => RestoreCommand::SkipLost(topic_id_from(&topic)?),
+        Kind::Reclaim(message) => RestoreCommand::Reclaim {
+            replaces: directory_from(&message.replaces)?,
+            timeline: timeline_from(message.timeline)?,
+            object: directory_from(&message.object)?,
+            uploads_anew: message.uploads_anew,
+        },
+    })
+}
+
 fn claim_to(claim: TimelineClaim) -> proto::TimelineClaim {
     use proto::timeline_claim::State;
     let state = match claim.state {
@@ -257,7 +336,20 @@ fn restore_to(restore: &Restore) -> proto::Restore {
         id: topic_id_to(id),
         replication_factor,
     });
+    let origins = restore.origins.iter();
+    let origins = origins.map(|(&id, origin)| proto::RestoreOrigin {
+        partition: Some(topic_partition_to(id)),
+        topic: topic_id_to(origin.partition.topic),
+        log: Some(log_to(&origin.log)),
+    });
     proto::Restore {
+        origins: origins.collect(),
+        skips_lost: restore
+            .skips_lost
+            .iter()
+            .copied()
+            .map(topic_id_to)
+            .collect(),
         initial_voters: replicas_to(&restore.initial_voters),
         source_nodes: restore.source_nodes,
         unplaced: unplaced.collect(),
@@ -284,16 +376,22 @@ fn restore_from(message: proto::Restore) -> Result<Restore, DecodeError> {
         let id = topic_id_from(&topic.id)?;
         restore.narrowed.insert(id, topic.replication_factor);
     }
+    for origin in message.origins {
+        let id = required_partition(origin.partition.as_ref())?;
+        let (topic, log) = (topic_id_from(&origin.topic)?, log_from(origin.log)?);
+        let partition = TopicPartition { topic, ..id };
+        restore.origins.insert(id, Origin { partition, log });
+    }
+    for topic in message.skips_lost {
+        restore.skips_lost.insert(topic_id_from(&topic)?);
+    }
     Ok(restore)
 }
 
 /// The part of a snapshot for object storage. `None` for a cluster that has never used it.
 pub(in crate::metadata) fn state_to(image: &Image) -> Option<proto::RemoteState> {
     let logs = image.remote_logs();
-    let logs = logs.map(|(id, log)| proto::PartitionRemoteLog {
-        partition: Some(topic_partition_to(id)),
-        log: Some(log_to(log)),
-    });
+    let logs = logs.map(|(id, log)| partition_log_to(id, log));
     let state = proto::RemoteState {
         logs: logs.collect(),
         claim: image.claim.map(claim_to),
@@ -310,8 +408,8 @@ pub(in crate::metadata) fn load_state(
     message: proto::RemoteState,
 ) -> Result<(), DecodeError> {
     for entry in message.logs {
-        let id = required_partition(entry.partition.as_ref())?;
-        image.remote_logs.insert(id, log_from(entry.log)?);
+        let (id, log) = partition_log_from(entry)?;
+        image.remote_logs.insert(id, log);
     }
     image.claim = message.claim.as_ref().map(claim_from).transpose()?;
     image.last_backup = message.last_backup.map(backup_from).transpose()?;

@@ -165,6 +165,7 @@ impl State {
             Command::RecordBackup(backup) => self.record_backup(backup),
             Command::Timeline(command) => self.change_timeline(command),
             Command::PlaceRestoredTopics(topics) => self.place_restored_topics(&topics),
+            Command::Restore(command) => self.execute_for_restores(command),
             Command::Mirror(command) => self.execute_for_mirrors(command),
             Command::AllocateProducerIds { node, epoch } => self.allocate_producer_ids(node, epoch),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),

@@ -36,6 +36,9 @@ impl State {
         }
         let present = *self.image.remote_log(&id).unwrap_or(&RemoteLog::EMPTY);
         match commit.change {
+            RemoteChange::Recovered if self.image.origin(&id).is_some() => {
+                Err(Refused::LeaderRecovering)
+            }
             RemoteChange::Recovered => self.update_partition(id, |_, _, partition| {
                 partition.recovery = None;
                 Ok(())
@@ -134,6 +137,36 @@ impl State {
             }
         }
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn reclaim(
+        &mut self,
+        replaces: Uuid,
+        timeline: Timeline,
+        object: Uuid,
+        uploads_anew: bool,
+    ) -> Result<(), Refused> {
+        let claim = self.claim(replaces, ClaimState::Confirmed)?;
+        if timeline <= claim.timeline {
+            return Err(Refused::WrongTimeline);
+        }
+        (claim.timeline, claim.token) = (timeline, object);
+        if uploads_anew {
+            let image = &self.image;
+            // The store may have the only copy of a partition that is tiered, or not recovered yet.
+            let untiered = image.topics().filter(|it| !image.is_tiered(&it.name));
+            let partitions = untiered.flat_map(|topic| topic.indexed());
+            let on_disks = partitions.filter(|(_, it)| it.recovery.is_none());
+            let forgotten: Vec<_> = on_disks
+                .filter_map(|(id, _)| Some((id, image.remote_log(&id)?.log_start)))
+                .collect();
+            for (id, log_start) in forgotten {
+                let log = RemoteLog::without_objects(log_start);
+                self.image.remote_logs.insert(id, log);
+            }
+            (self.image.last_backup, self.image.last_complete_backup) = (None, None);
+        }
+        Ok(())
     }
 
     /// The claim, if it is the one that the proposer saw.

@@ -49,7 +49,9 @@ impl State {
             .remove(&ConfigResource::Topic(Arc::clone(&topic.name)));
         for (partition, _) in topic.indexed() {
             self.image.remote_logs.remove(&partition);
+            self.image.restore.origins.remove(&partition);
         }
+        self.image.restore.skips_lost.remove(&id);
         self.image.restore.narrowed.remove(&id);
         self.forget_mirror_topic(id);
         self.image.deleted_topics.push_back(id);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronik_base::ids::NodeId;
+use chronik_base::ids::{LeaderEpoch, NodeId, TopicPartition};
 use uuid::Uuid;
 
 use super::properties::assert_invariants;
@@ -14,8 +14,9 @@ use crate::metadata::restore::{EpochsExhausted, RestoreTarget};
 use crate::metadata::testing::{Cluster, downgrade, ids, node, security_commands};
 use crate::metadata::topic_names::TRANSACTION_STATE_TOPIC;
 use crate::metadata::{
-    BackupId, BackupRecord, ClaimState, Command, ConfigResource, Feature, Image, LeaderRecovery,
-    NewTopic, Node, Refused, RemoteChange, State, Timeline, TimelineClaim, snapshot,
+    BackupId, BackupRecord, ClaimState, ClusterVersion, Command, ConfigResource, Feature, Image,
+    LeaderRecovery, NewTopic, Node, Refused, RemoteChange, RestoreCommand, State, Timeline,
+    TimelineClaim, codec, snapshot,
 };
 
 fn target(source: &Image, voters: &[i32]) -> RestoreTarget<'static> {
@@ -250,5 +251,77 @@ fn snapshots_with_object_storage_keep_their_encoding() {
         assert_eq!(snapshot::decode(bytes.into()).expect("valid"), *image);
         text
     });
+    insta::assert_snapshot!(encodings.join("\n"));
+}
+
+#[test]
+fn rule_23_a_restored_topic_has_no_leader_until_its_origin_is_copied_and_recovered() {
+    let mut cluster = cluster();
+    commit_upload(&mut cluster, "t", 5);
+    let (origin, image) = (cluster.first_partition_of("t"), cluster.image());
+    let (log, claim) = (
+        *image.remote_log(&origin).unwrap(),
+        *image.timeline_claim().unwrap(),
+    );
+    cluster.done(Command::DeleteTopic(origin.topic));
+    let (topic, leader_epoch) = (Cluster::topic_id(2), LeaderEpoch::new(3));
+    let partition = TopicPartition { topic, ..origin };
+    let mut encodings = Vec::new();
+    let mut apply = |cluster: &mut Cluster, command| {
+        let command = Command::Restore(command);
+        assert_eq!(command.since(), ClusterVersion::INTEGRITY);
+        let bytes = codec::encode(&command);
+        encodings.push(bytes.escape_ascii().to_string());
+        assert_eq!(codec::decode(bytes.into()).expect("valid"), command);
+        let refused = cluster.apply(command).refused();
+        let image = cluster.image();
+        assert_invariants(&image);
+        assert_eq!(
+            snapshot::decode(snapshot::encode(&image).into()).expect("valid"),
+            *image
+        );
+        refused
+    };
+    let create = RestoreCommand::Topic {
+        topic: NewTopic {
+            name: "t".to_owned(),
+            id: topic,
+            assignment: vec![ids(&[0, 1]), ids(&[1, 2])],
+            configs: Vec::new(),
+        },
+        leader_epoch,
+        logs: vec![(origin, log)],
+    };
+    assert_eq!(apply(&mut cluster, create.clone()), None);
+    assert_eq!(apply(&mut cluster, create), Some(Refused::TopicExists));
+    assert_eq!(apply(&mut cluster, RestoreCommand::SkipLost(topic)), None);
+    assert_eq!(cluster.partition("t").isr, ids(&[0]));
+    assert!(cluster.image().skips_lost_objects(&partition));
+    let early = commit_now(&mut cluster, RemoteChange::Recovered);
+    assert_eq!(early, Err(Refused::LeaderRecovering));
+
+    let copied = RestoreCommand::Copied {
+        partition,
+        leader_epoch,
+        log,
+    };
+    assert_eq!(apply(&mut cluster, copied.clone()), None);
+    assert_eq!(
+        apply(&mut cluster, copied),
+        Some(Refused::FencedLeaderEpoch)
+    );
+    assert_eq!(cluster.partition("t").leader_epoch, leader_epoch.next());
+    assert_eq!(commit_now(&mut cluster, RemoteChange::Recovered), Ok(()));
+    assert!(!cluster.image().skips_lost_objects(&partition));
+
+    let reclaim = RestoreCommand::Reclaim {
+        replaces: claim.token,
+        timeline: claim.timeline.next(),
+        object: Uuid::from_u128(0xd4),
+        uploads_anew: true,
+    };
+    assert_eq!(apply(&mut cluster, reclaim.clone()), None);
+    assert_eq!(apply(&mut cluster, reclaim), Some(Refused::WrongTimeline));
+    encodings.dedup();
     insta::assert_snapshot!(encodings.join("\n"));
 }

@@ -136,6 +136,47 @@ impl LogRecovery {
         Ok(())
     }
 
+    /// Leaves out the offsets up to `hole_end`, whose batches are lost. The markers of the open
+    /// transactions may be among them, and a later marker of the same producer would give such a
+    /// transaction a wrong outcome. So each is ended here, as `open` says.
+    ///
+    /// # Panics
+    ///
+    /// Before `restart`.
+    pub async fn skip(
+        &mut self,
+        hole_end: Offset,
+        open: Vec<OpenTransaction>,
+    ) -> Result<(), PartitionError> {
+        let end = self.end.expect("the log is dropped before a download");
+        let end_transactions = move |log: &Log| {
+            flush_to(log, end)?;
+            let count = log.transactions_open_below(end).len() as u64;
+            if count == 0 {
+                return Ok(end);
+            }
+            if count > hole_end.since(end) {
+                let why = format!(
+                    "the lost offsets of {} have no room for the markers of {count} open transactions",
+                    log.name()
+                );
+                return Err(AppendError::Corrupt(why).into());
+            }
+            let epoch = log.epoch_at(Offset::new(end.get() - 1));
+            Ok(log.end_transactions_below(end, &open, epoch.unwrap_or(LeaderEpoch::FIRST))?)
+        };
+        self.end = Some(self.change_log(end_transactions).await?);
+        Ok(())
+    }
+
+    /// Gives up all records of the remote log, whose manifest is lost, instead of `restart`. The log
+    /// begins after them, so that no offset is used twice.
+    pub async fn skip_all(&self) -> Result<(), PartitionError> {
+        let start = LocalStart::at(self.remote.next_offset());
+        self.change_log(|log| Ok(log.truncate_fully_and_start_at(start)?))
+            .await
+    }
+
     /// Ends the transactions that are open at the remote end, as `open` says, and makes the log
     /// durable. Afterwards the metadata may be told.
     pub async fn finish(self, open: &[OpenTransaction]) -> Result<(), PartitionError> {

@@ -181,7 +181,8 @@ impl<'a> ImageChanges<'a> {
     }
 
     fn apply_changed_settings(&self, before: &Image) {
-        let mut all_topics = false;
+        // A read-only restore has no retention.
+        let mut all_topics = self.image.is_read_only_restore() != before.is_read_only_restore();
         for resource in self.image.changed_configs(before) {
             match resource {
                 ConfigResource::Topic(name) => self.configure(name),

@@ -52,14 +52,16 @@ impl ReplicaManager {
 }
 
 /// Lets the replicas of a node without an object store lead with the logs that they have. Their remote
-/// logs are given up, because these logs may not continue them. A tiered topic keeps waiting, since it
-/// would lose records. Runs until it is dropped.
+/// logs are given up, because these logs may not continue them. A tiered topic keeps waiting, and so does
+/// one that is being restored, since they would lose records. Runs until it is dropped.
 pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn MetadataPlane>) {
     let mut changes = manager.recovery_changes();
     loop {
         changes.mark_unchanged();
         let mut recoveries = manager.recoveries();
         recoveries.retain(|it| !it.partition().log().config().tiering.is_tiered);
+        let image = metadata.image();
+        recoveries.retain(|it| !image.is_being_restored(&it.partition().id()));
         recoveries.truncate(MAX_REMOTE_COMMITS / 2);
         if recoveries.is_empty() {
             changes.changed().await.expect("the manager has the sender");

@@ -125,3 +125,68 @@ fn brokers_of_older_releases_get_no_store_and_those_that_have_one_keep_it() {
     old.existing = ExistingObjects::new("events", [].iter(), [&set].into_iter(), &[]);
     assert_eq!(hash_of(&old), hash_of(&new));
 }
+
+fn restored(restore: &Value) -> DesiredCluster {
+    with_store(json!({ "objectStorage": s3(), "restore": restore }))
+}
+
+fn restore_variables(cluster: &DesiredCluster) -> Vec<String> {
+    let mut variables = added_variables(cluster);
+    variables.retain(|it| it.starts_with("CHRONIK_RESTORE_"));
+    variables
+}
+
+#[test]
+fn only_its_field_makes_a_restore_take_a_used_prefix() {
+    let more = |mut restore: Value| {
+        restore["backup"] = json!("latest");
+        restore_variables(&restored(&restore)).split_off(1)
+    };
+    assert_eq!(
+        more(json!({ "readOnly": false, "takeOver": false })),
+        [""; 0]
+    );
+    assert_eq!(
+        more(json!({ "takeOver": true })),
+        ["CHRONIK_RESTORE_TAKE_OVER=true"]
+    );
+    assert_eq!(
+        more(json!({ "url": "s3://b/live" })),
+        ["CHRONIK_RESTORE_URL=s3://b/live"]
+    );
+}
+
+#[test]
+fn the_removal_of_a_restore_restarts_no_pod_and_waits_until_the_cluster_has_formed() {
+    let after = |before: &DesiredCluster, cluster_version| {
+        let set = object(before, Kind::StatefulSet, "events-main");
+        let set: StatefulSet = serde_json::from_value(set).expect("a StatefulSet");
+        let mut after = with_store(json!({ "objectStorage": s3() }));
+        after.existing = ExistingObjects::new("events", [].iter(), [&set].into_iter(), &[]);
+        after.cluster_version = cluster_version;
+        after
+    };
+    for restore in [
+        json!({ "backup": "1-42", "readOnly": true }),
+        json!({ "backup": "latest", "takeOver": true }),
+        json!({ "backup": "latest", "url": "s3://b/live" }),
+    ] {
+        let first = restored(&restore);
+        assert_eq!(template_of(&after(&first, None)), template_of(&first));
+
+        let removed = after(&first, Some(5));
+        assert_eq!(hash_of(&removed), hash_of(&first));
+        assert_eq!(restore_variables(&removed), [""; 0]);
+        let mut later = after(&removed, Some(5));
+        assert_eq!(template_of(&later), template_of(&removed));
+
+        later.image = "chronik:other".to_owned();
+        assert_ne!(hash_of(&later), hash_of(&first));
+        assert!(
+            !template_of(&later)
+                .to_string()
+                .to_lowercase()
+                .contains("restore")
+        );
+    }
+}

@@ -141,6 +141,6 @@ pub(crate) fn explain_failed_start(
         problem.message += " For spec.objectStorage, spec.image must be a release after 0.2.";
     } else if spec.restore.is_some() && !state.formed {
         problem.reason = RESTORE_FAILED;
-        problem.message += " Nothing is restored yet. To restore another backup, delete the ChronikCluster, and create it again.";
+        problem.message += " Nothing is restored yet. To restore another backup, or in another way, delete the ChronikCluster, and create it again.";
     }
 }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod console;
+mod drills;
 mod replicas;
 mod restore;
 mod store_faults;

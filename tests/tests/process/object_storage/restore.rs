@@ -12,25 +12,26 @@ use serde_json::Value;
 
 use super::{QUICK, create_tiered_topic, lines, local_bytes};
 
-const LATEST: (&str, &str) = ("chronik.restore.backup", "latest");
-const READ_ONLY: (&str, &str) = ("chronik.restore.read.only", "true");
-const FEW_OFFSET_PARTITIONS: (&str, &str) = ("offsets.topic.num.partitions", "3");
+pub(super) const LATEST: (&str, &str) = ("chronik.restore.backup", "latest");
+pub(super) const READ_ONLY: (&str, &str) = ("chronik.restore.read.only", "true");
+pub(super) const TAKE_OVER: (&str, &str) = ("chronik.restore.take.over", "true");
+pub(super) const FEW_OFFSET_PARTITIONS: (&str, &str) = ("offsets.topic.num.partitions", "3");
 
-fn builder(store: &TestStore, settings: &[(&str, &str)]) -> NodeBuilder {
+pub(super) fn builder(store: &TestStore, settings: &[(&str, &str)]) -> NodeBuilder {
     NodeBuilder::default().set_all(&store.settings_with(settings))
 }
 
 /// Spaces separate the command's arguments.
-fn run(node: &Node, command: &str) -> String {
+pub(super) fn run(node: &Node, command: &str) -> String {
     node.run(&command.split(' ').collect::<Vec<_>>())
         .expect_success()
 }
 
-fn json(node: &Node, command: &str) -> Value {
+pub(super) fn json(node: &Node, command: &str) -> Value {
     serde_json::from_str(&run(node, &format!("{command} --output json"))).expect("JSON")
 }
 
-fn back_up(node: &Node) {
+pub(super) fn back_up(node: &Node) {
     as_operator(node, "backup now", "").expect_success();
 }
 
@@ -53,7 +54,7 @@ fn definitions(node: &Node) -> Vec<Value> {
 }
 
 /// Each record with its partition, offset and timestamp, sorted.
-fn records(node: &Node, topic: &str) -> Vec<String> {
+pub(super) fn records(node: &Node, topic: &str) -> Vec<String> {
     let flags = "--from-beginning --exit-at-end --read-committed --format %p/%o/%T/%k/%v";
     let text = run(node, &format!("consume {topic} {flags}"));
     let mut records: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -62,13 +63,13 @@ fn records(node: &Node, topic: &str) -> Vec<String> {
 }
 
 /// The keys spread the records over all partitions.
-fn produce_with_keys(node: &Node, topic: &str, text: &str) {
+pub(super) fn produce_with_keys(node: &Node, topic: &str, text: &str) {
     node.run_with_input(&["produce", topic, "--key-separator", " "], text)
         .expect_success();
 }
 
 /// The committed offset and the end offset of each partition.
-fn group_offsets(node: &Node, group: &str) -> Vec<(i64, i64)> {
+pub(super) fn group_offsets(node: &Node, group: &str) -> Vec<(i64, i64)> {
     let described = json(node, &format!("group describe {group}"));
     let rows = described["offsets"].as_array().expect("a list");
     let number = |row: &Value, name| row[name].as_i64().expect("the partition has a leader");
@@ -77,7 +78,7 @@ fn group_offsets(node: &Node, group: &str) -> Vec<(i64, i64)> {
         .collect()
 }
 
-fn wait_for_log_line(node: &Node, text: &str) {
+pub(super) fn wait_for_log_line(node: &Node, text: &str) {
     wait_until(text, || !node.log_lines_containing(text).is_empty());
 }
 
@@ -196,7 +197,7 @@ fn a_restore_onto_one_node_stops_the_source_and_later_nodes_get_the_missing_repl
     let plain = records(&source[0], "plain");
     back_up(&source[0]);
 
-    let settings = store.settings_with(&[LATEST, ("cluster_id", "restored")]);
+    let settings = store.settings_with(&[LATEST, TAKE_OVER, ("cluster_id", "restored")]);
     let mut restored = Cluster::start(1, &settings);
     assert_eq!(records(&restored[0], "plain"), plain);
     assert!(restored[0].consume_all("tiered") == tiered);
@@ -240,7 +241,7 @@ fn a_restore_says_that_a_backup_has_only_the_tiered_topics() {
     let source = builder(&store, &[("chronik.backup.enable", "false")]).start();
     back_up(&source);
     drop(source);
-    let restored = builder(&store, &[LATEST, ("cluster_id", "restored")]).start();
+    let restored = builder(&store, &[LATEST, TAKE_OVER, ("cluster_id", "restored")]).start();
     wait_for_log_line(&restored, "the backup has no offsets of groups");
 }
 

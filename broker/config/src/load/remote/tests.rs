@@ -69,9 +69,44 @@ fn variables_set_the_store_and_the_restore() {
     );
     let restore = RestoreConfig {
         backup: BackupChoice::Latest,
-        is_read_only: true,
+        mode: RestoreMode::ReadOnly,
     };
     assert_eq!(remote.restore, Some(restore));
+}
+
+#[test]
+fn a_restore_takes_a_used_prefix_only_if_the_settings_say_so() {
+    let mode = |more: Settings<'_>| {
+        let config = s3_with(&[&[(RESTORE, "latest")], more].concat())?;
+        Ok::<_, String>(config.remote.unwrap().restore.unwrap().mode)
+    };
+    assert_eq!(mode(&[]), Ok(RestoreMode::TakeOverIfUnused));
+    assert_eq!(mode(&[(TAKE_OVER, "true")]), Ok(RestoreMode::TakeOver));
+    assert_eq!(mode(&[(READ_ONLY, "false")]), Ok(RestoreMode::TakeOver));
+    assert_eq!(
+        mode(&[(READ_ONLY, "false"), (TAKE_OVER, "false")]),
+        Ok(RestoreMode::TakeOverIfUnused)
+    );
+    let live = (RESTORE_URL, "s3://bucket/live");
+    let source = s3_with(&[(URL, live.1)]).unwrap().remote.unwrap().store;
+    assert_eq!(
+        mode(&[live, (READ_ONLY, "false")]),
+        Ok(RestoreMode::CopyFrom(Box::new(source)))
+    );
+    let refused: [(Settings<'_>, &str); 5] = [
+        (&[live, (TAKE_OVER, "true")], "exclude each other"),
+        (
+            &[(READ_ONLY, "true"), (TAKE_OVER, "true")],
+            "exclude each other",
+        ),
+        (&[(RESTORE_URL, "s3://bucket/a/b")], "is the same as"),
+        (&[(RESTORE_URL, "gs://bucket/live")], "another cloud"),
+        (&[live, (RESTORE, "")], "without chronik.restore.backup"),
+    ];
+    for (settings, expected) in refused {
+        let error = mode(settings).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
 }
 
 /// Release 0.2 accepts Kafka's settings for tiered storage.

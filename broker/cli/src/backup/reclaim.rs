@@ -1,0 +1,57 @@
+//! `chronik backup reclaim`: takes the prefix back from a cluster that was restored from it.
+
+use std::time::Duration;
+
+use chronik_server::admin::backup_call_timeout;
+use chronik_server::admin::proto::ReclaimPrefixRequest;
+use clap::Args;
+use serde::Serialize;
+
+use super::BackupReport;
+use crate::args::GlobalArgs;
+use crate::cluster::{AdminArgs, AdminSource};
+use crate::{Failure, exit};
+
+#[derive(Debug, Args)]
+pub(super) struct ReclaimArgs {
+    /// Take it at once, even if the other cluster still runs; that one's backups stop then
+    #[arg(long)]
+    force: bool,
+    /// Take it even if the other cluster may have deleted records of tiered topics
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    pub(super) admin: AdminArgs,
+}
+
+#[derive(Serialize)]
+struct Reclaimed {
+    timeline: u32,
+    backup: BackupReport,
+}
+
+pub(super) async fn run(
+    args: ReclaimArgs,
+    source: AdminSource,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
+    let timeout = backup_call_timeout(Duration::from_mins(15));
+    let admin = args.admin.with_request_timeout(timeout);
+    let mut client = source.connect(&admin, global).await?.client;
+    if !args.force {
+        exit::note("watching whether the other cluster still runs, which takes up to 30 s");
+    }
+    let request = ReclaimPrefixRequest {
+        force: args.force,
+        accept_loss: args.accept_loss,
+    };
+    let response = client.reclaim_prefix(request).await?.into_inner();
+    let reclaimed = Reclaimed {
+        timeline: response.timeline,
+        backup: response.backup.unwrap_or_default().into(),
+    };
+    global.stdout().print(&reclaimed, |it| {
+        let (timeline, backup) = (it.timeline, it.backup.to_text());
+        format!("the cluster owns its prefix, with timeline {timeline}\n{backup}")
+    })
+}

@@ -1,0 +1,243 @@
+//! `chronik backup restore` and `skip-lost`: a single topic comes back into the running cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chronik_base::io::printable::escape;
+use chronik_client::units::parse_duration;
+use chronik_server::admin::proto::{
+    DescribeTopicRestoreRequest, RestoreTopicRequest, RestoreTopicResponse, SkipLostObjectsRequest,
+};
+use clap::Args;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::format_time;
+use crate::Failure;
+use crate::args::{GlobalArgs, parse_setting};
+use crate::cluster::{
+    AdminArgs, AdminConnection, AdminSource, format_bytes, is_interrupted, send_command,
+};
+use crate::confirm::confirm;
+use crate::exit::note;
+use crate::output::{ActionResult, count_of};
+
+/// The node may have to read all kept backups, and the offsets of groups in one.
+const SEARCH_TIMEOUT: Duration = Duration::from_mins(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub(super) struct RestoreArgs {
+    /// The topic's name in the backup
+    topic: String,
+    /// Name of the new topic, which must not exist (default: the same)
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: Option<String>,
+    /// The backup, as `chronik backup list` shows it (default: the newest with a deleted topic of this
+    /// name, or else the newest)
+    #[arg(long, value_name = "NAME")]
+    backup: Option<String>,
+    /// Number of replicas of each partition (default: as in the backup)
+    #[arg(long, value_name = "N")]
+    replication_factor: Option<u32>,
+    /// Replace a setting of the topic, such as retention.ms=-1 for records that have expired since; may be
+    /// repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
+    config: Vec<(String, String)>,
+    /// Write the offsets that groups had in the topic to this new file, for `chronik group reset --from-file`
+    #[arg(long, value_name = "FILE")]
+    group_offsets: Option<PathBuf>,
+    /// How long to wait until the records are loaded; the restore goes on afterwards; 0s does not wait
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    pub(super) admin: AdminArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SkipLostArgs {
+    /// A topic that is being restored, alone or with its cluster
+    topic: String,
+    /// Do not ask for confirmation; required if standard input is not a terminal
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    pub(super) admin: AdminArgs,
+}
+
+#[derive(Serialize)]
+struct Restored {
+    topic: String,
+    backup: String,
+    backup_time_ms: i64,
+    partitions: u32,
+    bytes: u64,
+    /// The partitions whose newest records the backup lacks.
+    partitions_behind: Vec<i32>,
+    copy_disabled: bool,
+    configs: BTreeMap<String, String>,
+}
+
+impl From<RestoreTopicResponse> for Restored {
+    fn from(response: RestoreTopicResponse) -> Self {
+        let backup = response.backup.unwrap_or_default();
+        Self {
+            topic: response.topic,
+            backup: backup.name,
+            backup_time_ms: backup.time_ms,
+            partitions: response.partitions,
+            bytes: response.bytes,
+            partitions_behind: backup.behind.iter().map(|it| it.partition).collect(),
+            copy_disabled: !backup.topics_not_copied.is_empty(),
+            configs: response.configs.into_iter().collect(),
+        }
+    }
+}
+
+impl Restored {
+    fn to_text(&self) -> String {
+        let mut lines = vec![format!(
+            "restoring topic {} from backup {} of {}: {}, {}",
+            self.topic,
+            self.backup,
+            format_time(self.backup_time_ms),
+            count_of(self.partitions.into(), "partition"),
+            format_bytes(self.bytes)
+        )];
+        lines.extend(
+            self.configs
+                .iter()
+                .map(|(name, value)| format!("  {name}={value}")),
+        );
+        let lacks = |it| format!("the backup lacks the newest records of partition {it}");
+        lines.extend(self.partitions_behind.iter().map(lacks));
+        if self.copy_disabled {
+            lines.push(
+                "the backup lacks the records since remote.log.copy.disable was set".to_owned(),
+            );
+        }
+        lines.join("\n") + "\n"
+    }
+}
+
+pub(super) async fn run(
+    args: RestoreArgs,
+    source: AdminSource,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
+    let admin = args.admin.with_request_timeout(SEARCH_TIMEOUT);
+    let connection = source.connect(&admin, global).await?;
+    let path = args.group_offsets.as_deref();
+    let of_file = |why| Failure::Failed(format!("cannot write the file of --group-offsets: {why}"));
+    // First, because the restore can't be repeated to get the offsets.
+    let file = path
+        .map(std::fs::File::create_new)
+        .transpose()
+        .map_err(of_file)?;
+    let request = RestoreTopicRequest {
+        topic: args.topic,
+        new_name: args.new_name,
+        backup: args.backup.filter(|it| it != "latest"),
+        replication_factor: args.replication_factor,
+        configs: args.config.into_iter().collect(),
+        group_offsets: file.is_some(),
+    };
+    let response = match connection.client.clone().restore_topic(request).await {
+        Ok(response) => response.into_inner(),
+        Err(status) => {
+            if let Some(Err(why)) = path.map(std::fs::remove_file) {
+                note(&format!("the empty file of --group-offsets remains: {why}"));
+            }
+            return Err(status.into());
+        }
+    };
+    if let Some(mut file) = file {
+        file.write_all(offsets_csv(&response).as_bytes())
+            .map_err(of_file)?;
+    }
+    let restored = Restored::from(response);
+    global.stdout().print(&restored, Restored::to_text)?;
+    if args.timeout.is_zero() {
+        return Ok(());
+    }
+    wait_until_loaded(&connection, &restored.topic, args.timeout).await
+}
+
+fn offsets_csv(response: &RestoreTopicResponse) -> String {
+    let mut text = String::new();
+    for it in &response.group_offsets {
+        let (group, topic) = (it.group.replace('"', "\"\""), &response.topic);
+        writeln!(text, "\"{group}\",{topic},{},{}", it.partition, it.offset)
+            .expect("a string accepts any text");
+    }
+    text
+}
+
+async fn wait_until_loaded(
+    connection: &AdminConnection,
+    topic: &str,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let (began, mut last_problems) = (Instant::now(), BTreeSet::new());
+    while began.elapsed() < timeout {
+        let request = DescribeTopicRestoreRequest {
+            topic: topic.to_owned(),
+        };
+        let problems = match connection
+            .client
+            .clone()
+            .describe_topic_restore(request)
+            .await
+        {
+            Err(status) if is_interrupted(&status) => vec![status.message().to_owned()],
+            answer => match answer?.into_inner() {
+                state if state.partitions_left == 0 => {
+                    note(&format!("topic {topic} is restored"));
+                    return Ok(());
+                }
+                state if state.has_lost_objects => {
+                    return Err(Failure::Failed(state.problems.join("\n")));
+                }
+                state => state.problems,
+            },
+        };
+        for problem in problems.iter().filter(|it| !last_problems.contains(*it)) {
+            note(&escape(problem).to_string());
+        }
+        last_problems = problems.into_iter().collect();
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(Failure::Failed(format!(
+        "topic {topic} is not loaded yet; the restore goes on (see: chronik cluster status)"
+    )))
+}
+
+pub(super) async fn skip_lost(
+    args: SkipLostArgs,
+    source: AdminSource,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
+    let mut client = source.connect(&args.admin, global).await?.client;
+    let topic = args.topic;
+    if !args.yes {
+        let request = DescribeTopicRestoreRequest {
+            topic: topic.clone(),
+        };
+        let state = send_command(client.describe_topic_restore(request)).await?;
+        let details: String = state.problems.into_iter().map(|it| it + "\n").collect();
+        let action = format!("restore {topic} without the records of all its lost objects");
+        if !confirm(&details, &action)? {
+            return Err(Failure::Failed("nothing was given up".to_owned()));
+        }
+    }
+    let request = SkipLostObjectsRequest {
+        topic: topic.clone(),
+    };
+    send_command(client.skip_lost_objects(request)).await?;
+    let result = ActionResult::new("continued", "the restore of topic", topic)
+        .with_detail("the leaders' logs name the offsets that are left out");
+    global.stdout().print_results(&[result])
+}

@@ -1,0 +1,356 @@
+//! Restores beside a cluster that runs, and what that cluster can do afterwards.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::io::rng::Rng;
+use chronik_config::{ConfigLayers, RestoreMode, Settings, TopicDefaults};
+use chronik_core::metadata::testing::{Cluster, InMemoryMetadata};
+use chronik_core::metadata::{
+    BackupId, Command, ConfigResource, Image, MetadataPlane as _, NewTopic, State, Timeline,
+};
+use chronik_core::stream::TopicSettings as _;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{
+    BackedUpTopic, ReclaimError, ReclaimRequest, RestoreError, RestoreRequest, first_image, reclaim,
+};
+use crate::backup::testing::{OPTIONS, TestController};
+use crate::backup::{self, Backup, KeptBackup, VerifyDepth};
+use crate::deletion::Deletion;
+use crate::keys;
+use crate::ownership::{NotOwner, Ownership, OwnershipOptions};
+use crate::store::sim::{Faults, SimStore};
+use crate::test_leader::pass;
+
+const MINUTE: Duration = Duration::from_mins(1);
+
+/// A cluster with signs of life, and three backups of its topic `t`.
+async fn live() -> (TestController, TopicPartition) {
+    let mut source = TestController::start(OPTIONS).await;
+    let ownership = source.backups.context().ownership.clone();
+    source
+        .tasks
+        .spawn(async move { ownership.show_life(NodeId::FIRST).await });
+    let id = source.leaders.create("t", &[0]);
+    for _ in 0..3 {
+        source.leaders.append(id, 10);
+        source.back_up().await;
+    }
+    pass(Duration::from_secs(2)).await;
+    (source, id)
+}
+
+async fn restore(store: &SimStore, request: &RestoreRequest) -> Result<Image, RestoreError> {
+    let rng = Rng::seeded(store.changes().len() as u64);
+    first_image(&store.store(), request, &rng).await
+}
+
+fn plain() -> RestoreRequest {
+    RestoreRequest::of_latest(RestoreMode::TakeOverIfUnused)
+}
+
+fn copy_from(source: &SimStore) -> RestoreRequest {
+    RestoreRequest {
+        source: Some(source.store()),
+        ..plain()
+    }
+}
+
+fn put(store: &SimStore, backup: &Backup) {
+    let bytes = backup.encode().expect("small").concat();
+    store.insert(&keys::backup(backup.header.id), bytes.into());
+}
+
+/// Takes the prefix over, and writes a backup that keeps those of the source, or none.
+async fn usurp(source: &TestController, keeps: bool) -> (Image, BackupId) {
+    let request = RestoreRequest::of_latest(RestoreMode::TakeOver);
+    let image = restore(&source.sim, &request).await.unwrap();
+    let mut backup = Backup::new(Timeline::FIRST.next(), image.clone(), 0);
+    let kept = backup::kept(&source.store).await.unwrap().into_iter();
+    let kept = kept
+        .filter(|_| keeps)
+        .map(|id| KeptBackup { id, time_ms: 0 });
+    backup.header.kept = kept.collect();
+    put(&source.sim, &backup);
+    (image, backup.header.id)
+}
+
+fn ownership_of(store: &SimStore, image: Image) -> Arc<Ownership> {
+    let metadata = InMemoryMetadata::with_state(State::new(image));
+    Ownership::new(
+        store.store(),
+        metadata,
+        Rng::seeded(9),
+        OwnershipOptions::new(MINUTE),
+    )
+}
+
+async fn take_back(
+    source: &TestController,
+    force: bool,
+    accept_loss: bool,
+) -> Result<u32, ReclaimError> {
+    let request = ReclaimRequest { force, accept_loss };
+    let id = Uuid::from_u128(source.sim.changes().len() as u128);
+    reclaim(source.backups.context(), request, id)
+        .await
+        .map(Timeline::get)
+}
+
+async fn assert_latest_is_whole(store: &SimStore, id: TopicPartition, end: i64) -> Backup {
+    let store = store.snapshot().store();
+    let latest = backup::kept(&store).await.unwrap().pop().unwrap();
+    let backup = backup::read(&store, latest).await.unwrap();
+    let verified = backup::verify(&store, &backup, VerifyDepth::Everything, |_| ()).await;
+    assert_eq!(verified.unwrap().problems, []);
+    assert_eq!(backup.image.remote_log(&id).unwrap().end.get(), end);
+    backup
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_restore_takes_a_prefix_only_when_its_owner_is_gone_whatever_the_clock_says() {
+    let (mut source, _) = live().await;
+    for now_ms in [0, i64::MAX] {
+        let error = restore(&source.sim, &RestoreRequest { now_ms, ..plain() }).await;
+        assert!(
+            matches!(error, Err(RestoreError::InUse { .. })),
+            "{error:?}"
+        );
+        assert_eq!(source.sim.keys(keys::TIMELINES).len(), 1);
+    }
+    assert_eq!(
+        source.sim.keys(keys::ALIVE).len(),
+        1,
+        "the earlier ones are deleted"
+    );
+
+    source.tasks.shutdown().await;
+    let began = Instant::now();
+    let request = RestoreRequest {
+        now_ms: 0,
+        ..plain()
+    };
+    let image = restore(&source.sim, &request).await.unwrap();
+    assert_eq!(began.elapsed().as_secs(), 30);
+    assert_eq!(image.writable_timeline(), Some(Timeline::FIRST.next()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_an_owner_without_signs_of_life_is_known_by_its_backups() {
+    let mut source = TestController::start(OPTIONS).await;
+    pass(31 * MINUTE).await;
+    let now = |source: &TestController, minutes| RestoreRequest {
+        now_ms: source.backups.context().clock.wall_ms(),
+        backup_interval: minutes * MINUTE,
+        ..plain()
+    };
+    let error = restore(&source.sim, &now(&source, 0)).await;
+    assert!(
+        matches!(error, Err(RestoreError::InUse { .. })),
+        "{error:?}"
+    );
+
+    source.tasks.shutdown().await;
+    pass(11 * MINUTE).await;
+    let began = Instant::now();
+    restore(&source.sim, &now(&source, 60)).await.unwrap();
+    assert!(began.elapsed().is_zero(), "the next backup is overdue");
+
+    let young = TestController::start(OPTIONS).await;
+    let error = restore(&young.sim, &now(&young, 60)).await;
+    assert!(
+        matches!(error, Err(RestoreError::MayBeInUse(_))),
+        "{error:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_restore_into_another_prefix_only_reads_and_survives_faults_and_crashes() {
+    let (mut source, id) = live().await;
+    source.tasks.shutdown().await;
+    let (request, changes) = (copy_from(&source.sim), source.sim.changes());
+    for seed in 0..20 {
+        let target = SimStore::new(seed);
+        target.set_faults(Faults {
+            max_delay: Duration::from_millis(100),
+            error_rate: 0.05,
+            lost_reply_rate: 0.2,
+            ..Faults::default()
+        });
+        let lifetime = Duration::from_millis(150 * seed);
+        drop(tokio::time::timeout(lifetime, restore(&target, &request)).await);
+        let image = restore(&target, &request).await.unwrap();
+        target.set_faults(Faults::default());
+        assert_latest_is_whole(&target, id, 30).await;
+        let owner = ownership_of(&target, image);
+        owner.check().await.unwrap();
+
+        let running = tokio::time::timeout(MINUTE, owner.show_life(NodeId::FIRST));
+        running.await.unwrap_err();
+        let error = restore(&target, &request).await;
+        assert!(matches!(error, Err(RestoreError::NotEmpty(_))), "{error:?}");
+    }
+    assert_eq!(source.sim.changes(), changes);
+    let error = restore(&source.sim, &request).await;
+    assert!(matches!(error, Err(RestoreError::NotEmpty(_))), "{error:?}");
+    assert_eq!(
+        source.sim.changes(),
+        changes,
+        "two URLs may name one prefix"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_replaces_what_was_damaged_in_an_earlier_attempt() {
+    let (source, id) = live().await;
+    let (target, key) = (SimStore::new(1), source.sim.keys(keys::LOGS).remove(0));
+    source.damage(&key, 70);
+    restore(&target, &copy_from(&source.sim)).await.unwrap();
+    assert_eq!(target.object(&key), source.sim.object(&key));
+    source.damage(&key, 70);
+    restore(&target, &copy_from(&source.sim)).await.unwrap();
+    assert_latest_is_whole(&target, id, 30).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_20_restored_topics_keep_the_defaults_that_decide_what_they_delete() {
+    let (source, _) = live().await;
+    source.leaders.create("own", &[0]);
+    source.leaders.apply(Command::SetConfigs {
+        resource: ConfigResource::Topic("own".into()),
+        changes: vec![("retention.ms".to_owned(), Some("5".to_owned()))],
+    });
+    let mut backup = source.back_up().await.backup.clone();
+    assert_eq!(backup.topic_defaults["retention.ms"], "604800000");
+    let node = |settings: &[(&str, &str)]| {
+        let settings = settings
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        chronik_config::load(None, [], settings).unwrap()
+    };
+    let defaults = |settings| ConfigLayers::from_static(&node(settings)).deleting_defaults();
+    let (compact, day) = (
+        ("log.cleanup.policy", "compact"),
+        ("log.retention.hours", "24"),
+    );
+    let of_source = [compact, day];
+    let cases: [(_, &[_], &[_]); 5] = [
+        (
+            defaults(&of_source),
+            &[],
+            &[("cleanup.policy", "compact"), ("retention.ms", "86400000")],
+        ),
+        (defaults(&of_source), &of_source, &[]),
+        (defaults(&[]), &[day], &[("retention.ms", "604800000")]),
+        (TopicDefaults::new(), &[], &[("retention.ms", "-1")]),
+        (TopicDefaults::new(), &[day], &[]),
+    ];
+    for (of_backup, own, expected) in cases {
+        backup.topic_defaults = of_backup;
+        put(&source.sim, &backup);
+        let request = RestoreRequest {
+            layers: ConfigLayers::from_static(&node(own)),
+            ..RestoreRequest::of_latest(RestoreMode::ReadOnly)
+        };
+        let image = restore(&source.sim, &request).await.unwrap();
+        let topic = |name: &str| ConfigResource::Topic(name.into());
+        assert_eq!(image.configs(&topic("t")).collect::<Vec<_>>(), expected);
+        assert_eq!(image.config(&topic("own"), "retention.ms"), Some("5"));
+        let log = Settings::new(node(own)).log_config(&image, "own");
+        assert_eq!(log.retention_ms, None, "a drill has no retention");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_cluster_takes_its_prefix_back_and_latest_is_its_own_again() {
+    let (source, id) = live().await;
+    assert_eq!(take_back(&source, false, false).await, Ok(1));
+    let (image, of_drill) = usurp(&source, true).await;
+    let drill = ownership_of(&source.sim, image);
+    drill.check().await.unwrap();
+    tokio::select! {
+        refused = take_back(&source, false, false) => assert_eq!(refused, Err(ReclaimError::InUse)),
+        () = drill.show_life(NodeId::FIRST) => unreachable!("it never returns"),
+    }
+
+    let uploaded = source.sim.keys(keys::LOGS);
+    assert_eq!(take_back(&source, false, false).await, Ok(3));
+    assert!(matches!(
+        drill.check().await,
+        Err(NotOwner::Superseded { .. })
+    ));
+    source.back_up().await;
+    let latest = assert_latest_is_whole(&source.sim, id, 30).await;
+    assert_eq!(latest.header.id.timeline.get(), 3);
+    assert!(latest.header.kept.iter().any(|it| it.id == of_drill));
+    assert_eq!(source.sim.keys(keys::LOGS), uploaded);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_deleting_the_timeline_of_a_restore_does_not_hide_its_backups() {
+    let (source, _) = live().await;
+    usurp(&source, true).await;
+    source.sim.remove(&keys::timeline(Timeline::FIRST.next()));
+    let state = source.backups.context().ownership.check().await;
+    assert!(
+        matches!(state, Err(NotOwner::LaterBackup { .. })),
+        "{state:?}"
+    );
+    assert_eq!(take_back(&source, true, false).await, Ok(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_cluster_does_not_trust_objects_that_the_other_one_may_have_deleted() {
+    let (source, id) = live().await;
+    let tiered = source.leaders.create("tiered", &[0]);
+    source.leaders.append(tiered, 5);
+    source.leaders.apply(Command::SetConfigs {
+        resource: ConfigResource::Topic("tiered".into()),
+        changes: vec![("remote.storage.enable".to_owned(), Some("true".to_owned()))],
+    });
+    source.back_up().await;
+    usurp(&source, false).await;
+    let refused = take_back(&source, true, false).await;
+    assert_eq!(refused, Err(ReclaimError::Tiered("tiered".to_owned())));
+    assert_eq!(source.sim.keys(keys::TIMELINES).len(), 2);
+    assert_eq!(take_back(&source, true, true).await, Ok(3));
+    let image = source.leaders.plane.image();
+    let has_objects = |id| image.remote_log(&id).unwrap().manifest.is_some();
+    assert_eq!([id, tiered].map(has_objects), [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_the_deleted_topic_is_found_and_its_objects_stay_until_they_are_copied() {
+    let (mut source, id) = live().await;
+    let find = async |source: &TestController, name| {
+        let image = source.leaders.plane.image();
+        BackedUpTopic::find(&source.store, &image, name, None).await
+    };
+    let last = source.back_up().await.backup.header.id;
+    assert_eq!(find(&source, "t").await.unwrap().backup.header.id, last);
+    source.leaders.apply(Command::DeleteTopic(id.topic));
+    source.leaders.create("t", &[0]);
+    source.back_up().await;
+    let found = find(&source, "t").await.unwrap();
+    assert_eq!((found.topic.id, found.backup.header.id), (id.topic, last));
+    find(&source, "other").await.unwrap_err();
+
+    let topic = NewTopic {
+        name: "again".to_owned(),
+        id: Cluster::topic_id(9999),
+        assignment: vec![vec![NodeId::FIRST]],
+        configs: Vec::new(),
+    };
+    let (again, objects) = (topic.id, source.sim.keys(keys::LOGS));
+    source.leaders.apply(Command::Restore(found.command(topic)));
+    let deletion = Deletion::new(source.backups.clone());
+    source.tasks.spawn(async move { deletion.run().await });
+    pass(3 * OPTIONS.retention).await;
+    assert_eq!(source.sim.keys(keys::LOGS), objects);
+    find(&source, "again").await.unwrap_err();
+    source.leaders.apply(Command::DeleteTopic(again));
+    assert!(!source.leaders.plane.image().has_origins());
+}

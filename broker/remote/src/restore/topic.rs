@@ -1,0 +1,116 @@
+//! Finds a single topic in the backups, for its restore into the running cluster (rule 23).
+
+use std::sync::Arc;
+
+use chronik_base::ids::{LeaderEpoch, TopicPartition};
+use chronik_base::io::printable::escape;
+use chronik_config::ConfigLayers;
+use chronik_config::check::ConfigOverrides;
+use chronik_core::metadata::{
+    BackupId, ConfigResource, Image, NewTopic, RemoteLog, RestoreCommand, Topic,
+};
+
+use crate::backup::{self, Backup, BackupError};
+use crate::store::Store;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FindTopicError {
+    #[error("{0}; name another backup with --backup; see: chronik backup list")]
+    Backup(#[from] BackupError),
+    #[error("there is no backup {0}, or it has expired; see: chronik backup list")]
+    NoSuchBackup(BackupId),
+    #[error("backup {0} has no topic {}", escape(.1))]
+    NotInBackup(BackupId, String),
+    #[error("no kept backup has a topic {}", escape(.0))]
+    NotInAnyBackup(String),
+    #[error(
+        "the topic was itself being restored during backup {0}; name another one with --backup"
+    )]
+    Unfinished(BackupId),
+}
+
+/// A topic in a backup.
+#[derive(Debug)]
+pub struct BackedUpTopic {
+    pub backup: Backup,
+    pub topic: Arc<Topic>,
+}
+
+impl BackedUpTopic {
+    /// Reads the `wanted` backup, or else the newest that has a deleted topic of this name: a client may
+    /// have created it again at once. If there is none, it is the newest that has the existing topic.
+    pub async fn find(
+        store: &Store,
+        present: &Image,
+        name: &str,
+        wanted: Option<BackupId>,
+    ) -> Result<Self, FindTopicError> {
+        let kept = backup::kept(store).await?;
+        let found = match wanted {
+            Some(id) if !kept.contains(&id) => return Err(FindTopicError::NoSuchBackup(id)),
+            Some(id) => Self::of(backup::read(store, id).await?, name)
+                .ok_or_else(|| FindTopicError::NotInBackup(id, name.to_owned()))?,
+            None => Self::search(store, present, name, &kept).await?,
+        };
+        let mut partitions = found.topic.indexed().map(|(id, _)| id);
+        if partitions.any(|id| found.backup.image.origin(&id).is_some()) {
+            return Err(FindTopicError::Unfinished(found.backup.header.id));
+        }
+        drop(partitions);
+        Ok(found)
+    }
+
+    async fn search(
+        store: &Store,
+        present: &Image,
+        name: &str,
+        kept: &[BackupId],
+    ) -> Result<Self, FindTopicError> {
+        let restored_from = present.timeline_claim().and_then(|it| it.restored_from);
+        let mut existing = None;
+        for &id in kept.iter().rev() {
+            let backup = backup::read(store, id).await?;
+            // The others are of clusters that went their own way, such as a drill that took the prefix.
+            let is_of_this_history = backup.header.cluster_id == present.cluster_id()
+                || restored_from.is_some_and(|source| id.timeline == source.timeline);
+            match Self::of(backup, name).filter(|_| is_of_this_history) {
+                Some(found) if present.topic_by_id(found.topic.id).is_none() => return Ok(found),
+                found => existing = existing.or(found),
+            }
+        }
+        existing.ok_or_else(|| FindTopicError::NotInAnyBackup(name.to_owned()))
+    }
+
+    fn of(backup: Backup, name: &str) -> Option<Self> {
+        let topic = Arc::clone(backup.image.topic(name)?);
+        Some(Self { backup, topic })
+    }
+
+    /// The settings with which the topic behaves as it did, in a cluster that has these defaults.
+    pub fn settings(&self, layers: &ConfigLayers) -> ConfigOverrides {
+        let resource = ConfigResource::Topic(Arc::clone(&self.topic.name));
+        let own = self.backup.image.configs(&resource);
+        // Throttles name the replicas of a reassignment.
+        let own = own.filter(|(name, _)| !name.ends_with(".throttled.replicas"));
+        let mut settings = layers.defaults_to_keep(&self.backup.topic_defaults);
+        settings.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        settings
+    }
+
+    pub fn logs(&self) -> Vec<(TopicPartition, RemoteLog)> {
+        let log = |(id, _)| Some((id, *self.backup.image.remote_log(&id)?));
+        self.topic.indexed().filter_map(log).collect()
+    }
+
+    /// The command that creates `topic` with these records.
+    pub fn command(&self, topic: NewTopic) -> RestoreCommand {
+        let logs = self.logs();
+        let of_leaders = self.topic.partitions.iter().map(|it| it.leader_epoch);
+        let epochs = of_leaders.chain(logs.iter().filter_map(|(_, log)| log.last_epoch));
+        RestoreCommand::Topic {
+            topic,
+            leader_epoch: epochs.max().unwrap_or(LeaderEpoch::FIRST).next(),
+            logs,
+        }
+    }
+}
