@@ -25,9 +25,10 @@ use chronik_core::stream::{LeadershipListener, Partition};
 use chronik_protocol::ErrorCode;
 use parking_lot::RwLock;
 
-#[cfg(test)]
 pub use self::batch::BatchReadError;
-pub(crate) use self::batch::{LogEntry, MAX_QUEUED_RECORDS, read_batches};
+#[cfg(test)]
+pub(crate) use self::batch::MAX_QUEUED_RECORDS;
+pub(crate) use self::batch::{LogEntry, read_batches};
 use self::load_report::LoadReporter;
 pub use self::marker::{Producer, TransactionMarker};
 pub use self::reply::{Reply, respond};

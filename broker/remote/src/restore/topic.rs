@@ -19,7 +19,7 @@ pub enum FindTopicError {
     Backup(#[from] BackupError),
     #[error("there is no backup {0}, or it has expired; see: chronik backup list")]
     NoSuchBackup(BackupId),
-    #[error("backup {0} has no topic {}", escape(.1))]
+    #[error("backup {0} has no topic {name}", name = escape(.1))]
     NotInBackup(BackupId, String),
     #[error("no kept backup has a topic {}", escape(.0))]
     NotInAnyBackup(String),
@@ -52,11 +52,10 @@ impl BackedUpTopic {
                 .ok_or_else(|| FindTopicError::NotInBackup(id, name.to_owned()))?,
             None => Self::search(store, present, name, &kept).await?,
         };
-        let mut partitions = found.topic.indexed().map(|(id, _)| id);
-        if partitions.any(|id| found.backup.image.origin(&id).is_some()) {
+        let has_origin = |(id, _)| found.backup.image.origin(&id).is_some();
+        if found.topic.indexed().any(has_origin) {
             return Err(FindTopicError::Unfinished(found.backup.header.id));
         }
-        drop(partitions);
         Ok(found)
     }
 

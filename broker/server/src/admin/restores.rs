@@ -6,7 +6,7 @@ use chronik_base::io::printable::escape;
 use chronik_coordinator::OFFSETS_TOPIC;
 use chronik_coordinator::group::TopicOffsets;
 use chronik_core::metadata::audit::Requester;
-use chronik_core::metadata::{ClusterVersion, Command, Image, Refused, RestoreCommand};
+use chronik_core::metadata::{BackupId, ClusterVersion, Command, Image, Refused, RestoreCommand};
 use chronik_remote::recovery::{LOST_IN_RESTORE, Recovery};
 use chronik_remote::restore::{self, BackedUpTopic, ReclaimRequest};
 use futures::TryStreamExt as _;
@@ -70,7 +70,11 @@ impl AdminService {
         if request.replication_factor == Some(0) {
             return Err(invalid(attempt, "a partition needs at least 1 replica"));
         }
-        let wanted = request.backup.as_deref().map(str::parse).transpose();
+        let wanted = request
+            .backup
+            .as_deref()
+            .map(str::parse::<BackupId>)
+            .transpose();
         let wanted = wanted.map_err(|why| invalid(attempt, why))?;
         let remote = &self.storage(attempt)?.remote;
         let image = self.latest_image(attempt, None).await?;

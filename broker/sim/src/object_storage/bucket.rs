@@ -106,6 +106,10 @@ impl Bucket {
         *checked += changes.len();
         let mut concerns_backups = false;
         for change in changes {
+            let (Change::Put(key) | Change::Delete(key)) = &change;
+            if key.starts_with(keys::ALIVE) {
+                continue;
+            }
             note!(self.trace, "store: {change:?}");
             let (event, concerns) = match &change {
                 Change::Put(key) if key.starts_with(keys::LOGS) => ("objects written", false),
