@@ -95,7 +95,7 @@ enum Command {
     Broker(broker::BrokerCommand),
     /// Show the cluster's status and administer its nodes
     Cluster(cluster::ClusterArgs),
-    /// Take, list and verify the backups in an object store
+    /// Take, list, verify and restore the backups in an object store
     Backup(backup::BackupArgs),
     /// Copy another cluster at the same offsets, and take over from it: for migration and disaster
     /// recovery

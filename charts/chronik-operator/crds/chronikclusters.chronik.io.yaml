@@ -3730,8 +3730,8 @@ spec:
                   rule: self >= 1
               restore:
                 description: |-
-                  Makes a new cluster begin with a backup from `objectStorage`. It can't be added, changed or
-                  removed later. It has no effect if an earlier cluster of this name has left volumes with data.
+                  Makes a new cluster begin with a backup from `objectStorage`. It can't be added or changed later.
+                  Its removal restarts no node. It has no effect if an earlier cluster of this name has left volumes with data.
                 nullable: true
                 properties:
                   backup:
@@ -3744,12 +3744,31 @@ spec:
                   readOnly:
                     default: false
                     description: |-
-                      Whether the cluster leaves the bucket as it is, for drills. It then takes no backups.
-                      Otherwise it takes the prefix over, and the cluster that made the backup stops its uploads.
+                      Whether the cluster leaves the bucket as it is, for drills. It then takes no backups, and
+                      retention deletes none of its records.
                     type: boolean
+                  takeOver:
+                    description: |-
+                      Whether the cluster takes the prefix even from a cluster that still runs, whose backups then
+                      stop. By default the restore fails if another cluster writes to the prefix.
+                    nullable: true
+                    type: boolean
+                  url:
+                    description: |-
+                      The prefix that has the backup, if it is not `objectStorage.url`. It is only read, with the same
+                      endpoint and credentials. The backup is copied to `objectStorage.url`, which must be empty.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH. A prefix has letters, digits and - . _ = /. The server's address belongs in endpoint.
+                      rule: self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[-A-Za-z0-9._=]+)*/?|file:///[^$?#]+)$')
                 required:
                 - backup
                 type: object
+                x-kubernetes-validations:
+                - message: 'Set only one of readOnly, takeOver and url: a restore reads the prefix, takes it over, or copies it.'
+                  rule: '(self.readOnly ? 1 : 0) + (self.?takeOver.orValue(false) ? 1 : 0) + (has(self.url) ? 1 : 0) <= 1'
               suspend:
                 description: |-
                   Whether all nodes are stopped. Volumes, Secrets and Services stay. When it is `false` again,
@@ -3780,8 +3799,8 @@ spec:
             - message: restore needs objectStorage, with the URL of the cluster that made the backup.
               optionalOldSelf: true
               rule: has(self.objectStorage) || !has(self.restore) || oldSelf.hasValue()
-            - message: restore can't be added, changed or removed, because a restore makes a new cluster. It has no further effect once it is done. To restore another backup, create another ChronikCluster.
-              rule: has(self.restore) == has(oldSelf.restore) && (!has(self.restore) || self.restore == oldSelf.restore)
+            - message: restore can't be added or changed, because a restore makes a new cluster. Remove it once it is done. To restore another backup, create another ChronikCluster.
+              rule: '!has(self.restore) || (has(oldSelf.restore) && self.restore == oldSelf.restore)'
           status:
             default:
               conditions:
