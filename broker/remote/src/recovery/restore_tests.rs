@@ -56,6 +56,16 @@ fn again(leader: &TestLeader) -> Arc<Partition> {
     leader.node.partitions.by_name("again", 0).unwrap()
 }
 
+/// Returns when the objects are copied, and before the download has read any.
+async fn until_copied(leader: &TestLeader) {
+    leader.bucket.set_faults(Faults {
+        max_delay: Duration::from_millis(200),
+        ..Faults::default()
+    });
+    let mut images = leader.node.plane.subscribe();
+    drop(images.wait_for(|it| !it.has_origins()).await);
+}
+
 /// Waits until the restore says that it is stuck at this object, and lets it go on.
 async fn skip(leader: &TestLeader, key: &str) -> Arc<Partition> {
     pass(MINUTE).await;
@@ -162,9 +172,7 @@ async fn rule_24_a_skipped_object_leaves_a_gap_and_no_aborted_record_becomes_vis
 async fn rule_24_a_download_skips_only_the_damaged_block() {
     let (leader, origin, marker) = start(LeaderSetup::default()).await;
     restore(&leader, &origin);
-    // Stops the download that follows the copy.
-    let mut images = leader.node.plane.subscribe();
-    drop(images.wait_for(|it| !it.has_origins()).await);
+    until_copied(&leader).await;
     leader.bucket.set_down(true);
     let (copy, store) = (again(&leader), leader.bucket.snapshot().store());
     let entry = object_with(&leader, &copy, marker).await;
@@ -192,8 +200,7 @@ async fn rule_24_a_lost_page_is_a_gap_and_a_lost_manifest_leaves_only_the_end_of
         let mut owner = Arc::clone(&origin);
         restore(&leader, &origin);
         if is_copied {
-            let mut images = leader.node.plane.subscribe();
-            drop(images.wait_for(|it| !it.has_origins()).await);
+            until_copied(&leader).await;
             owner = again(&leader);
         }
         leader.bucket.set_down(true);

@@ -142,7 +142,7 @@ async fn rule_21_a_restore_takes_a_prefix_only_when_its_owner_is_gone_whatever_t
 async fn rule_21_an_owner_without_signs_of_life_is_known_by_its_backups() {
     let mut source = TestController::start(OPTIONS).await;
     pass(31 * MINUTE).await;
-    let now = |source: &TestController, minutes| RestoreRequest {
+    let now = |source: &TestController, minutes: u32| RestoreRequest {
         now_ms: source.backups.context().clock.wall_ms(),
         backup_interval: minutes * MINUTE,
         ..plain()

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use chronik_tests::object_store::TestStore;
 use chronik_tests::secured::as_operator;
-use chronik_tests::{Node, NodeBuilder, run_chronik, wait_until};
+use chronik_tests::{Cluster, Node, NodeBuilder, run_chronik, wait_until};
 use tempfile::TempDir;
 
 use super::restore::{
@@ -181,7 +181,7 @@ fn a_cluster_takes_its_prefix_back_from_a_drill() {
 fn one_command_brings_a_deleted_topic_back_with_its_offsets() {
     let (store, dir) = (TestStore::directory(), TempDir::new().expect("a directory"));
     let settings = store.settings_with(LIVE);
-    let cluster = chronik_tests::Cluster::start(2, &settings);
+    let cluster = Cluster::start(3, &settings);
     let node = &cluster[0];
     node.create_topic("orders", 3, 2);
     create_tiered_topic(node, "tiered", 1, 2, &[]);
