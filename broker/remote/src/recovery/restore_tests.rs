@@ -59,6 +59,7 @@ fn again(leader: &TestLeader) -> Arc<Partition> {
 /// Returns when the objects are copied, and before the download has read any.
 async fn until_copied(leader: &TestLeader) {
     leader.bucket.set_faults(Faults {
+        min_delay: Duration::from_millis(100),
         max_delay: Duration::from_millis(200),
         ..Faults::default()
     });
