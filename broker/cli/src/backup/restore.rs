@@ -205,7 +205,7 @@ async fn wait_until_loaded(
             },
         };
         for problem in problems.iter().filter(|it| !last_problems.contains(*it)) {
-            note(&escape(problem).to_string());
+            note(&escape(problem));
         }
         last_problems = problems.into_iter().collect();
         tokio::time::sleep(POLL_INTERVAL).await;
