@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! timelines/{timeline}
+//! alive/{timeline}-{sequence}-{period in ms}
 //! backups/{timeline}-{Raft index}
 //! logs/{topic id}/{partition}/{timeline}-{leader epoch}-{sequence}
 //! logs/packs/{timeline}-{Raft index}-{node}-{number}
@@ -14,6 +15,7 @@ use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicParti
 use chronik_core::metadata::{BackupId, ObjectId, PackId, Timeline};
 
 pub const TIMELINES: &str = "timelines/";
+pub const ALIVE: &str = "alive/";
 pub const BACKUPS: &str = "backups/";
 pub const LOGS: &str = "logs/";
 pub const PACKS: &str = "logs/packs/";

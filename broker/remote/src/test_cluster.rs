@@ -76,6 +76,7 @@ impl TestCluster {
             ownership: ownership.clone(),
             leaders: leader.uploader.clone(),
             clock: Arc::new(TokioClock::start()),
+            settings: leader.settings.clone(),
             options,
         });
         let (checks, deletion) = (Checks::new(backups.clone()), Deletion::new(backups.clone()));

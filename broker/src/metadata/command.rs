@@ -17,6 +17,7 @@ use super::features::FeatureUpdate;
 use super::mirror::{MirrorChange, MirrorCommand};
 use super::rebalance::RebalanceCommand;
 use super::remote::{RemoteChange, RemoteCommit};
+use super::restore::RestoreCommand;
 use super::timeline::{BackupRecord, TimelineCommand};
 use super::topology::{ClusterVersion, ConfigResource, Node};
 
@@ -236,6 +237,8 @@ pub enum Command {
     Timeline(TimelineCommand),
     /// Gives topics of a restored cluster their replicas and leaders.
     PlaceRestoredTopics(Vec<TopicPlacement>),
+    /// Restores a single topic, lets a restore skip lost objects, or undoes the takeover of the prefix.
+    Restore(RestoreCommand),
     /// Changes a mirror, its partitions, or the write fence of a source.
     Mirror(MirrorCommand),
     /// Sets and removes dynamic settings. Either all changes apply or none.
@@ -329,6 +332,7 @@ impl Command {
         match self {
             Self::UnderLease { command, .. } => command.since(),
             Self::RecordBackupCheck(_)
+            | Self::Restore(_)
             | Self::ReportDamage { .. }
             | Self::HandOver { .. }
             | Self::AcceptLoss(..)

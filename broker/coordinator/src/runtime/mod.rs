@@ -25,8 +25,10 @@ use chronik_core::stream::{LeadershipListener, Partition};
 use chronik_protocol::ErrorCode;
 use parking_lot::RwLock;
 
+pub use self::batch::BatchReadError;
 #[cfg(test)]
 pub(crate) use self::batch::MAX_QUEUED_RECORDS;
+pub(crate) use self::batch::{LogEntry, read_batches};
 use self::load_report::LoadReporter;
 pub use self::marker::{Producer, TransactionMarker};
 pub use self::reply::{Reply, respond};
