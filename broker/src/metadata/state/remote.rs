@@ -186,6 +186,7 @@ impl State {
                 self.image.remote_logs.insert(id, log);
             }
             (self.image.last_backup, self.image.last_complete_backup) = (None, None);
+            self.image.backup_check = None;
         }
         Ok(())
     }
@@ -212,6 +213,7 @@ impl State {
                 .map(|(id, log)| (id, RemoteLog::without_objects(log.log_start)))
                 .collect();
             (self.image.last_backup, self.image.last_complete_backup) = (None, None);
+            self.image.backup_check = None;
         }
         self.image.claim = Some(TimelineClaim {
             timeline: before.map_or(Timeline::FIRST, |claim| claim.timeline.next()),
