@@ -4,16 +4,20 @@
 repair   one bad batch in a large partition: the time from finding it to an intact replica, and the bytes copied
 start    the start of a node with many partitions, beside BASELINE; that writes the data, which is also read as old data
 scrub    the latency of writes on a cloud volume, with and without a scrub at its default rate; needs root
+floor    the CPU time to send a file from the disk, with and without a look at each byte; Chronik has no part in it
 
 Arguments: the measurements (default: all). Variables: BASELINE, GIBIBYTES (5), PARTITIONS (10000), ROUNDS (5), PORT.
 """
 
 import json
+import mmap
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from pathlib import Path
 
@@ -153,8 +157,65 @@ def scrub() -> None:
     record("scrub", "p99 ms", *p99["on"])
 
 
+def send_part(way: str, file: int, position: int, buffer: mmap.mmap, peer: socket.socket) -> None:
+    """Sends as many bytes as the buffer has. The search for a byte that is not there stands for the checksum."""
+    size, window = len(buffer), 128 << 10
+    if way == "direct":
+        os.preadv(file, [buffer], position)
+        assert buffer.find(b"!") < 0
+        peer.sendall(buffer)
+        return
+    if way == "copied":
+        for at in range(position, position + size, window):
+            os.preadv(file, [memoryview(buffer)[:window]], at)
+            assert buffer.find(b"!", 0, window) < 0
+    if way == "mapped":
+        with mmap.mmap(file, size, mmap.MAP_SHARED | mmap.MAP_POPULATE, mmap.PROT_READ, offset=position) as part:
+            assert part.find(b"!") < 0
+    end = position + size
+    while position < end:
+        position += os.sendfile(peer.fileno(), file, position, end - position)
+
+
+def discard(peer: socket.socket) -> None:
+    buffer = bytearray(1 << 20)
+    while peer.recv_into(buffer):
+        pass
+
+
+def send_file(way: str, path: str) -> float:
+    """The sender's CPU seconds."""
+    with socket.create_server(("127.0.0.1", 0)) as server, mmap.mmap(-1, 1 << 20) as buffer:
+        file = os.open(path, os.O_RDONLY | (os.O_DIRECT if way == "direct" else 0))
+        os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
+        with socket.create_connection(server.getsockname()) as client, server.accept()[0] as peer:
+            reader = threading.Thread(target=discard, args=[client])
+            reader.start()
+            start = time.thread_time()
+            for position in range(0, os.fstat(file).st_size, len(buffer)):
+                send_part(way, file, position, buffer, peer)
+            seconds = time.thread_time() - start
+            peer.shutdown(socket.SHUT_WR)
+            reader.join()
+        os.close(file)
+    return seconds
+
+
+def floor() -> None:
+    ratios: dict[str, list[float]] = {"copied": [], "mapped": [], "direct": []}
+    with tempfile.NamedTemporaryFile() as file:
+        file.write(b"x" * (512 << 20))
+        file.flush()
+        os.fsync(file.fileno())
+        for _ in range(ROUNDS):
+            unread = send_file("unread", file.name)
+            for way, values in ratios.items():
+                values.append(send_file(way, file.name) / unread)
+    print("floor, to sendfile alone:", ", ".join(f"{way} {spread(values, 2)}" for way, values in ratios.items()))
+
+
 if __name__ == "__main__":
-    measurements = {"repair": repair, "start": start, "scrub": scrub}
+    measurements = {"repair": repair, "start": start, "scrub": scrub, "floor": floor}
     if unknown := set(sys.argv[1:]) - set(measurements):
         sys.exit(f"{', '.join(sorted(unknown))}: choose from {', '.join(measurements)}")
     for name in sys.argv[1:] or measurements:
