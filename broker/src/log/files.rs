@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use chronik_base::ids::{Offset, TopicId};
-use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
 use serde::{Deserialize, Serialize};
 
 use super::error::{LogError, is_lost_content};
@@ -188,4 +188,19 @@ pub(crate) fn sync_folder_if_exists(disk: &dyn Disk, folder: &Path) -> Result<()
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         synced => synced.map_err(LogError::io("syncing", folder)),
     }
+}
+
+/// Removes an index whose write has failed with `error`, if a bad block may be the reason: a write of a
+/// part of a block has to read it. Returns whether a new file is worth trying.
+pub(super) fn remove_unwritable(
+    disk: &dyn Disk,
+    path: &Path,
+    error: &io::Error,
+) -> io::Result<bool> {
+    if error.kind() == io::ErrorKind::NotFound || !is_lost_content(error) {
+        return Ok(false);
+    }
+    tracing::warn!(path = %path.display(), %error, "an index that cannot be written is replaced");
+    remove_if_there(disk, path)?;
+    Ok(true)
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use chronik_base::io::disk::{Disk, DiskFile, OpenMode};
 
 use super::read_source::ReadSource;
+use crate::log::files;
 
 const PAGE_BYTES: usize = 512;
 const PAGE_HEADER_BYTES: usize = 8;
@@ -255,6 +256,16 @@ impl UnstoredEntries {
 
     /// Writes the entries, and removes all pages after them.
     pub fn write(&self, disk: &dyn Disk) -> io::Result<()> {
+        match self.write_in_place(disk) {
+            // A read that misses the earlier pages builds the index again.
+            Err(error) if files::remove_unwritable(disk, &self.path, &error)? => {
+                self.write_in_place(disk)
+            }
+            written => written,
+        }
+    }
+
+    fn write_in_place(&self, disk: &dyn Disk) -> io::Result<()> {
         let file = disk.open(&self.path, OpenMode::Create)?;
         let mut bytes = Vec::with_capacity(self.pages() as usize * PAGE_BYTES);
         for (page, entries) in (self.first_page..).zip(self.entries.chunks(PAGE_ENTRIES)) {

@@ -5,7 +5,7 @@
 //! and notes their number and checksum. So the file is never synced: if it is missing, torn or
 //! outdated, the next start sees that and rebuilds the index from the batches.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -165,6 +165,17 @@ impl TransactionIndex {
         path: &Path,
         durable_end: Offset,
     ) -> Result<(), LogError> {
+        let stored = self.append_new(disk, path, durable_end).or_else(|error| {
+            if !files::remove_unwritable(disk, path, &error)? {
+                return Err(error);
+            }
+            self.forget_file();
+            self.append_new(disk, path, durable_end)
+        });
+        stored.map_err(LogError::io("writing", path))
+    }
+
+    fn append_new(&self, disk: &dyn Disk, path: &Path, durable_end: Offset) -> io::Result<()> {
         let stored = self.entries.lock().stored;
         let new: Vec<_> = self.read(|entries| {
             let new = entries.iter().skip(stored);
@@ -175,12 +186,9 @@ impl TransactionIndex {
             return Ok(());
         }
         let position = (stored * ENTRY_BYTES) as u64;
-        disk.open(path, OpenMode::Create)
-            .and_then(|file| {
-                file.set_len(position)?;
-                file.write_all_at(&[IoSlice::new(new.as_flattened().as_flattened())], position)
-            })
-            .map_err(LogError::io("writing", path))?;
+        let file = disk.open(path, OpenMode::Create)?;
+        file.set_len(position)?;
+        file.write_all_at(&[IoSlice::new(new.as_flattened().as_flattened())], position)?;
         self.entries.lock().stored = stored + new.len();
         Ok(())
     }
