@@ -58,8 +58,16 @@ impl LogManager {
     }
 
     /// Keeps a copy of the checkpoint from now on, and adds compacted and truncated segments to it at once.
+    /// The first call writes the copy, and blocks.
     pub fn write_format_5(&self) {
-        self.context.checkpoints.keep_copy();
+        let checkpoints = &self.context.checkpoints;
+        if checkpoints.has_copy() {
+            return;
+        }
+        checkpoints.keep_copy();
+        if let Err(error) = checkpoints.store(&*self.context.disk) {
+            tracing::warn!(%error, "the log checkpoint has no copy until it is written again");
+        }
     }
 
     pub(super) fn options(&self) -> LogManagerOptions {

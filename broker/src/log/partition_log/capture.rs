@@ -56,18 +56,22 @@ impl Log {
         policy: Option<&mut SnapshotPolicy>,
     ) -> Option<CheckpointCapture> {
         let maintenance = self.maintenance.try_lock()?;
-        let has_checkpoint = self.context.checkpoints.current().get(&self.id).is_some();
         let state = self.state.lock();
-        // With the old checkpoint, the next start notices again that the producer state lacks batches.
-        if state.unreplayed_from().is_some() && has_checkpoint {
-            return None;
-        }
         let records_purged_end = self.context.writes_format_4.load(Ordering::Acquire);
         let producers_version = state.producers_version();
         let is_saved = producers_version == maintenance.snapshots.latest_version();
-        let replay_from = policy
-            .filter(|_| !is_saved)
-            .and_then(|policy| self.postpone_snapshot(&state, &maintenance.snapshots, policy));
+        let (producer_snapshot, replay_from) = if let Some(hole) = state.unreplayed_from() {
+            // The next start begins before the hole, and so notices again that its batches are missing.
+            let first_kept = state.segments_from(state.local_start())[0].base();
+            let before = maintenance.snapshots.offsets_until(hole).last();
+            let snapshot = before.copied().filter(|at| *at >= first_kept);
+            (snapshot, Some(snapshot.unwrap_or(first_kept)))
+        } else {
+            let postponed = policy
+                .filter(|_| !is_saved)
+                .and_then(|policy| self.postpone_snapshot(&state, &maintenance.snapshots, policy));
+            (maintenance.snapshots.latest(), postponed)
+        };
         let checkpoint = LogCheckpoint {
             log_start: state.log_start(),
             local_start: state.local_start(),
@@ -75,7 +79,7 @@ impl Log {
             recovery_point: state.log_end(),
             cleaned_end: maintenance.cleaned_end,
             purged_end: records_purged_end.then(|| state.purge().end()),
-            producer_snapshot: maintenance.snapshots.latest(),
+            producer_snapshot,
             replay_from: replay_from.unwrap_or(state.log_end()),
             epochs: state.epochs().below(state.log_end()),
             segments: state.segments().iter().map(Segment::checkpoint).collect(),
@@ -173,9 +177,11 @@ impl Log {
             )?;
             let latest = maintenance.snapshots.latest();
             written.extend(latest.map(|at| files::snapshot_path(&self.folder, at)));
+            checkpoint.producer_snapshot = latest;
         }
-        checkpoint.producer_snapshot = maintenance.snapshots.latest();
-        if checkpoint.replay_from == checkpoint.recovery_point {
+        if checkpoint.replay_from == checkpoint.recovery_point
+            && checkpoint.producer_snapshot == maintenance.snapshots.latest()
+        {
             let now_ms = self.context.monotonic_ms();
             maintenance
                 .snapshots

@@ -199,6 +199,12 @@ fn may_be_torn(file: &SegmentFile, hole: &Hole, length: u32) -> Result<bool, Log
     } else {
         start
     };
+    // A sector in which an intact batch begins was written.
+    let end = if hole.bytes.end == length {
+        end
+    } else {
+        end - end % SECTOR_BYTES
+    };
     while at < end {
         let part = &mut buffer[..((at + 1).next_multiple_of(SECTOR_BYTES).min(end) - at) as usize];
         read(part, at)?;

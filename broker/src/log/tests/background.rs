@@ -135,7 +135,6 @@ fn a_checkpoint_that_failed_on_a_full_disk_is_written_before_files_change() {
 
 #[test]
 fn a_log_that_cannot_be_read_is_left_alone_and_the_others_are_compacted() {
-    const EIO: i32 = 5;
     for has_bad_sector in [false, true] {
         let node = Node::start(SimDisk::new());
         let damaged = node.log(cleanable());

@@ -149,7 +149,6 @@ fn the_throttle_pauses_after_each_mebibyte_until_it_is_lifted() {
 
 #[test]
 fn each_mebibyte_is_written_back_and_an_unchanged_segment_is_not_written() {
-    const EIO: i32 = 5;
     let node = Node::start(SimDisk::new());
     let log = large_log(&node);
     let keys = |log: &Log| -> Vec<_> { read_all(log).into_iter().map(|it| it.key).collect() };

@@ -15,8 +15,6 @@ use crate::log::{
 };
 use crate::wal::WalRunMode;
 
-const EIO: i32 = 5;
-
 /// A directory's id, and its disk unless that is unreadable.
 type Mount = (u128, Option<SimDisk>);
 

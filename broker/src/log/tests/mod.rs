@@ -88,6 +88,8 @@ pub(super) struct Node {
     pub clock: Arc<TestClock>,
 }
 
+const EIO: i32 = 5;
+
 pub(super) fn wal_options() -> WalOptions {
     WalOptions {
         journal_file_bytes: 1 << 16,

@@ -10,8 +10,6 @@ use super::*;
 use crate::log::files::{self, METADATA_FILE};
 use crate::log::{EndState, LogError, LogOffsets, ReadError};
 
-const EIO: i32 = 5;
-
 fn segment(base: i64) -> PathBuf {
     files::segment_path(folder(), offset(base))
 }
@@ -430,6 +428,43 @@ fn a_torn_tail_is_set_aside() {
 }
 
 #[test]
+fn a_damaged_batch_whose_last_zero_begins_a_sector_is_no_torn_tail() {
+    let mut values = (0..513).map(|length| "x".repeat(length));
+    let value = values.find(|it| batch(&[it]).len() == 513).expect("fits");
+    let disk = stopped_with(&[&value, "b"]);
+    for name in ["data/log-checkpoint", "data/log-checkpoint.copy"] {
+        remove_if_there(&disk, Path::new(name)).expect("removed");
+    }
+    write(&disk, &segment(0), b"y", 100);
+    let log = Node::start(disk).log(small_segments());
+    assert_eq!(holes(&log), [(0, 1)]);
+    assert_eq!(read_value(&log, 1).expect("intact"), "b");
+}
+
+#[test]
+fn a_log_whose_producer_state_lacks_a_hole_still_gets_checkpoints() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(small_segments());
+    for sequence in 0..2 {
+        append_flushed(&node, &log, idempotent_batch(sequence));
+    }
+    let disk = node.restart().disk.kill();
+    let snapshot = files::snapshot_path(folder(), offset(2));
+    disk.remove_file(&snapshot).expect("there");
+    write(&disk, &segment(0), b"y", 100);
+    let node = Node::start(disk);
+    let log = node.log(small_segments());
+    assert!(log.damage().needs_replay);
+    append_flushed(&node, &log, batch(&["durable"]));
+
+    let disk = node.restart().disk.kill();
+    shorten(&disk, &segment(0), 1);
+    let log = Node::start(disk).log(small_segments());
+    assert_eq!(holes(&log), [(0, 1), (2, 3)]);
+    assert!(log.damage().needs_replay);
+}
+
+#[test]
 fn records_after_a_log_start_beyond_the_lost_end_survive_a_crash() {
     let node = Node::start(SimDisk::new());
     let log = node.log(small_segments());
@@ -727,6 +762,15 @@ fn an_unreadable_end_costs_only_its_batches_and_is_remembered() {
         assert!(matches!(kept[..], [(_, 4096..)]), "{kept:?}");
         node = node.crash(seed);
     }
+}
+
+#[test]
+fn the_checkpoint_has_its_copy_as_soon_as_the_format_allows_it() {
+    let node = Node::start(SimDisk::new());
+    node.manager.write_format_5();
+    let (disk, path) = (node.disk.crash(1), Path::new("data/log-checkpoint"));
+    disk.remove_file(path).expect("there");
+    assert!(length(&disk, &path.with_extension("copy")) > 0);
 }
 
 #[test]

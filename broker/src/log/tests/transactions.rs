@@ -1,6 +1,7 @@
 //! The rules for transactions, one by one.
 
-use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::sim::{Damage, Operation};
+use chronik_base::io::disk::{Disk, remove_if_there};
 use chronik_base::record::TransactionResult::{Abort, Commit};
 use chronik_base::record::TransactionVersion::{V1, V2};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
@@ -288,6 +289,60 @@ fn txn_rule_11_the_index_is_rebuilt_and_goes_with_the_aborted_records() {
         }
         it.compact_fully();
         assert_eq!((aborted(), it.files(".txnindex")), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn a_first_checkpoint_does_not_hide_that_the_producer_state_lacks_a_hole() {
+    let it = Fixture::new(V1);
+    it.write(0, 0);
+    it.write(0, 1);
+    it.end(1, Abort);
+    append_flushed(&it.node, &it.log, batch(&["later"]));
+    let flip_while_stopped = |it: Fixture, removed: &[&str]| {
+        it.node.manager.close().expect("closed");
+        it.node.wal.shutdown().expect("shut down");
+        let disk = it.node.disk.kill();
+        for path in removed {
+            remove_if_there(&disk, Path::new(path)).expect("removed");
+        }
+        let segment = files::segment_path(folder(), offset(0));
+        disk.damage(&segment, &Damage::FlipBit(8 * 62))
+            .expect("there");
+        Fixture::on(Node::try_start(disk, true).expect("starts"), V1)
+    };
+    let it = flip_while_stopped(it, &["data/log-checkpoint", "data/log-checkpoint.copy"]);
+    assert!(it.log.damage().needs_replay);
+    let it = it.restart();
+    assert!(it.log.damage().needs_replay);
+
+    // As if the node had stopped between the repair and the replay.
+    let it = flip_while_stopped(it, &[]);
+    assert!(!it.log.is_damaged());
+    let aborted = it.log.state().aborted_transactions(offset(0), offset(4));
+    assert_eq!(aborted, [(PRODUCER, offset(0))]);
+}
+
+#[test]
+fn an_index_file_that_cannot_be_written_is_replaced() {
+    for suffix in [".index", ".txnindex"] {
+        let mut it = Fixture::new(V1);
+        for epoch in 0..2 {
+            for sequence in 0..4 {
+                it.write(epoch, sequence);
+            }
+            it.end(epoch + 1, Abort);
+            append_flushed(&it.node, &it.log, batch(&["later"]));
+            if epoch == 1 {
+                it.node.disk.fail(Operation::Write, suffix, 1, EIO);
+            }
+            it = it.restart();
+        }
+        for from in 0..12 {
+            assert!(read(&it.log, offset(from), offset(12), 1).is_ok());
+        }
+        let aborted = it.log.state().aborted_transactions(offset(0), offset(12));
+        assert_eq!(aborted, [(PRODUCER, offset(0)), (PRODUCER, offset(6))]);
     }
 }
 

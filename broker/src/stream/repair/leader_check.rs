@@ -214,11 +214,12 @@ pub(super) fn longer_replica<'a>(
         if is_worse && !may_lack_end && log.high_watermark <= common_end {
             return None;
         }
-        // A newer last epoch alone proves nothing: a later leader may have committed older records.
+        // Of two eligible logs that differ, one may be an old copy. That is mostly the one with the older
+        // last epoch, but a later leader may also have committed the older records.
         let position = position(log, end);
         let is_better = common_end == own.offsets.end
             || log.high_watermark > common_end
-            || (is_eligible && end >= own.offsets.end)
+            || (is_eligible && may_lack_end && end >= own.offsets.end)
             || ((is_eligible || may_lack_end) && position > own_position);
         is_better.then_some(((position, is_eligible), (node, summary)))
     });

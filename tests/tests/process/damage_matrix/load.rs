@@ -61,9 +61,7 @@ impl Ledger {
         match self.records.get(&offset) {
             Some(it) if key == Some(it.key.as_bytes()) && value == Some(&it.value[..]) => Ok(()),
             Some(_) => Err(format!("offset {offset} has wrong bytes")),
-            None => Err(format!(
-                "offset {offset} has a record that nobody wrote there"
-            )),
+            None => Err(format!("offset {offset} has an unexpected record")),
         }
     }
 

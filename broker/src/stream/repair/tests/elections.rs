@@ -137,6 +137,17 @@ fn summary(epochs: &[(i32, i64)], offsets: std::ops::Range<i64>) -> ReplicaSumma
 }
 
 #[test]
+fn rule_23_records_that_a_later_epoch_has_replaced_do_not_come_back_with_an_old_copy() {
+    let (newer, older) = (summary(&[(0, 0), (1, 6)], 0..10), summary(&[(0, 0)], 0..10));
+    let registration = registration(7, &[0, 1], &[0, 1]);
+    let hands_over = |own: &ReplicaSummary, other| {
+        longer_replica(&own.log, false, &registration, &[(NodeId::new(1), other)]).is_some()
+    };
+    assert!(!hands_over(&newer, &older));
+    assert!(hands_over(&older, &newer));
+}
+
+#[test]
 fn rule_23_a_mere_crash_does_not_bring_deleted_records_back() {
     let (own, stale) = (summary(&[], 100..100), summary(&[(1, 0)], 0..150));
     let registration = registration(7, &[0, 1], &[0]);
