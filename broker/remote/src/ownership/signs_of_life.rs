@@ -7,14 +7,16 @@ use chronik_base::ids::NodeId;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::metadata::{ClusterVersion, Timeline};
 
-use super::{Ownership, list_sorted};
+use super::{NotOwner, Ownership, list_sorted, timelines};
 use crate::keys;
-use crate::store::{Store, StoreError};
+use crate::store::{DELETE_BATCH, Store, StoreError};
 
 /// The time between two signs, unless backups are more frequent.
 pub(crate) const MAX_PERIOD: Duration = Duration::from_secs(10);
 /// How often a node looks whether it has to begin writing them.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Requests that hang must end before a restore takes the silence for the end of the cluster.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 static FAILURES: RateLimitedLog = RateLimitedLog::new("failed signs of life");
 
@@ -52,43 +54,84 @@ impl SignOfLife {
     pub(crate) async fn list(store: &Store) -> Result<Vec<Self>, StoreError> {
         list_sorted(store, keys::ALIVE, Self::parse).await
     }
+
+    /// Whether the store has a later one. It needs one request, however many earlier ones there are.
+    pub(crate) async fn any_after(store: &Store, known: Option<Self>) -> Result<bool, StoreError> {
+        let key = known.as_ref().map(Self::key);
+        let page = store.list_page(keys::ALIVE, key.as_deref()).await?;
+        Ok(page.objects.iter().any(|it| Self::parse(&it.key) > known))
+    }
 }
 
 impl Ownership {
-    /// Writes the signs while `node` is the controller of the owner. Never returns.
+    /// Writes the signs while `node` is the controller of the owner. That includes an owner whose store has
+    /// lost objects, because it still reads its tiered topics from there. Never returns.
     pub(crate) async fn show_life(&self, node: NodeId) {
         let period = self.options.check_interval.min(MAX_PERIOD);
+        let store = self.store.with_timeout(REQUEST_TIMEOUT);
         let mut last = None;
         loop {
             let is_its_turn = self.metadata.leader() == Some(node)
                 && self.metadata.image().cluster_version() >= ClusterVersion::INTEGRITY;
-            let Some(timeline) = self.state().ok().filter(|_| is_its_turn) else {
+            let state = self.state();
+            let timeline = match &state {
+                Ok(timeline) => Some(*timeline),
+                Err(
+                    NotOwner::Missing { .. }
+                    | NotOwner::Damaged { .. }
+                    | NotOwner::PrefixInUse { .. },
+                ) => self.metadata.image().writable_timeline(),
+                Err(_) => None,
+            };
+            let Some(timeline) = timeline.filter(|_| is_its_turn) else {
                 last = None;
                 tokio::time::sleep(period.min(POLL_INTERVAL)).await;
                 continue;
             };
             let next = tokio::time::sleep(period);
-            match replace(&self.store, last.take(), timeline, period).await {
-                Ok(sign) => last = Some(sign),
-                Err(error) => {
-                    if let Some(line) = FAILURES.line() {
-                        tracing::warn!(%error, left_out = line.left_out(), "cannot renew the object that shows a restore that this cluster still runs");
-                    }
+            let renew = async {
+                if let Err(reason) = &state
+                    && !has_written_to(&store, timeline, reason).await?
+                {
+                    return Ok(());
                 }
+                replace(&store, &mut last, timeline, period).await
+            };
+            if let Err(error) = renew.await
+                && let Some(line) = FAILURES.line()
+            {
+                tracing::warn!(%error, left_out = line.left_out(), "cannot replace the object that shows a restore that this cluster still runs");
             }
             next.await;
         }
     }
 }
 
-/// Writes the next sign, and deletes the earlier ones. Without `last`, the store is asked for them.
+/// Tells a store that has lost objects from a wrong URL, to which nothing may be written.
+async fn has_written_to(
+    store: &Store,
+    timeline: Timeline,
+    reason: &NotOwner,
+) -> Result<bool, StoreError> {
+    // A restored cluster whose timeline is lost finds the earlier one of its source.
+    if matches!(reason, NotOwner::PrefixInUse { .. })
+        && timelines(store).await?.pop() >= Some(timeline)
+    {
+        return Ok(false);
+    }
+    let signs = SignOfLife::list(store).await?;
+    Ok(signs.iter().any(|sign| sign.timeline == timeline))
+}
+
+/// Writes the next sign, notes it in `last`, and deletes the earlier ones. Without `last`, the store is
+/// asked for them. That also finds those whose deletion has failed.
 async fn replace(
     store: &Store,
-    last: Option<SignOfLife>,
+    last: &mut Option<SignOfLife>,
     timeline: Timeline,
     period: Duration,
-) -> Result<SignOfLife, StoreError> {
-    let mut earlier = match last {
+) -> Result<(), StoreError> {
+    let mut earlier = match last.take() {
         Some(last) => vec![last],
         None => SignOfLife::list(store).await?,
     };
@@ -100,7 +143,9 @@ async fn replace(
         period,
     };
     store.put(&sign.key(), Vec::new()).await?;
-    let earlier: Vec<String> = earlier.iter().map(SignOfLife::key).collect();
-    store.delete(&earlier).await?;
-    Ok(sign)
+    *last = Some(sign);
+    // More of them would delay the next sign.
+    let earlier = earlier.iter().take(DELETE_BATCH);
+    let earlier: Vec<String> = earlier.map(SignOfLife::key).collect();
+    store.delete(&earlier).await
 }

@@ -1,6 +1,7 @@
 //! Restores beside a cluster that runs, and what that cluster can do afterwards.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use chronik_base::ids::{NodeId, TopicPartition};
@@ -21,19 +22,49 @@ use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{self, Backup, KeptBackup, VerifyDepth};
 use crate::deletion::Deletion;
 use crate::keys;
-use crate::ownership::{NotOwner, Ownership, OwnershipOptions};
+use crate::ownership::{NotOwner, Ownership, OwnershipOptions, TimelineObject};
+use crate::store::obstacles::{Obstacle, with_obstacles};
 use crate::store::sim::{Faults, SimStore};
+use crate::store::{ErrorKind, Operation, Store};
 use crate::test_leader::pass;
 
 const MINUTE: Duration = Duration::from_mins(1);
 
-/// A cluster with signs of life, and three backups of its topic `t`.
-async fn live() -> (TestController, TopicPartition) {
-    let mut source = TestController::start(OPTIONS).await;
+fn show_life(source: &mut TestController) {
     let ownership = source.backups.context().ownership.clone();
     source
         .tasks
         .spawn(async move { ownership.show_life(NodeId::FIRST).await });
+}
+
+/// Ends the cluster's tasks. It only writes its signs of life from now on, and to this store.
+async fn show_life_in(source: &mut TestController, store: Store) -> Result<Timeline, NotOwner> {
+    source.tasks.shutdown().await;
+    let (plane, options) = (source.leaders.plane.clone(), OwnershipOptions::new(MINUTE));
+    let ownership = Ownership::new(store, plane, Rng::seeded(9), options);
+    let state = ownership.check().await;
+    source
+        .tasks
+        .spawn(async move { ownership.show_life(NodeId::FIRST).await });
+    state
+}
+
+async fn assert_is_in_use(store: &SimStore) {
+    let request = RestoreRequest {
+        cluster_id: "drill".to_owned(),
+        ..plain()
+    };
+    let error = restore(store, &request).await.map(drop);
+    assert!(
+        matches!(error, Err(RestoreError::InUse { .. })),
+        "{error:?}"
+    );
+}
+
+/// A cluster with signs of life, and three backups of its topic `t`.
+async fn live() -> (TestController, TopicPartition) {
+    let mut source = TestController::start(OPTIONS).await;
+    show_life(&mut source);
     let id = source.leaders.create("t", &[0]);
     for _ in 0..3 {
         source.leaders.append(id, 10);
@@ -136,6 +167,89 @@ async fn rule_21_a_restore_takes_a_prefix_only_when_its_owner_is_gone_whatever_t
     let image = restore(&source.sim, &request).await.unwrap();
     assert_eq!(began.elapsed().as_secs(), 30);
     assert_eq!(image.writable_timeline(), Some(Timeline::FIRST.next()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_an_owner_whose_store_has_lost_objects_still_shows_life() {
+    let first = keys::timeline(Timeline::FIRST);
+    for loss in ["backup", "timeline", "damage", "timeline of a restore"] {
+        let (mut source, _) = live().await;
+        match loss {
+            "backup" => {
+                let newest = source.sim.keys(keys::BACKUPS).pop().unwrap();
+                source.sim.remove(&newest);
+            }
+            "timeline" => assert!(source.sim.remove(&first)),
+            "damage" => source.damage(&first, 10),
+            _ => {
+                source = source.restore().await;
+                show_life(&mut source);
+                pass(MINUTE).await;
+                source.sim.remove(&keys::timeline(Timeline::FIRST.next()));
+            }
+        }
+        let state = source.backups.context().ownership.check().await;
+        assert!(state.unwrap_err().is_stopped(), "{loss}");
+        pass(MINUTE).await;
+        assert_is_in_use(&source.sim).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_wrong_url_gets_no_sign_of_life() {
+    let (mut source, _) = live().await;
+    let other = TimelineObject {
+        timeline: Timeline::FIRST,
+        id: Uuid::from_u128(1),
+        claim: Uuid::from_u128(1),
+        cluster_id: "other".to_owned(),
+        restored_from: None,
+    };
+    let used = source.sim.snapshot();
+    used.insert(&keys::timeline(other.timeline), other.encode().into());
+    for store in [SimStore::new(2), used] {
+        show_life_in(&mut source, store.store()).await.unwrap_err();
+        pass(MINUTE).await;
+        assert_eq!(store.changes(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_request_that_hangs_does_not_silence_the_owner() {
+    for operation in [Operation::List, Operation::Put, Operation::Delete] {
+        let (mut source, _) = live().await;
+        let count = AtomicU32::new(0);
+        let store = with_obstacles(&source.sim, move |it| {
+            let hangs = it.operation == operation
+                && it.key.starts_with(keys::ALIVE)
+                && count.fetch_add(1, Ordering::Relaxed) == 0;
+            hangs.then_some(Obstacle::Hang)
+        });
+        show_life_in(&mut source, store).await.unwrap();
+        pass(Duration::from_secs(1)).await;
+        assert_is_in_use(&source.sim).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn signs_of_life_that_cannot_be_deleted_are_not_listed_again_and_again() {
+    let (mut source, _) = live().await;
+    let store = with_obstacles(&source.sim, |it| {
+        (it.operation == Operation::Delete).then_some(Obstacle::Error(ErrorKind::Denied))
+    });
+    show_life_in(&mut source, store.clone()).await.unwrap();
+    pass(MINUTE).await;
+    let listings = store.stats(Operation::List).requests;
+    pass(60 * MINUTE).await;
+    assert_eq!(store.stats(Operation::List).requests, listings);
+
+    source.tasks.shutdown().await;
+    let pages = source.sim.keys(keys::ALIVE).len() as u64 / 3;
+    first_image(&source.store, &plain(), &Rng::seeded(3))
+        .await
+        .unwrap();
+    let listings = source.store.stats(Operation::List).requests;
+    assert!(pages > 100 && listings < 5 * pages, "{listings}, {pages}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -300,6 +414,26 @@ async fn rule_21_deleting_the_timeline_of_a_restore_does_not_hide_its_backups() 
         "{state:?}"
     );
     assert_eq!(take_back(&source, true, false).await, Ok(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_cluster_whose_timeline_is_lost_knows_its_store_by_a_backup() {
+    for (has_backups, is_damaged) in [(true, false), (true, true), (false, false)] {
+        let (source, _) = live().await;
+        usurp(&source, has_backups).await;
+        let key = keys::timeline(Timeline::FIRST);
+        if is_damaged {
+            source.damage(&key, 10);
+        } else {
+            source.sim.remove(&key);
+        }
+        let expected = if has_backups {
+            Ok(3)
+        } else {
+            Err(ReclaimError::OtherStore(source.store.name().to_owned()))
+        };
+        assert_eq!(take_back(&source, true, false).await, expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

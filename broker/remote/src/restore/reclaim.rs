@@ -10,7 +10,8 @@ use chronik_core::metadata::{
 use super::watch::Watcher;
 use super::{RestoreError, newest_timeline};
 use crate::backup::{self, BackupContext};
-use crate::ownership::{NotOwner, TimelineObject};
+use crate::ownership::{NotOwner, TimelineError, TimelineObject};
+use crate::store::{ErrorKind, Store};
 
 /// What the administrator allows.
 #[derive(Debug, Clone, Copy, Default)]
@@ -70,7 +71,7 @@ pub async fn reclaim(
     if image.cluster_version() < ClusterVersion::INTEGRITY {
         return Err(ReclaimError::ClusterVersionTooOld);
     }
-    if TimelineObject::read(store, claim.timeline).await?.id != claim.token {
+    if !is_store_of(store, &claim).await? {
         return Err(ReclaimError::OtherStore(store.name().to_owned()));
     }
     may_have_lost_objects(context, &claim, request).await?;
@@ -112,6 +113,23 @@ pub async fn reclaim(
             })
         })?;
     Ok(context.ownership.check().await?)
+}
+
+/// Whether the claim was made in this store. If the timeline's object is lost, a backup tells.
+async fn is_store_of(store: &Store, claim: &TimelineClaim) -> Result<bool, RestoreError> {
+    match TimelineObject::read(store, claim.timeline).await {
+        Ok(object) => return Ok(object.id == claim.token),
+        Err(TimelineError::Store(error)) if error.kind != ErrorKind::NotFound => {
+            return Err(error.into());
+        }
+        Err(error) => tracing::warn!(%error, "the object of this cluster's timeline is lost"),
+    }
+    let mut kept = backup::kept(store).await?.into_iter();
+    let Some(id) = kept.rfind(|id| id.timeline == claim.timeline) else {
+        return Ok(false);
+    };
+    let image = backup::read(store, id).await?.image;
+    Ok(image.timeline_claim().map(|it| it.token) == Some(claim.token))
 }
 
 fn last_backup(image: &Image, claim: &TimelineClaim) -> BackupId {

@@ -32,7 +32,8 @@ pub(super) struct Watcher<'a> {
 impl Watcher<'_> {
     /// Returns when the owner has been silent for longer than a running cluster is.
     pub(super) async fn until_unused(&self) -> Result<(), RestoreError> {
-        let (sign, backup) = self.newest().await?;
+        let sign = SignOfLife::list(self.store).await?.pop();
+        let backup = backup_ids(self.store).await?.pop();
         let of_backup = backup.map(|id| id.timeline);
         let Some(timeline) = timelines(self.store).await?.pop().max(of_backup) else {
             return Ok(());
@@ -59,17 +60,13 @@ impl Watcher<'_> {
         }
         while Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let now = self.newest().await?;
-            if now.0 > sign || now.1 > backup {
+            if SignOfLife::any_after(self.store, sign).await?
+                || backup_ids(self.store).await?.pop() > backup
+            {
                 return Err(RestoreError::InUse { store, owner });
             }
         }
         Ok(())
-    }
-
-    async fn newest(&self) -> Result<(Option<SignOfLife>, Option<BackupId>), RestoreError> {
-        let sign = SignOfLife::list(self.store).await?.pop();
-        Ok((sign, backup_ids(self.store).await?.pop()))
     }
 
     /// The id of the timeline's cluster. `None` if the object is lost, which must not prevent a restore.

@@ -11,6 +11,8 @@
 mod cloud;
 mod directory;
 mod error;
+#[cfg(test)]
+pub(crate) mod obstacles;
 mod shared;
 #[cfg(any(test, feature = "testing"))]
 pub mod sim;
@@ -138,6 +140,13 @@ impl Store {
             stats: Arc::default(),
             chunks: Arc::default(),
         }
+    }
+
+    /// The same store, in which no attempt takes longer than this.
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+        let mut store = self.clone();
+        store.options.timeout = timeout.min(self.options.timeout);
+        store
     }
 
     /// The URL.

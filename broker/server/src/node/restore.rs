@@ -46,7 +46,7 @@ pub(super) async fn first_image(
     let source = match &restore.mode {
         RestoreMode::TakeOverIfUnused if refusals >= MAX_REFUSALS => {
             return Err(refused(format!(
-                "cannot restore a backup: {} was in use by another cluster at {refusals} starts, so this node no longer takes it by itself; for a drill, set chronik.restore.read.only=true; to replace that cluster, set chronik.restore.take.over=true",
+                "cannot restore a backup: {} was, or may have been, in use by another cluster at {refusals} starts, so this node no longer takes it by itself; for a drill, set chronik.restore.read.only=true; to replace that cluster, set chronik.restore.take.over=true",
                 store.name()
             )));
         }
@@ -68,7 +68,7 @@ pub(super) async fn first_image(
     let image = restore::first_image(store, &request, rng).await;
     let count = match &image {
         Ok(_) => 0,
-        Err(RestoreError::InUse { .. }) => refusals + 1,
+        Err(RestoreError::InUse { .. } | RestoreError::MayBeInUse(_)) => refusals + 1,
         Err(_) => refusals,
     };
     if count != refusals {

@@ -154,6 +154,26 @@ fn a_restore_that_is_restarted_again_and_again_does_not_wait_for_an_outage() {
 }
 
 #[test]
+fn a_restore_that_cannot_tell_whether_its_source_runs_does_not_wait_for_an_outage() {
+    let (store, dir) = (TestStore::directory(), TempDir::new().expect("a directory"));
+    let hourly = ("chronik.backup.interval.ms", "3600000");
+    let source = builder(&store, &[hourly]).start();
+    back_up(&source);
+    drop(source);
+    // A cluster of version 4 writes none.
+    for key in store.keys("alive/") {
+        store.remove(&key);
+    }
+    let drill = || builder(&store, &[hourly, LATEST, DRILL]).data_dir(dir.path());
+    for _ in 0..3 {
+        let refusal = drill().build().refusal();
+        assert!(refusal.contains("may still run"), "{refusal}");
+    }
+    let refusal = drill().build().refusal();
+    assert!(refusal.contains("no longer takes it"), "{refusal}");
+}
+
+#[test]
 fn a_cluster_takes_its_prefix_back_from_a_drill() {
     let store = TestStore::directory();
     let live = builder(&store, LIVE).start();
