@@ -181,6 +181,11 @@ impl Image {
         self.restore.origins.get(id)
     }
 
+    /// Whether a partition of the topic still has an origin.
+    pub fn is_being_copied(&self, topic: &Topic) -> bool {
+        topic.indexed().any(|(id, _)| self.origin(&id).is_some())
+    }
+
     /// Whether the restore of a single topic still needs the objects of its backup.
     pub fn has_origins(&self) -> bool {
         !self.restore.origins.is_empty()

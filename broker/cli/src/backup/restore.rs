@@ -36,8 +36,8 @@ pub(super) struct RestoreArgs {
     /// Name of the new topic, which must not exist (default: the same)
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
-    /// The backup, as `chronik backup list` shows it (default: the newest with a deleted topic of this
-    /// name, or else the newest)
+    /// The backup, as `chronik backup list` shows it, or latest (default: the newest with the deleted topic
+    /// of this name, or else the newest)
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Number of replicas of each partition (default: as in the backup)
@@ -73,6 +73,8 @@ struct Restored {
     topic: String,
     backup: String,
     backup_time_ms: i64,
+    /// `None` if the backup lacks the offsets of some groups.
+    group_offsets_time_ms: Option<i64>,
     partitions: u32,
     bytes: u64,
     /// The partitions whose newest records the backup lacks.
@@ -88,6 +90,7 @@ impl From<RestoreTopicResponse> for Restored {
             topic: response.topic,
             backup: backup.name,
             backup_time_ms: backup.time_ms,
+            group_offsets_time_ms: backup.group_offsets_time_ms,
             partitions: response.partitions,
             bytes: response.bytes,
             partitions_behind: backup.behind.iter().map(|it| it.partition).collect(),
@@ -98,6 +101,21 @@ impl From<RestoreTopicResponse> for Restored {
 }
 
 impl Restored {
+    /// An incomplete backup has the offsets of an earlier one, or none.
+    fn offsets_warning(&self) -> Option<String> {
+        let backup = &self.backup;
+        match self.group_offsets_time_ms {
+            Some(time_ms) if time_ms == self.backup_time_ms => None,
+            Some(time_ms) => Some(format!(
+                "backup {backup} is incomplete, so the offsets of groups may be as old as {}",
+                format_time(time_ms)
+            )),
+            None => Some(format!(
+                "backup {backup} has no offsets of groups, or only some, so the file may lack groups"
+            )),
+        }
+    }
+
     fn to_text(&self) -> String {
         let mut lines = vec![format!(
             "restoring topic {} from backup {} of {}: {}, {}",
@@ -140,7 +158,7 @@ pub(super) async fn run(
     let request = RestoreTopicRequest {
         topic: args.topic,
         new_name: args.new_name,
-        backup: args.backup.filter(|it| it != "latest"),
+        backup: args.backup,
         replication_factor: args.replication_factor,
         configs: args.config.into_iter().collect(),
         group_offsets: file.is_some(),
@@ -160,6 +178,9 @@ pub(super) async fn run(
     }
     let restored = Restored::from(response);
     global.stdout().print(&restored, Restored::to_text)?;
+    if let Some(warning) = path.and_then(|_| restored.offsets_warning()) {
+        note(&warning);
+    }
     if args.timeout.is_zero() {
         return Ok(());
     }
@@ -240,4 +261,30 @@ pub(super) async fn skip_lost(
     let result = ActionResult::new("continued", "the restore of topic", topic)
         .with_detail("the leaders' logs name the offsets that are left out");
     global.stdout().print_results(&[result])
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_server::admin::proto::Backup;
+
+    use super::*;
+
+    #[test]
+    fn offsets_that_are_older_than_their_backup_or_missing_get_a_warning() {
+        let warning = |group_offsets_time_ms| {
+            let response = RestoreTopicResponse {
+                backup: Some(Backup {
+                    time_ms: 600_000,
+                    group_offsets_time_ms,
+                    ..Backup::default()
+                }),
+                ..RestoreTopicResponse::default()
+            };
+            Restored::from(response).offsets_warning()
+        };
+        assert_eq!(warning(Some(600_000)), None);
+        let older = warning(Some(300_000)).unwrap();
+        assert!(older.ends_with(&format_time(300_000)), "{older}");
+        assert!(warning(None).unwrap().contains("no offsets"));
+    }
 }

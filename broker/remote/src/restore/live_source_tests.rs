@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::ids::{NodeId, TopicId, TopicPartition};
 use chronik_base::io::rng::Rng;
 use chronik_config::{ConfigLayers, RestoreMode, Settings, TopicDefaults};
 use chronik_core::metadata::testing::{Cluster, InMemoryMetadata};
@@ -16,7 +16,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    BackedUpTopic, ReclaimError, ReclaimRequest, RestoreError, RestoreRequest, first_image, reclaim,
+    BackedUpTopic, FindTopicError, ReclaimError, ReclaimRequest, RestoreError, RestoreRequest,
+    first_image, reclaim,
 };
 use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{self, Backup, KeptBackup, VerifyDepth};
@@ -129,6 +130,24 @@ async fn take_back(
     reclaim(source.backups.context(), request, id)
         .await
         .map(Timeline::get)
+}
+
+async fn find(source: &TestController, name: &str) -> Result<BackedUpTopic, FindTopicError> {
+    let image = source.leaders.plane.image();
+    BackedUpTopic::find(&source.store, &image, name, None).await
+}
+
+/// Begins to restore `found` under this name. Nobody copies its objects.
+fn restore_as(source: &TestController, found: &BackedUpTopic, name: &str) -> TopicId {
+    let id = Cluster::topic_id(9999);
+    let topic = NewTopic {
+        name: name.to_owned(),
+        id,
+        assignment: vec![vec![NodeId::FIRST]],
+        configs: Vec::new(),
+    };
+    source.leaders.apply(Command::Restore(found.command(topic)));
+    id
 }
 
 async fn assert_latest_is_whole(store: &SimStore, id: TopicPartition, end: i64) -> Backup {
@@ -459,10 +478,6 @@ async fn rule_21_a_cluster_does_not_trust_objects_that_the_other_one_may_have_de
 #[tokio::test(start_paused = true)]
 async fn rule_23_the_deleted_topic_is_found_and_its_objects_stay_until_they_are_copied() {
     let (mut source, id) = live().await;
-    let find = async |source: &TestController, name| {
-        let image = source.leaders.plane.image();
-        BackedUpTopic::find(&source.store, &image, name, None).await
-    };
     let last = source.back_up().await.backup.header.id;
     assert_eq!(find(&source, "t").await.unwrap().backup.header.id, last);
     source.leaders.apply(Command::DeleteTopic(id.topic));
@@ -470,21 +485,67 @@ async fn rule_23_the_deleted_topic_is_found_and_its_objects_stay_until_they_are_
     source.back_up().await;
     let found = find(&source, "t").await.unwrap();
     assert_eq!((found.topic.id, found.backup.header.id), (id.topic, last));
-    find(&source, "other").await.unwrap_err();
+    let error = find(&source, "other").await.unwrap_err();
+    assert_eq!(error, FindTopicError::NotInAnyBackup("other".to_owned()));
 
-    let topic = NewTopic {
-        name: "again".to_owned(),
-        id: Cluster::topic_id(9999),
-        assignment: vec![vec![NodeId::FIRST]],
-        configs: Vec::new(),
-    };
-    let (again, objects) = (topic.id, source.sim.keys(keys::LOGS));
-    source.leaders.apply(Command::Restore(found.command(topic)));
+    let objects = source.sim.keys(keys::LOGS);
+    let again = restore_as(&source, &found, "again");
     let deletion = Deletion::new(source.backups.clone());
     source.tasks.spawn(async move { deletion.run().await });
     pass(3 * OPTIONS.retention).await;
     assert_eq!(source.sim.keys(keys::LOGS), objects);
-    find(&source, "again").await.unwrap_err();
+    let error = find(&source, "again").await.unwrap_err();
+    assert!(matches!(error, FindTopicError::Unfinished(_)), "{error}");
     source.leaders.apply(Command::DeleteTopic(again));
     assert!(!source.leaders.plane.image().has_origins());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_of_several_deleted_topics_with_one_name_none_is_chosen_silently() {
+    let (source, id) = live().await;
+    let real = source.back_up().await.backup.header.id;
+    source.leaders.apply(Command::DeleteTopic(id.topic));
+    let found = find(&source, "t").await.unwrap();
+    let abandoned = restore_as(&source, &found, "t");
+    source.back_up().await;
+    source.leaders.apply(Command::DeleteTopic(abandoned));
+    assert_eq!(find(&source, "t").await.unwrap().backup.header.id, real);
+
+    let recreated = source.leaders.create("t", &[0]);
+    let empty = source.back_up().await.backup.header.id;
+    source.leaders.apply(Command::DeleteTopic(recreated.topic));
+    let error = find(&source, "t").await.unwrap_err();
+    let FindTopicError::Ambiguous(choices) = &error else {
+        panic!("{error}");
+    };
+    let choices: Vec<_> = choices.iter().map(|it| (it.id, it.bytes > 0)).collect();
+    assert_eq!(choices, [(empty, false), (real, true)]);
+    assert!(error.to_string().contains(&real.to_string()), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_only_a_damaged_backup_that_may_have_newer_records_stops_the_search() {
+    let (source, id) = live().await;
+    let back_up = async || source.back_up().await.backup.header.id;
+    let damage = |id| source.sim.insert(&keys::backup(id), "short".into());
+    let found = async || find(&source, "t").await.map(|it| it.backup.header.id);
+    let (older, readable, last) = (back_up().await, back_up().await, back_up().await);
+    damage(older);
+    assert_eq!(found().await, Ok(last));
+
+    source.leaders.apply(Command::DeleteTopic(id.topic));
+    back_up().await;
+    let later = back_up().await;
+    back_up().await;
+    damage(later);
+    assert_eq!(found().await, Ok(last));
+
+    damage(last);
+    let error = found().await.unwrap_err();
+    assert!(
+        matches!(error, FindTopicError::NewerIsDamaged { readable: id, .. } if id == readable),
+        "{error}"
+    );
+    let error = find(&source, "other").await.unwrap_err();
+    assert!(matches!(error, FindTopicError::Backup(_)), "{error}");
 }

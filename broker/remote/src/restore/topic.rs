@@ -1,5 +1,7 @@
 //! Finds a single topic in the backups, for its restore into the running cluster (rule 23).
 
+use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, TopicPartition};
@@ -27,6 +29,33 @@ pub enum FindTopicError {
         "the topic was itself being restored during backup {0}; name another one with --backup"
     )]
     Unfinished(BackupId),
+    #[error(
+        "several deleted topics had this name; choose the last backup of one with --backup: {}; for their times, see: chronik backup list",
+        .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    )]
+    Ambiguous(Vec<LastBackup>),
+    #[error(
+        "{damage}; it may have newer records of the topic; to do without them, add --backup {readable}"
+    )]
+    NewerIsDamaged {
+        damage: BackupError,
+        readable: BackupId,
+    },
+}
+
+/// The last backup that has one of the deleted topics of a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastBackup {
+    pub id: BackupId,
+    pub partitions: usize,
+    pub bytes: u64,
+}
+
+impl fmt::Display for LastBackup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (id, partitions, bytes) = (self.id, self.partitions, self.bytes);
+        write!(f, "{id} (partitions: {partitions}, bytes: {bytes})")
+    }
 }
 
 /// A topic in a backup.
@@ -37,7 +66,7 @@ pub struct BackedUpTopic {
 }
 
 impl BackedUpTopic {
-    /// Reads the `wanted` backup, or else the newest that has a deleted topic of this name: a client may
+    /// Reads the `wanted` backup, or else the newest that has the deleted topic of this name: a client may
     /// have created it again at once. If there is none, it is the newest that has the existing topic.
     pub async fn find(
         store: &Store,
@@ -52,13 +81,13 @@ impl BackedUpTopic {
                 .ok_or_else(|| FindTopicError::NotInBackup(id, name.to_owned()))?,
             None => Self::search(store, present, name, &kept).await?,
         };
-        let has_origin = |(id, _)| found.backup.image.origin(&id).is_some();
-        if found.topic.indexed().any(has_origin) {
+        if found.backup.image.is_being_copied(&found.topic) {
             return Err(FindTopicError::Unfinished(found.backup.header.id));
         }
         Ok(found)
     }
 
+    /// Reads all backups, because several deleted topics may have had the name.
     async fn search(
         store: &Store,
         present: &Image,
@@ -66,18 +95,58 @@ impl BackedUpTopic {
         kept: &[BackupId],
     ) -> Result<Self, FindTopicError> {
         let restored_from = present.timeline_claim().and_then(|it| it.restored_from);
-        let mut existing = None;
+        let (mut seen, mut deleted) = (BTreeSet::new(), Vec::new());
+        let (mut chosen, mut why_none) = (None, None);
+        // That of a backup which directly follows the next one that is read.
+        let mut damage = None;
         for &id in kept.iter().rev() {
-            let backup = backup::read(store, id).await?;
+            let backup = match backup::read(store, id).await {
+                // It has expired since the listing.
+                Err(error) if error.is_missing() => continue,
+                Err(error) if error.is_lost() => {
+                    tracing::warn!(%error, "the search for a topic leaves out a backup");
+                    why_none = why_none.or(Some(FindTopicError::Backup(error.clone())));
+                    damage = Some(error);
+                    continue;
+                }
+                read => read?,
+            };
             // The others are of clusters that went their own way, such as a drill that took the prefix.
             let is_of_this_history = backup.header.cluster_id == present.cluster_id()
                 || restored_from.is_some_and(|source| id.timeline == source.timeline);
-            match Self::of(backup, name).filter(|_| is_of_this_history) {
-                Some(found) if present.topic_by_id(found.topic.id).is_none() => return Ok(found),
-                found => existing = existing.or(found),
+            if !is_of_this_history {
+                continue;
+            }
+            let newer_damage = damage.take();
+            let Some(found) = Self::of(backup, name).filter(|it| seen.insert(it.topic.id)) else {
+                continue;
+            };
+            if found.backup.image.is_being_copied(&found.topic) {
+                why_none = why_none.or(Some(FindTopicError::Unfinished(id)));
+                continue;
+            }
+            if present.topic_by_id(found.topic.id).is_none() {
+                deleted.push(LastBackup {
+                    id,
+                    partitions: found.topic.partitions.len(),
+                    bytes: found.logs().iter().map(|(_, log)| log.bytes).sum(),
+                });
+            } else if chosen.is_some() {
+                continue;
+            }
+            chosen = Some((found, newer_damage));
+        }
+        match chosen {
+            _ if deleted.len() > 1 => Err(FindTopicError::Ambiguous(deleted)),
+            Some((found, None)) => Ok(found),
+            Some((found, Some(damage))) => Err(FindTopicError::NewerIsDamaged {
+                damage,
+                readable: found.backup.header.id,
+            }),
+            None => {
+                Err(why_none.unwrap_or_else(|| FindTopicError::NotInAnyBackup(name.to_owned())))
             }
         }
-        existing.ok_or_else(|| FindTopicError::NotInAnyBackup(name.to_owned()))
     }
 
     fn of(backup: Backup, name: &str) -> Option<Self> {

@@ -70,14 +70,12 @@ impl AdminService {
         if request.replication_factor == Some(0) {
             return Err(invalid(attempt, "a partition needs at least 1 replica"));
         }
-        let wanted = request
-            .backup
-            .as_deref()
-            .map(str::parse::<BackupId>)
-            .transpose();
-        let wanted = wanted.map_err(|why| invalid(attempt, why))?;
         let remote = &self.storage(attempt)?.remote;
         let image = self.latest_image(attempt, None).await?;
+        let wanted = request.backup.as_deref();
+        let wanted = wanted
+            .map(|it| backup_id(attempt, &image, it))
+            .transpose()?;
         check_can_restore(attempt, &image, name)?;
         let owner = remote.ownership.check().await;
         owner.map_err(|why| failed(attempt, why))?;
@@ -177,6 +175,16 @@ impl AdminService {
         let command = Command::Restore(RestoreCommand::SkipLost(topic.id));
         self.propose(attempt, None, command).await.map(drop)
     }
+}
+
+fn backup_id(attempt: &str, image: &Image, name: &str) -> Result<BackupId, Status> {
+    if name != "latest" {
+        return name
+            .parse::<BackupId>()
+            .map_err(|why| invalid(attempt, why));
+    }
+    let last = image.last_backup().map(|it| it.id);
+    last.ok_or_else(|| failed(attempt, "this cluster has taken no backup yet"))
 }
 
 fn check_can_restore(attempt: &str, image: &Image, name: &str) -> Result<(), Status> {

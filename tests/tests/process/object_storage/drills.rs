@@ -226,6 +226,13 @@ fn one_command_brings_a_deleted_topic_back_with_its_offsets() {
     assert_eq!(group_offsets(node, "billing"), committed);
     cluster.wait_until_in_sync(0, "again");
 
+    let command = "backup restore orders --as newest --backup latest";
+    as_operator(node, command, "").expect_success();
+    assert_eq!(records(node, "newest"), [""; 0]);
+    run(node, "topic delete orders");
+    let refused = as_operator(node, "backup restore orders", "");
+    assert!(refused.stderr.contains("several deleted"), "{refused:?}");
+
     run(node, "topic delete tiered");
     as_operator(node, "backup restore tiered", "").expect_success();
     assert!(records(node, "tiered") == tiered);
