@@ -57,6 +57,8 @@ pub enum RestoreCommand {
     },
     /// Lets the restore of a topic leave out the records of objects that are missing or damaged.
     SkipLost(TopicId),
+    /// Likewise, and also all records of a partition whose manifest is lost.
+    SkipLostManifests(TopicId),
     /// The cluster has created the object of a further timeline, after a restore had taken its prefix.
     Reclaim {
         /// The token of the claim that the proposer saw.
@@ -95,6 +97,8 @@ pub(super) struct Restore {
     pub origins: OrdMap<TopicPartition, Origin>,
     /// See [`RestoreCommand::SkipLost`].
     pub skips_lost: OrdSet<TopicId>,
+    /// Some of those. See [`RestoreCommand::SkipLostManifests`].
+    pub skips_lost_manifests: OrdSet<TopicId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -195,6 +199,11 @@ impl Image {
     /// restored only once, so the permission never applies to a later recovery.
     pub fn skips_lost_objects(&self, id: &TopicPartition) -> bool {
         self.is_being_restored(id) && self.restore.skips_lost.contains(&id.topic)
+    }
+
+    /// Whether it may also do without all its records.
+    pub fn skips_lost_manifest(&self, id: &TopicPartition) -> bool {
+        self.is_being_restored(id) && self.restore.skips_lost_manifests.contains(&id.topic)
     }
 
     pub fn is_being_restored(&self, id: &TopicPartition) -> bool {

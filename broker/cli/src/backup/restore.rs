@@ -61,6 +61,10 @@ pub(super) struct RestoreArgs {
 pub(super) struct SkipLostArgs {
     /// A topic that is being restored, alone or with its cluster
     topic: String,
+    /// Also give up all records of each partition whose manifest is lost, although their objects may be
+    /// intact; an earlier backup usually loses less
+    #[arg(long)]
+    whole_partitions: bool,
     /// Do not ask for confirmation; required if standard input is not a terminal
     #[arg(short, long)]
     yes: bool,
@@ -242,24 +246,31 @@ pub(super) async fn skip_lost(
     global: &GlobalArgs,
 ) -> Result<(), Failure> {
     let mut client = source.connect(&args.admin, global).await?.client;
-    let topic = args.topic;
+    let (topic, whole_partitions) = (args.topic, args.whole_partitions);
     if !args.yes {
         let request = DescribeTopicRestoreRequest {
             topic: topic.clone(),
         };
         let state = send_command(client.describe_topic_restore(request)).await?;
         let details: String = state.problems.into_iter().map(|it| it + "\n").collect();
-        let action = format!("restore {topic} without the records of all its lost objects");
+        let mut action = format!("restore {topic} without the records of all its lost objects");
+        if whole_partitions {
+            action += ", and without any record of each partition whose manifest is lost";
+        }
         if !confirm(&details, &action)? {
             return Err(Failure::Failed("nothing was given up".to_owned()));
         }
     }
     let request = SkipLostObjectsRequest {
         topic: topic.clone(),
+        whole_partitions,
     };
     send_command(client.skip_lost_objects(request)).await?;
-    let result = ActionResult::new("continued", "the restore of topic", topic)
-        .with_detail("the leaders' logs name the offsets that are left out");
+    let mut detail = "the leaders' logs name the offsets that are left out".to_owned();
+    if !whole_partitions {
+        detail += "; a partition whose manifest is lost still waits";
+    }
+    let result = ActionResult::new("continued", "the restore of topic", topic).with_detail(detail);
     global.stdout().print_results(&[result])
 }
 

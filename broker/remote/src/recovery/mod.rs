@@ -45,6 +45,8 @@ static FAILED_RECOVERIES: RateLimitedLog = RateLimitedLog::new("failed recoverie
 
 /// The end of [`Recovery::last_error`] if a restore needs an object that is missing or damaged.
 pub const LOST_IN_RESTORE: &str = "; put the object back, restore an earlier backup, or do without its records (see: chronik backup skip-lost)";
+/// Likewise, if that object has the manifest.
+pub const MANIFEST_LOST_IN_RESTORE: &str = "; put the object back, restore an earlier backup, or give up all these records (see: chronik backup skip-lost --whole-partitions)";
 
 /// Numbers for the metrics. The counters begin with the process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -59,6 +61,14 @@ pub struct RecoveryStats {
 enum RecoveryError {
     #[error(transparent)]
     Object(#[from] ObjectError),
+    #[error(
+        "{error}; it has the manifest, without which all offsets from {first} to {last} are lost"
+    )]
+    LostManifest {
+        error: Box<ObjectError>,
+        first: i64,
+        last: i64,
+    },
     #[error("cannot write the log: {0}")]
     Log(#[from] PartitionError),
     #[error("the end of the recovery was refused: {0}")]
@@ -259,7 +269,7 @@ impl Recovery {
                 let (topic, partition) = (partition.topic(), partition.index());
                 tracing::warn!(%topic, %partition, %error, "the object store is not this cluster's, so the leader keeps its log");
             }
-            Err(error @ RecoveryError::Object(_)) => {
+            Err(error @ (RecoveryError::Object(_) | RecoveryError::LostManifest { .. })) => {
                 *kept = Some(attempt);
                 return Err(error);
             }
@@ -291,6 +301,30 @@ impl Recovery {
         image.skips_lost_objects(&recovery.partition().id())
     }
 
+    /// Fails unless a restore may do without all records of `log`, whose manifest is lost. Their objects
+    /// may be intact, and are deleted when the backup has expired, so this needs its own permission.
+    fn give_up_log(
+        &self,
+        recovery: &LogRecovery,
+        log: &RemoteLog,
+        error: ObjectError,
+    ) -> Result<(), RecoveryError> {
+        let (partition, image) = (recovery.partition(), self.context.metadata.image());
+        let (id, has_records) = (partition.id(), log.log_start < log.end);
+        if image.skips_lost_manifest(&id) || (!has_records && image.skips_lost_objects(&id)) {
+            holes::report(partition, log.log_start..log.end, &error);
+            Ok(())
+        } else if has_records && image.is_being_restored(&id) {
+            Err(RecoveryError::LostManifest {
+                error: Box::new(error),
+                first: log.log_start.get(),
+                last: log.end.get() - 1,
+            })
+        } else {
+            Err(error.into())
+        }
+    }
+
     /// Replaces the log with the remote log, if it does not continue that.
     async fn copy(&self, attempt: &mut Attempt) -> Result<(), RecoveryError> {
         let (id, remote) = (attempt.log.partition().id(), attempt.log.remote_log());
@@ -304,12 +338,8 @@ impl Recovery {
         if let Some(at) = remote.manifest.filter(|_| attempt.manifest.is_none()) {
             match holes::load_manifest(store, id, &remote, at).await {
                 // Never for a log that an earlier attempt has downloaded, which is the last copy then.
-                Err(error) if skips && error.is_lost() && attempt.log.needs_restart() => {
-                    holes::report(
-                        attempt.log.partition(),
-                        remote.log_start..remote.end,
-                        &error,
-                    );
+                Err(error) if error.is_lost() && attempt.log.needs_restart() => {
+                    self.give_up_log(&attempt.log, &remote, error)?;
                     return Ok(attempt.log.skip_all().await?);
                 }
                 loaded => attempt.manifest = Some(loaded?),
@@ -370,6 +400,7 @@ impl Recovery {
             .is_being_restored(&partition.id());
         let (topic, partition) = (partition.topic(), partition.index());
         let remedy = match error {
+            RecoveryError::LostManifest { .. } => MANIFEST_LOST_IN_RESTORE,
             RecoveryError::Object(error) if error.is_lost() && is_restore => LOST_IN_RESTORE,
             RecoveryError::Object(error) if error.is_lost() => {
                 "; put the object back, or delete the topic"

@@ -54,12 +54,8 @@ impl Recovery {
             return Ok(origin.log);
         };
         let original = match holes::load_manifest(store, origin.partition, &origin.log, at).await {
-            Err(error) if skips && error.is_lost() => {
-                holes::report(
-                    recovery.partition(),
-                    origin.log.log_start..origin.log.end,
-                    &error,
-                );
+            Err(error) if error.is_lost() => {
+                self.give_up_log(recovery, &origin.log, error)?;
                 let end = origin.log.next_offset();
                 return Ok(RemoteLog {
                     log_start: end,

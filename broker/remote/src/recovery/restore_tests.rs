@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::{LeaderEpoch, Offset, ProducerId};
+use chronik_base::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 use chronik_base::record::TransactionResult::{Abort, Commit};
 use chronik_core::metadata::testing::{Cluster, ids};
 use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic, RestoreCommand};
 use chronik_core::stream::Partition;
 
-use super::LOST_IN_RESTORE;
+use super::{LOST_IN_RESTORE, MANIFEST_LOST_IN_RESTORE};
 use crate::manifest::{self, ObjectEntry};
 use crate::store::sim::Faults;
 use crate::test_leader::{
@@ -67,16 +67,31 @@ async fn until_copied(leader: &TestLeader) {
     drop(images.wait_for(|it| !it.has_origins()).await);
 }
 
-/// Waits until the restore says that it is stuck at this object, and lets it go on.
-async fn skip(leader: &TestLeader, key: &str) -> Arc<Partition> {
+/// Waits until the restore says that it is stuck at this object.
+async fn assert_waits_at(leader: &TestLeader, key: &str, remedy: &str) {
     pass(MINUTE).await;
     let (partition, error) = (again(leader), leader.recovery.last_error().unwrap());
     assert_eq!(partition.led_epoch(), None);
-    assert!(
-        error.contains(key) && error.ends_with(LOST_IN_RESTORE),
-        "{error}"
-    );
-    let command = RestoreCommand::SkipLost(partition.id().topic);
+    assert!(error.contains(key) && error.ends_with(remedy), "{error}");
+}
+
+async fn skip(leader: &TestLeader, key: &str) -> Arc<Partition> {
+    assert_waits_at(leader, key, LOST_IN_RESTORE).await;
+    go_on(leader, RestoreCommand::SkipLost).await
+}
+
+/// The permission to skip objects is not enough for a manifest.
+async fn skip_manifest(leader: &TestLeader, key: &str) -> Arc<Partition> {
+    assert_waits_at(leader, key, MANIFEST_LOST_IN_RESTORE).await;
+    let command = RestoreCommand::SkipLost(again(leader).id().topic);
+    leader.node.command(Command::Restore(command));
+    assert_waits_at(leader, key, MANIFEST_LOST_IN_RESTORE).await;
+    go_on(leader, RestoreCommand::SkipLostManifests).await
+}
+
+async fn go_on(leader: &TestLeader, permission: fn(TopicId) -> RestoreCommand) -> Arc<Partition> {
+    let partition = again(leader);
+    let command = permission(partition.id().topic);
     leader.node.command(Command::Restore(command));
     pass(2 * MINUTE).await;
     assert!(
@@ -215,7 +230,11 @@ async fn rule_24_a_lost_page_is_a_gap_and_a_lost_manifest_leaves_only_the_end_of
         let key = keys::log_object(owner.id(), id);
         leader.bucket.remove(&key);
         leader.bucket.set_down(false);
-        let partition = skip(&leader, &key).await;
+        let partition = if loses_page {
+            skip(&leader, &key).await
+        } else {
+            skip_manifest(&leader, &key).await
+        };
 
         assert_eq!(batches(&partition), batches(&origin).split_off(&lost_end));
         assert_eq!(partition.offsets().log_end, end);

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use chronik_base::ids::TopicPartition;
 use chronik_base::io::printable::escape;
 use chronik_coordinator::OFFSETS_TOPIC;
 use chronik_coordinator::group::TopicOffsets;
 use chronik_core::metadata::audit::Requester;
 use chronik_core::metadata::{BackupId, ClusterVersion, Command, Image, Refused, RestoreCommand};
-use chronik_remote::recovery::{LOST_IN_RESTORE, Recovery};
+use chronik_remote::recovery::{LOST_IN_RESTORE, MANIFEST_LOST_IN_RESTORE, Recovery};
 use chronik_remote::restore::{self, BackedUpTopic, ReclaimRequest};
 use futures::TryStreamExt as _;
 use tonic::Status;
@@ -149,18 +150,27 @@ impl AdminService {
             .map(|it| it.message)
             .filter(is_of_topic)
             .collect();
-        let waits_for_object = topic
-            .indexed()
-            .any(|(id, _)| image.is_being_restored(&id) && !image.skips_lost_objects(&id));
+        // A node's message may be from before the permission to skip.
+        let waits_at = |remedy: &str, skips: fn(&Image, &TopicPartition) -> bool| {
+            let mut partitions = topic.indexed();
+            partitions.any(|(id, _)| image.is_being_restored(&id) && !skips(&image, &id))
+                && problems.iter().any(|it| it.ends_with(remedy))
+        };
+        let has_lost_objects = waits_at(LOST_IN_RESTORE, Image::skips_lost_objects)
+            || waits_at(MANIFEST_LOST_IN_RESTORE, Image::skips_lost_manifest);
         Ok(proto::TopicRestore {
             partitions_left,
-            has_lost_objects: waits_for_object
-                && problems.iter().any(|it| it.ends_with(LOST_IN_RESTORE)),
             problems,
+            has_lost_objects,
         })
     }
 
-    pub(super) async fn skip_lost(&self, requester: &Requester, name: &str) -> Result<(), Status> {
+    pub(super) async fn skip_lost(
+        &self,
+        requester: &Requester,
+        request: &proto::SkipLostObjectsRequest,
+    ) -> Result<(), Status> {
+        let name = request.topic.as_str();
         let attempt = &format!("skip the lost objects of topic {}", escape(name));
         let image = self.latest_image(attempt, None).await?;
         let topic = image.topic(name);
@@ -168,11 +178,19 @@ impl AdminService {
         if !topic.indexed().any(|(id, _)| image.is_being_restored(&id)) {
             return Err(failed(attempt, "none of its partitions is being restored"));
         }
+        let (command, more) = if request.whole_partitions {
+            (
+                RestoreCommand::SkipLostManifests(topic.id),
+                " and whole partitions",
+            )
+        } else {
+            (RestoreCommand::SkipLost(topic.id), "")
+        };
         audit(
             requester,
-            &format!("let the restore of topic {name} skip lost objects"),
+            &format!("let the restore of topic {name} skip lost objects{more}"),
         );
-        let command = Command::Restore(RestoreCommand::SkipLost(topic.id));
+        let command = Command::Restore(command);
         self.propose(attempt, None, command).await.map(drop)
     }
 }

@@ -369,7 +369,7 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::SkipLostObjectsRequest>,
     ) -> RpcResult<proto::SkipLostObjectsResponse> {
-        self.skip_lost(&requester(&request), &request.get_ref().topic)
+        self.skip_lost(&requester(&request), request.get_ref())
             .await?;
         answer(proto::SkipLostObjectsResponse {})
     }

@@ -315,6 +315,7 @@ pub(super) fn restore_command_to(command: &RestoreCommand) -> proto::RestoreComm
             log: Some(log_to(log)),
         }),
         RestoreCommand::SkipLost(topic) => Kind::SkipLost(topic_id_to(*topic)),
+        RestoreCommand::SkipLostManifests(topic) => Kind::SkipLostManifests(topic_id_to(*topic)),
         &RestoreCommand::Reclaim {
             replaces,
             timeline,
@@ -346,6 +347,7 @@ pub(super) fn restore_command_from(
             log: log_from(message.log)?,
         },
         Kind::SkipLost(topic) => RestoreCommand::SkipLost(topic_id_from(&topic)?),
+        Kind::SkipLostManifests(topic) => RestoreCommand::SkipLostManifests(topic_id_from(&topic)?),
         Kind::Reclaim(message) => RestoreCommand::Reclaim {
             replaces: directory_from(&message.replaces)?,
             timeline: timeline_from(message.timeline)?,
@@ -407,8 +409,10 @@ fn restore_to(restore: &Restore) -> proto::Restore {
         topic: topic_id_to(origin.partition.topic),
         log: Some(log_to(&origin.log)),
     });
+    let skips_lost_manifests = restore.skips_lost_manifests.iter().copied();
     proto::Restore {
         origins: origins.collect(),
+        skips_lost_manifests: skips_lost_manifests.map(topic_id_to).collect(),
         skips_lost: restore
             .skips_lost
             .iter()
@@ -449,6 +453,9 @@ fn restore_from(message: proto::Restore) -> Result<Restore, DecodeError> {
     }
     for topic in message.skips_lost {
         restore.skips_lost.insert(topic_id_from(&topic)?);
+    }
+    for topic in message.skips_lost_manifests {
+        restore.skips_lost_manifests.insert(topic_id_from(&topic)?);
     }
     Ok(restore)
 }

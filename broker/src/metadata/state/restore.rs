@@ -31,6 +31,11 @@ impl State {
                 self.image.topic_by_id(topic).ok_or(Refused::UnknownTopic)?;
                 self.image.restore.skips_lost.insert(topic);
             }
+            RestoreCommand::SkipLostManifests(topic) => {
+                self.image.topic_by_id(topic).ok_or(Refused::UnknownTopic)?;
+                self.image.restore.skips_lost.insert(topic);
+                self.image.restore.skips_lost_manifests.insert(topic);
+            }
             RestoreCommand::Reclaim {
                 replaces,
                 timeline,

@@ -52,6 +52,7 @@ impl State {
             self.image.restore.origins.remove(&partition);
         }
         self.image.restore.skips_lost.remove(&id);
+        self.image.restore.skips_lost_manifests.remove(&id);
         self.image.restore.narrowed.remove(&id);
         self.forget_mirror_topic(id);
         self.image.deleted_topics.push_back(id);

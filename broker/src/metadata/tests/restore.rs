@@ -297,6 +297,10 @@ fn rule_23_a_restored_topic_has_no_leader_until_its_origin_is_copied_and_recover
     assert_eq!(apply(&mut cluster, RestoreCommand::SkipLost(topic)), None);
     assert_eq!(cluster.partition("t").isr, ids(&[0]));
     assert!(cluster.image().skips_lost_objects(&partition));
+    assert!(!cluster.image().skips_lost_manifest(&partition));
+    let skip_all = RestoreCommand::SkipLostManifests(topic);
+    assert_eq!(apply(&mut cluster, skip_all), None);
+    assert!(cluster.image().skips_lost_manifest(&partition));
     let early = commit_now(&mut cluster, RemoteChange::Recovered);
     assert_eq!(early, Err(Refused::LeaderRecovering));
 
@@ -313,6 +317,7 @@ fn rule_23_a_restored_topic_has_no_leader_until_its_origin_is_copied_and_recover
     assert_eq!(cluster.partition("t").leader_epoch, leader_epoch.next());
     assert_eq!(commit_now(&mut cluster, RemoteChange::Recovered), Ok(()));
     assert!(!cluster.image().skips_lost_objects(&partition));
+    assert!(!cluster.image().skips_lost_manifest(&partition));
 
     let reclaim = RestoreCommand::Reclaim {
         replaces: claim.token,
