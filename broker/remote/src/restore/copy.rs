@@ -3,6 +3,7 @@
 //!
 //! The copy is a verification of the backup in the new prefix, which fetches each object that it misses.
 //! So exactly the needed objects are copied, each copy is checked, and an interrupted one is continued.
+//! The records are checked in a second pass, because a source that runs lets its backup expire.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,12 +12,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chronik_base::io::blocking;
-use chronik_core::metadata::Timeline;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
+use chronik_core::metadata::{BackupId, Timeline};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Restore, RestoreError};
+use super::{RETRY_DELAY, Restore, RestoreError, may_retry};
 use crate::backup::{self, Backup, Problem, Verification, VerifyDepth};
 use crate::keys;
 use crate::ownership::{SignOfLife, TimelineObject, backup_ids, timelines};
@@ -27,6 +29,8 @@ const OBJECTS_AT_ONCE: usize = 4;
 /// More than `chronik.remote.object.bytes` and the largest batch together.
 const MAX_OBJECT_BYTES: u64 = 3 << 30;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+static FAILURES: RateLimitedLog = RateLimitedLog::new("failed copies of objects");
 
 impl Restore<'_> {
     /// The timeline that an earlier attempt has reserved the new prefix with, if there was one. Fails if
@@ -75,17 +79,16 @@ impl Restore<'_> {
     /// Objects that are lost in the source stay lost, and their partitions say so when they load.
     pub(super) async fn copy(&self, source: &Store, backup: &Backup) -> Result<(), RestoreError> {
         let id = backup.header.id;
-        let mut problems = self.copy_objects(source, backup).await?;
+        let pass = |depth| self.copy_objects(source, backup, depth);
+        check_is_kept(source, id, &pass(VerifyDepth::Indexes).await?).await?;
+        let mut problems = pass(VerifyDepth::Everything).await?;
         if problems.iter().any(|it| !it.is_missing) {
             // The damage may have happened on the way, or have been repaired since an earlier attempt.
             let damaged: Vec<String> = problems.into_iter().map(|it| it.key).collect();
             self.store.delete(&damaged).await?;
-            problems = self.copy_objects(source, backup).await?;
+            problems = pass(VerifyDepth::Everything).await?;
         }
-        if !problems.is_empty() && !backup::kept(source).await?.contains(&id) {
-            let why = format!("backup {id} has expired while it was copied");
-            return Err(RestoreError::Transient(why));
-        }
+        check_is_kept(source, id, &problems).await?;
         for problem in problems {
             tracing::error!(
                 key = problem.key,
@@ -107,6 +110,7 @@ impl Restore<'_> {
         &self,
         source: &Store,
         backup: &Backup,
+        depth: VerifyDepth,
     ) -> Result<Vec<Problem>, StoreError> {
         let copier = Copier {
             source: source.clone(),
@@ -114,24 +118,39 @@ impl Restore<'_> {
             turns: Semaphore::new(OBJECTS_AT_ONCE),
         };
         let options = StoreOptions {
-            // Each request to the two stores has its own limit.
+            // Each request to the two stores has its own limit, and the copier repeats them.
             timeout: Duration::from_hours(24),
+            attempts: 1,
             ..StoreOptions::default()
         };
         let (store, mut logged) = (Store::new(Arc::new(copier), options), Instant::now());
+        let step = match depth {
+            VerifyDepth::Indexes => "copying the backup",
+            VerifyDepth::Everything => "checking the copy of the backup",
+        };
         let log = |done: &Verification| {
             if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
-                tracing::info!(
-                    bytes = done.bytes,
-                    of = backup.header.bytes,
-                    "copying the backup"
-                );
+                tracing::info!(bytes = done.bytes, of = backup.header.bytes, "{step}");
             }
         };
-        let verification = backup::verify(&store, backup, VerifyDepth::Everything, log).await?;
+        let verification = backup::verify(&store, backup, depth, log).await?;
         Ok(verification.problems)
     }
+}
+
+/// Fails if the objects with `problems` may have gone with their backup.
+async fn check_is_kept(
+    source: &Store,
+    id: BackupId,
+    problems: &[Problem],
+) -> Result<(), RestoreError> {
+    if problems.is_empty() || backup::kept(source).await?.contains(&id) {
+        return Ok(());
+    }
+    Err(RestoreError::Transient(format!(
+        "backup {id} has expired while it was copied; one of `chronik backup now` is kept for longer"
+    )))
 }
 
 /// Tells a reservation for a copy of this store from others. Two prefixes may have different objects
@@ -148,19 +167,31 @@ struct Copier {
 }
 
 impl Copier {
+    /// Outlasts an outage, because a verification that fails begins again.
     async fn read<F: Future<Output = Result<Bytes, StoreError>>>(
         &self,
         key: &str,
         request: impl Fn() -> F,
     ) -> Result<Bytes, Failure> {
-        let read = match request().await {
-            Err(error) if error.kind == ErrorKind::NotFound => match self.copy(key).await {
-                Err(error) if error.kind != ErrorKind::AlreadyExists => Err(error),
-                _ => request().await,
-            },
-            read => read,
-        };
-        read.map_err(|error| Failure::new(error.kind, error.to_string()))
+        let mut deadline = None;
+        loop {
+            let read = match request().await {
+                Err(error) if error.kind == ErrorKind::NotFound => match self.copy(key).await {
+                    Err(error) if error.kind != ErrorKind::AlreadyExists => Err(error),
+                    _ => request().await,
+                },
+                read => read,
+            };
+            match read {
+                Err(error) if error.kind == ErrorKind::Transient && may_retry(&mut deadline) => {
+                    if let Some(line) = FAILURES.line() {
+                        tracing::warn!(%error, left_out = line.left_out(), "cannot copy an object yet; retrying");
+                    }
+                }
+                read => return read.map_err(|error| Failure::new(error.kind, error.to_string())),
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
     }
 
     async fn copy(&self, key: &str) -> Result<(), StoreError> {

@@ -1,5 +1,6 @@
 //! Restores beside a cluster that runs, and what that cluster can do afterwards.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -12,6 +13,7 @@ use chronik_core::metadata::{
     BackupId, Command, ConfigResource, Image, MetadataPlane as _, NewTopic, State, Timeline,
 };
 use chronik_core::stream::TopicSettings as _;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -334,6 +336,77 @@ async fn rule_21_a_restore_into_another_prefix_only_reads_and_survives_faults_an
         changes,
         "two URLs may name one prefix"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_outlasts_many_short_outages_but_not_a_long_one() {
+    for (outage, succeeds) in [(Duration::from_secs(90), true), (60 * MINUTE, false)] {
+        let (mut source, id) = live().await;
+        source.tasks.shutdown().await;
+        let (target, first_puts) = (SimStore::new(1), Mutex::new(BTreeMap::new()));
+        let store = with_obstacles(&target, move |it| {
+            if it.operation != Operation::Put {
+                return None;
+            }
+            let mut first_puts = first_puts.lock();
+            let first = first_puts
+                .entry(it.key.to_owned())
+                .or_insert_with(Instant::now);
+            let fails = first.elapsed() < outage && (succeeds || it.key.starts_with(keys::LOGS));
+            fails.then_some(Obstacle::Error(ErrorKind::Transient))
+        });
+        let began = Instant::now();
+        let result = first_image(&store, &copy_from(&source.sim), &Rng::seeded(1)).await;
+        if succeeds {
+            result.unwrap();
+            assert_latest_is_whole(&target, id, 30).await;
+        } else {
+            assert!(matches!(result, Err(RestoreError::Transient(_))));
+            assert!(began.elapsed() < 10 * MINUTE);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_checks_the_records_once_and_when_it_needs_its_source_no_more() {
+    const TOPICS: u32 = 40;
+    let mut source = TestController::start(OPTIONS).await;
+    for number in 0..TOPICS {
+        let id = source.leaders.create(&format!("t{number}"), &[0]);
+        source.leaders.append(id, 1);
+    }
+    source.back_up().await;
+    source.tasks.shutdown().await;
+    let (checked, outage) = (Arc::new(AtomicU32::new(0)), Mutex::new(None));
+    let (of_source, of_target) = (checked.clone(), checked.clone());
+    let old = with_obstacles(&source.sim, move |it| {
+        let has_begun = of_source.load(Ordering::Relaxed) > 0;
+        assert!(!(has_begun && it.key.starts_with(keys::LOGS)), "{}", it.key);
+        None
+    });
+    let new = with_obstacles(&SimStore::new(1), move |it| {
+        // An object begins with its records. One byte is asked for to see whether it exists.
+        let has_records = it
+            .range
+            .as_ref()
+            .is_some_and(|it| it.start == 0 && it.end > 1);
+        if !has_records || !it.key.starts_with(keys::LOGS) {
+            return None;
+        }
+        if of_target.load(Ordering::Relaxed) == TOPICS / 2
+            && outage.lock().get_or_insert_with(Instant::now).elapsed() < MINUTE
+        {
+            return Some(Obstacle::Error(ErrorKind::Transient));
+        }
+        of_target.fetch_add(1, Ordering::Relaxed);
+        None
+    });
+    let request = RestoreRequest {
+        source: Some(old),
+        ..plain()
+    };
+    first_image(&new, &request, &Rng::seeded(1)).await.unwrap();
+    assert_eq!(checked.load(Ordering::Relaxed), TOPICS);
 }
 
 #[tokio::test(start_paused = true)]

@@ -38,12 +38,15 @@ use watch::Watcher;
 
 use crate::backup::{self, Backup, BackupError};
 use crate::ownership::{TimelineError, TimelineObject, backup_ids, timelines};
-use crate::store::{ErrorKind, Store, StoreError};
+use crate::store::{ErrorKind, Operation, Store, StoreError};
 
 /// How long a restore tries again while the store is down. Then the process ends, so that whatever
 /// supervises it shows the reason.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often that time begins anew because an attempt has written something. A source may let each backup
+/// expire before it is copied.
+const MAX_EXTENSIONS: u32 = 10;
 
 const LEAVE_IT: &str = "set chronik.restore.read.only=true, or name this prefix in chronik.restore.url and an empty one in chronik.remote.url";
 
@@ -172,25 +175,31 @@ pub async fn first_image(
     request: &RestoreRequest,
     rng: &Rng,
 ) -> Result<Image, RestoreError> {
-    // From the first failure on, because an attempt may take long.
-    let mut deadline = None;
+    let (mut deadline, mut extensions) = (None, 0);
     let restore = Restore {
         store,
         request,
         rng,
     };
     loop {
-        match restore.attempt().await {
-            Err(RestoreError::Transient(error))
-                if Instant::now()
-                    < *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT) =>
-            {
+        let written = store.stats(Operation::Put).bytes;
+        let result = restore.attempt().await;
+        if store.stats(Operation::Put).bytes > written && extensions < MAX_EXTENSIONS {
+            (deadline, extensions) = (None, extensions + 1);
+        }
+        match result {
+            Err(RestoreError::Transient(error)) if may_retry(&mut deadline) => {
                 tracing::warn!(%error, "cannot restore the backup yet; retrying");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
             result => return result,
         }
     }
+}
+
+/// To be called after each failure. The time counts from the first, because an attempt may take long.
+fn may_retry(deadline: &mut Option<Instant>) -> bool {
+    Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT)
 }
 
 struct Restore<'a> {
