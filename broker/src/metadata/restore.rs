@@ -133,17 +133,22 @@ impl Image {
     ///
     /// Topics, settings, users, ACLs, quotas and feature levels stay. Whatever concerns the source's
     /// nodes goes, also their own dynamic settings. So do the transactions: a recovering leader ends
-    /// those that are open in its log. Mirrors are paused.
+    /// those that are open in its log. Mirrors are paused. A read-only restore can't copy objects, so it
+    /// lacks the topics that have origins.
     pub fn restored(&self, target: RestoreTarget<'_>) -> Result<Image, EpochsExhausted> {
         let mut image = Image::empty_at(target.cluster_id, ClusterVersion::NEWEST);
+        let can_copy = target.claim.state != ClaimState::ReadOnly;
+        let can_load = |topic: &Topic| can_copy || !self.is_being_copied(topic);
         for topic in self.topics() {
-            if &*topic.name != TRANSACTION_STATE_TOPIC {
+            if &*topic.name != TRANSACTION_STATE_TOPIC && can_load(topic) {
                 let unplaced =
                     UnplacedTopic::new(topic, target.timelines_since).ok_or(EpochsExhausted)?;
                 image.restore.unplaced.insert(topic.id, unplaced);
             }
         }
-        image.restore.origins = self.restore.origins.clone();
+        if can_copy {
+            image.restore.origins = self.restore.origins.clone();
+        }
         image.restore.initial_voters = target.initial_voters;
         image.restore.source_nodes = self.nodes_for_replicas().count() as u32;
         image.remote_logs = self
@@ -153,7 +158,9 @@ impl Image {
             .collect();
         let stays = |resource: &ConfigResource| match resource {
             ConfigResource::Broker(_) => false,
-            ConfigResource::Topic(name) => &**name != TRANSACTION_STATE_TOPIC,
+            ConfigResource::Topic(name) => {
+                &**name != TRANSACTION_STATE_TOPIC && self.topic(name).is_none_or(|it| can_load(it))
+            }
             _ => true,
         };
         let configs = self.configs.iter().filter(|(resource, _)| stays(resource));

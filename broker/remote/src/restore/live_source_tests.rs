@@ -622,3 +622,28 @@ async fn rule_23_only_a_damaged_backup_that_may_have_newer_records_stops_the_sea
     let error = find(&source, "other").await.unwrap_err();
     assert!(matches!(error, FindTopicError::Backup(_)), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_a_drill_does_not_wait_for_a_topic_whose_objects_it_cannot_copy() {
+    let (source, _) = live().await;
+    restore_as(&source, &find(&source, "t").await.unwrap(), "again");
+    let resource = ConfigResource::Topic("again".into());
+    source.leaders.apply(Command::SetConfigs {
+        resource: resource.clone(),
+        changes: vec![("segment.ms".to_owned(), Some("5".to_owned()))],
+    });
+    let mut backup = source.back_up().await.backup.clone();
+    // So the restore gives settings to its topics.
+    backup.topic_defaults = TopicDefaults::new();
+    put(&source.sim, &backup);
+    for (mode, has_it) in [
+        (RestoreMode::ReadOnly, false),
+        (RestoreMode::TakeOver, true),
+    ] {
+        let request = RestoreRequest::of_latest(mode);
+        let image = restore(&source.sim, &request).await.unwrap();
+        assert_eq!(image.has_origins(), has_it);
+        assert_eq!(image.configs(&resource).count(), 2 * usize::from(has_it));
+        assert_eq!(image.remote_logs().count(), 1 + usize::from(has_it));
+    }
+}

@@ -282,9 +282,15 @@ impl Restore<'_> {
     fn keep_defaults(&self, backup: &Backup, image: &mut Image) {
         // The image has no settings of single nodes.
         let layers = self.request.layers.with_image(image, NodeId::FIRST);
+        let can_copy = !image.is_read_only_restore();
+        let restored: Vec<_> = backup
+            .image
+            .topics()
+            .filter(|it| !is_internal(&it.name) && (can_copy || !backup.image.is_being_copied(it)))
+            .collect();
         for (name, value) in layers.defaults_to_keep(&backup.topic_defaults) {
             let mut topics = 0;
-            for topic in backup.image.topics().filter(|it| !is_internal(&it.name)) {
+            for topic in &restored {
                 let resource = ConfigResource::Topic(Arc::clone(&topic.name));
                 if image.config(&resource, &name).is_none() {
                     image.set_topic_config(&topic.name, &name, &value);
@@ -390,6 +396,14 @@ fn log(backup: &Backup, claim: &TimelineClaim) {
             first,
             "the backup lacks the newer records of topics with remote.log.copy.disable"
         );
+    }
+    for topic in backup.image.topics() {
+        if claim.state == ClaimState::ReadOnly && backup.image.is_being_copied(topic) {
+            tracing::warn!(
+                topic = %topic.name,
+                "a read-only restore leaves out a topic that was itself being restored during the backup"
+            );
+        }
     }
     for resource in backup.image.config_resources() {
         if let ConfigResource::Broker(node) = resource {
