@@ -79,6 +79,14 @@ impl LeaderSetup {
         setup
     }
 
+    /// All small uploads are in packs, which have room for those of all partitions.
+    pub(crate) fn packed() -> Self {
+        let mut setup = Self::default();
+        (setup.options.pack_bytes, setup.options.pack_min_uploads) = (1 << 20, 1);
+        setup.options.memory_bytes = 1 << 20;
+        setup
+    }
+
     pub(crate) fn start(self) -> TestLeader {
         let node = TestNode::running();
         for command in claim_commands() {

@@ -245,3 +245,72 @@ async fn rule_24_a_lost_page_is_a_gap_and_a_lost_manifest_leaves_only_the_end_of
         }
     }
 }
+
+/// Five batches are in an object of their own. The sixth shares a pack with another topic, and so does the
+/// manifest. Returns the entry of that batch.
+async fn start_with_pack() -> (TestLeader, Arc<Partition>, ObjectEntry) {
+    let leader = LeaderSetup::packed().start();
+    let [other, origin] = ["other", "orders"].map(|topic| leader.node.partition(topic));
+    for count in [5, 1] {
+        append(&other, records(1000), count).await;
+        append(&origin, records(1000), count).await;
+        let delays = tokio::join!(leader.back_up(&other), leader.back_up(&origin));
+        assert_eq!(delays, (None, None));
+    }
+    let tail = object_with(&leader, &origin, Offset::new(10)).await;
+    assert_eq!(
+        (tail.start, tail.id.slot.is_some()),
+        (Offset::new(10), true)
+    );
+    assert_eq!(leader.bucket.keys(keys::PACKS).len(), 1);
+    (leader, origin, tail)
+}
+
+/// Restores the topic on a node that has downloaded nothing yet, and no longer has the original.
+fn restore_deleted(leader: TestLeader, origin: &Partition) -> TestLeader {
+    restore(&leader, origin);
+    leader.node.command(Command::DeleteTopic(origin.id().topic));
+    leader.restart(None)
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_24_damaged_records_in_a_pack_cost_only_those_records() {
+    let (leader, origin, tail) = start_with_pack().await;
+    let key = keys::log_object(origin.id(), tail.id);
+    let mut expected = batches(&origin);
+    assert!(expected.remove(&tail.start));
+    let mut bytes = leader.bucket.object(&key).unwrap().to_vec();
+    bytes[tail.id.slot.unwrap().position as usize + 70] ^= 1;
+    leader.bucket.insert(&key, bytes.into());
+    let leader = restore_deleted(leader, &origin);
+
+    let partition = skip(&leader, &key).await;
+    assert_eq!(batches(&partition), expected);
+    assert_eq!(partition.offsets().log_end, tail.end);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_24_a_lost_pack_costs_the_records_in_other_objects_only_on_request() {
+    for is_put_back in [true, false] {
+        let (leader, origin, tail) = start_with_pack().await;
+        let (key, expected) = (keys::log_object(origin.id(), tail.id), batches(&origin));
+        let pack = leader.bucket.object(&key).unwrap();
+        leader.bucket.remove(&key);
+        let leader = restore_deleted(leader, &origin);
+        let command = RestoreCommand::SkipLost(again(&leader).id().topic);
+        leader.node.command(Command::Restore(command));
+        assert_waits_at(&leader, &key, MANIFEST_LOST_IN_RESTORE).await;
+        let error = leader.recovery.last_error().unwrap();
+        assert!(error.contains("all offsets from 0 to 11"), "{error}");
+
+        if is_put_back {
+            leader.bucket.insert(&key, pack);
+            pass(MINUTE).await;
+            assert_eq!(batches(&again(&leader)), expected);
+        } else {
+            let partition = go_on(&leader, RestoreCommand::SkipLostManifests).await;
+            assert_eq!(batches(&partition), BTreeSet::new());
+        }
+        assert_eq!(again(&leader).offsets().log_end, tail.end);
+    }
+}

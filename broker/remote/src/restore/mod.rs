@@ -12,6 +12,8 @@
 mod copy;
 #[cfg(test)]
 mod live_source_tests;
+#[cfg(test)]
+mod pack_tests;
 mod reclaim;
 #[cfg(test)]
 mod tests;
