@@ -192,11 +192,6 @@ impl Image {
         self.restore.origins.get(id)
     }
 
-    /// Whether a partition of the topic still has an origin.
-    pub fn is_being_copied(&self, topic: &Topic) -> bool {
-        topic.indexed().any(|(id, _)| self.origin(&id).is_some())
-    }
-
     /// Whether the restore of a single topic still needs the objects of its backup.
     pub fn has_origins(&self) -> bool {
         !self.restore.origins.is_empty()
@@ -216,6 +211,11 @@ impl Image {
     pub fn is_being_restored(&self, id: &TopicPartition) -> bool {
         self.partition(id)
             .is_some_and(|it| it.recovery == Some(LeaderRecovery::Restore))
+    }
+
+    /// Whether a partition of the topic still has an origin.
+    pub fn is_being_copied(&self, topic: &Topic) -> bool {
+        topic.indexed().any(|(id, _)| self.origin(&id).is_some())
     }
 
     pub fn is_read_only_restore(&self) -> bool {

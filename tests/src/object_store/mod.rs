@@ -4,6 +4,7 @@ mod proxy;
 mod seaweedfs;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use tempfile::TempDir;
 
@@ -17,7 +18,8 @@ const PREFIX: &str = "test/";
 #[derive(Debug)]
 enum Location {
     Directory(TempDir),
-    S3(SeaweedFs, StoreProxy),
+    /// With the name of the bucket.
+    S3(Arc<SeaweedFs>, StoreProxy, &'static str),
 }
 
 /// An empty store, which is removed when it is dropped. Keys are relative to its URL.
@@ -45,17 +47,43 @@ impl TestStore {
             return None;
         };
         let proxy = StoreProxy::start(server.address.clone());
-        let keys_dir = server.keys_dir.display().to_string();
+        let keys_dir = server.keys_dir.clone();
+        Some(Self::in_bucket(Arc::new(server), proxy, BUCKET, &keys_dir))
+    }
+
+    /// An empty store on the same S3 server. Its keys may write only there, but also read this store.
+    #[must_use]
+    pub fn for_drills(&self) -> Self {
+        let (server, proxy) = self.s3_parts();
+        let created = server.request("PUT", "drill", b"");
+        created.expect("the bucket can be created");
+        let keys_dir = server.keys_dir.with_file_name("drill-keys");
+        std::fs::create_dir(&keys_dir).expect("the directory can be written");
+        for (name, content) in [
+            ("access-key-id", "drill"),
+            ("secret-access-key", "drill-secret"),
+        ] {
+            std::fs::write(keys_dir.join(name), content).expect("the directory can be written");
+        }
+        Self::in_bucket(Arc::clone(server), proxy.clone(), "drill", &keys_dir)
+    }
+
+    fn in_bucket(
+        server: Arc<SeaweedFs>,
+        proxy: StoreProxy,
+        bucket: &'static str,
+        keys_dir: &Path,
+    ) -> Self {
         let endpoint = format!("http://{}", proxy.address);
-        Some(Self {
+        Self {
             settings: vec![
-                ("chronik.remote.url", format!("s3://{BUCKET}/test")),
+                ("chronik.remote.url", format!("s3://{bucket}/test")),
                 ("chronik.remote.credentials", "keys".to_owned()),
-                ("chronik.remote.keys.dir", keys_dir),
+                ("chronik.remote.keys.dir", keys_dir.display().to_string()),
                 ("chronik.remote.endpoint", endpoint),
             ],
-            location: Location::S3(server, proxy),
-        })
+            location: Location::S3(server, proxy, bucket),
+        }
     }
 
     pub fn url(&self) -> &str {
@@ -102,9 +130,9 @@ impl TestStore {
         self.settings.last_mut().expect("it is the endpoint").1 = endpoint;
     }
 
-    fn s3_parts(&self) -> (&SeaweedFs, &StoreProxy) {
+    fn s3_parts(&self) -> (&Arc<SeaweedFs>, &StoreProxy) {
         match &self.location {
-            Location::S3(server, proxy) => (server, proxy),
+            Location::S3(server, proxy, _) => (server, proxy),
             Location::Directory(_) => panic!("the store is not an S3 server"),
         }
     }
@@ -120,7 +148,7 @@ impl TestStore {
         let mut objects = Vec::new();
         match &self.location {
             Location::Directory(dir) => list_directory(dir.path(), "", &mut objects),
-            Location::S3(server, _) => list_bucket(server, &mut objects),
+            Location::S3(server, _, bucket) => list_bucket(server, bucket, &mut objects),
         }
         objects.retain(|(key, _)| key.starts_with(prefix));
         objects.sort();
@@ -130,7 +158,7 @@ impl TestStore {
     pub fn read(&self, key: &str) -> Vec<u8> {
         let bytes = match &self.location {
             Location::Directory(dir) => std::fs::read(dir.path().join(key)),
-            Location::S3(server, _) => server.request("GET", &path_of(key), b""),
+            Location::S3(server, _, bucket) => server.request("GET", &path_of(bucket, key), b""),
         };
         bytes.unwrap_or_else(|why| panic!("cannot read {key}: {why}"))
     }
@@ -143,7 +171,9 @@ impl TestStore {
                 std::fs::create_dir_all(path.parent().expect("it is in the store"))
                     .and_then(|()| std::fs::write(&path, bytes))
             }
-            Location::S3(server, _) => server.request("PUT", &path_of(key), bytes).map(drop),
+            Location::S3(server, _, bucket) => server
+                .request("PUT", &path_of(bucket, key), bytes)
+                .map(drop),
         };
         written.unwrap_or_else(|why| panic!("cannot write {key}: {why}"));
     }
@@ -151,14 +181,16 @@ impl TestStore {
     pub fn remove(&self, key: &str) {
         let removed = match &self.location {
             Location::Directory(dir) => std::fs::remove_file(dir.path().join(key)),
-            Location::S3(server, _) => server.request("DELETE", &path_of(key), b"").map(drop),
+            Location::S3(server, _, bucket) => server
+                .request("DELETE", &path_of(bucket, key), b"")
+                .map(drop),
         };
         removed.unwrap_or_else(|why| panic!("cannot remove {key}: {why}"));
     }
 }
 
-fn path_of(key: &str) -> String {
-    format!("{BUCKET}/{PREFIX}{key}")
+fn path_of(bucket: &str, key: &str) -> String {
+    format!("{bucket}/{PREFIX}{key}")
 }
 
 /// Leaves out temporary files, and what a node deletes meanwhile.
@@ -176,14 +208,14 @@ fn list_directory(dir: &Path, prefix: &str, objects: &mut Vec<(String, u64)>) {
     }
 }
 
-fn list_bucket(server: &SeaweedFs, objects: &mut Vec<(String, u64)>) {
+fn list_bucket(server: &SeaweedFs, bucket: &str, objects: &mut Vec<(String, u64)>) {
     let field = |xml: &str, name: &str| {
         let (_, rest) = xml.split_once(&format!("<{name}>"))?;
         Some(rest.split_once('<')?.0.to_owned())
     };
     let mut after = String::new();
     loop {
-        let query = format!("{BUCKET}?list-type=2&prefix={PREFIX}{after}");
+        let query = format!("{bucket}?list-type=2&prefix={PREFIX}{after}");
         let page = server.request("GET", &query, b"");
         let page = String::from_utf8(page.expect("the bucket can be listed")).expect("it is XML");
         for object in page.split("<Contents>").skip(1) {

@@ -17,6 +17,8 @@ pub const MISSING: &str = "needs weed (SeaweedFS)";
 const IDENTITIES: &str = r#"{"identities": [
   {"name": "test", "credentials": [{"accessKey": "test", "secretKey": "test-secret"}],
    "actions": ["Read", "Write", "List"]},
+  {"name": "drill", "credentials": [{"accessKey": "drill", "secretKey": "drill-secret"}],
+   "actions": ["Read", "List", "Write:drill"]},
   {"name": "anonymous", "actions": ["Admin", "Read", "Write", "List"]}
 ]}"#;
 const TIMEOUT: Duration = Duration::from_mins(1);

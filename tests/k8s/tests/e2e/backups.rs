@@ -1,4 +1,5 @@
 //! A running cluster gets an object store, is deleted with its volumes, and is restored from the bucket.
+//! Other restores run beside their source.
 
 use std::time::Instant;
 
@@ -227,4 +228,82 @@ fn a_cluster_is_restored_from_its_bucket_after_it_was_deleted_with_its_volumes()
         "chroniktopic/orders",
     ]);
     namespace.kubectl(&["delete", "secret", KEYS, CLIENT]);
+}
+
+/// A cluster of one node with backups in this prefix.
+fn single_node(store: &StorePod, prefix: &str) -> Value {
+    let mut spec = cluster_spec(1);
+    spec["config"] = json!({ "offsets.topic.num.partitions": "1" });
+    spec["objectStorage"] = store.spec(prefix, KEYS);
+    spec["backup"] = json!({ "interval": "30s" });
+    spec
+}
+
+fn read_all(cluster: &Cluster, topic: &str) -> String {
+    cluster.chronik(&["consume", topic, "--from-beginning", "--exit-at-end"])
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make e2e"]
+fn restores_beside_a_running_cluster_take_its_prefix_only_on_request() {
+    if !StorePod::is_available() {
+        chronik_tests::skip("needs weed (SeaweedFS)");
+        return;
+    }
+    let operator = Operator::install();
+    let namespace = operator.cluster_namespace();
+    let store = StorePod::start(&namespace);
+    put_keys(&namespace, SECRET_KEY);
+    let live_spec = single_node(&store, "live");
+    let live = Cluster::start(&namespace, "live", &live_spec);
+    live.chronik(&["topic", "create", "orders", "--partitions", "1"]);
+    let pod = live.pod(0);
+    let exec = ["exec", "--stdin", &pod, "-c", "chronik", "--", "/chronik"];
+    let produce = [&exec[..], &["produce", "orders"]].concat();
+    let orders = lines(0..RECORDS);
+    namespace.try_kubectl(&produce, &orders).expect("producing");
+    live.plugin(&["backup"]);
+
+    let mut spec = live_spec.clone();
+    spec["restore"] = json!({ "backup": "latest" });
+    let refused = Cluster {
+        namespace: namespace.clone(),
+        name: "refused".to_owned(),
+    };
+    refused.apply(&spec);
+    refused.wait_for_resource("the refusal", CHANGE_TIMEOUT, |resource| {
+        let conditions = resource["status"]["conditions"].to_string();
+        conditions.contains("RestoreFailed") && conditions.contains("in use by")
+    });
+    drop(refused);
+
+    let mut copy_spec = single_node(&store, "copy");
+    let without_restore = copy_spec.clone();
+    copy_spec["restore"] = json!({ "backup": "latest", "url": live_spec["objectStorage"]["url"] });
+    let copy = Cluster::start(&namespace, "copy", &copy_spec);
+    wait_for_backups(&copy, "BackedUp");
+    copy.plugin(&["backup", "--verify"]);
+    let pods = copy.pod_uids();
+    copy.apply_and_wait(&without_restore);
+    assert_eq!(copy.pod_uids(), pods, "the removal restarts no node");
+    assert_eq!(read_all(&copy, "orders"), orders);
+    drop(copy);
+
+    // The prefix is still its own.
+    live.plugin(&["backup"]);
+    live.chronik(&["topic", "delete", "orders"]);
+    live.chronik(&["backup", "restore", "orders", "--as", "orders-restored"]);
+    assert_eq!(read_all(&live, "orders-restored"), orders);
+    live.plugin(&["backup"]);
+
+    spec["restore"]["takeOver"] = json!(true);
+    let successor = Cluster::start(&namespace, "successor", &spec);
+    assert_eq!(read_all(&successor, "orders-restored"), orders);
+    wait_for_backups(&live, "NotOwner");
+    drop(successor);
+    live.chronik(&["backup", "reclaim"]);
+    wait_for_backups(&live, "BackedUp");
+
+    drop(live);
+    namespace.kubectl(&["delete", "secret", KEYS]);
 }

@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use chronik_tests::object_store::TestStore;
 use chronik_tests::secured::as_operator;
 use chronik_tests::{Cluster, Node, NodeBuilder, run_chronik, wait_until};
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::restore::{
-    FEW_OFFSET_PARTITIONS, LATEST, READ_ONLY, back_up, builder, group_offsets, produce_with_keys,
-    records, run, wait_for_log_line,
+    FEW_OFFSET_PARTITIONS, LATEST, READ_ONLY, TAKE_OVER, back_up, builder, group_offsets,
+    produce_with_keys, records, run, wait_for_log_line,
 };
 use super::{QUICK, create_tiered_topic, lines};
 
@@ -51,10 +52,12 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// `restrict` gives a drill its rights to the live store.
-fn run_drills(restrict: impl Fn(NodeBuilder, &TestStore) -> NodeBuilder) {
-    let store = TestStore::directory();
-    let live = builder(&store, LIVE).start();
+/// `restrict` gives a drill its rights to the live `store`. One drill copies the backup to `own`.
+fn run_drills(store: &TestStore, own: &TestStore, restrict: impl Fn(NodeBuilder) -> NodeBuilder) {
+    let live = builder(store, LIVE).start();
+    live.create_topic("packed", 100, 1);
+    produce_with_keys(&live, "packed", &lines(0..1000, 10));
+    let packed = records(&live, "packed");
     live.create_topic("load", 2, 1);
     live.create_topic("old", 1, 1);
     create_tiered_topic(&live, "tiered", 1, 1, &[]);
@@ -80,15 +83,13 @@ fn run_drills(restrict: impl Fn(NodeBuilder, &TestStore) -> NodeBuilder) {
         let before = records(&live, "load");
         back_up(&live);
         let objects = [store.objects("logs/"), store.objects("backups/")].concat();
+        assert!(!store.keys("logs/packs/").is_empty());
 
-        let own = TestStore::directory();
-        let copying = eager(&own).set("chronik.restore.url", store.url());
-        for (drill, backs_up) in [
-            (eager(&store).set_all(&[READ_ONLY]), false),
-            (copying, true),
-        ] {
-            let drill = restrict(drill, &store).start();
-            wait_for_backups(if backs_up { &own } else { &store });
+        let copying = eager(own).set("chronik.restore.url", store.url());
+        for (drill, backs_up) in [(eager(store).set_all(&[READ_ONLY]), false), (copying, true)] {
+            let drill = restrict(drill).start();
+            wait_for_backups(if backs_up { own } else { store });
+            assert!(records(&drill, "packed") == packed);
             assert!(drill.consume_all("old") == old, "old records are gone");
             assert!(drill.consume_all("tiered") == tiered);
             let (found, all) = (records(&drill, "load"), records(&live, "load"));
@@ -96,10 +97,10 @@ fn run_drills(restrict: impl Fn(NodeBuilder, &TestStore) -> NodeBuilder) {
             assert!(found.iter().all(|it| all.binary_search(it).is_ok()));
             produce_with_keys(&drill, "load", &lines(0..20, 100));
             run(&drill, "topic delete tiered");
-            wait_for_backups(if backs_up { &own } else { &store });
+            wait_for_backups(if backs_up { own } else { store });
         }
-        verify_latest(&own);
-        let refusal = restrict(eager(&store), &store).build().refusal();
+        verify_latest(own);
+        let refusal = restrict(eager(store)).build().refusal();
         assert!(refusal.contains("a cluster that still runs"), "{refusal}");
 
         let after = store.objects("");
@@ -116,13 +117,14 @@ fn run_drills(restrict: impl Fn(NodeBuilder, &TestStore) -> NodeBuilder) {
         }
     });
     back_up(&live);
-    verify_latest(&store);
+    verify_latest(store);
     assert!(live.consume_all("tiered") == tiered);
 }
 
 #[test]
 fn drills_that_may_write_have_every_record_and_leave_a_live_cluster_alone() {
-    run_drills(|drill, _| drill);
+    let (store, own) = (TestStore::directory(), TestStore::directory());
+    run_drills(&store, &own, |drill| drill);
 }
 
 #[test]
@@ -131,11 +133,25 @@ fn drills_need_only_the_right_to_read() {
     if !probe.is_ok_and(|it| it.status.success()) {
         return chronik_tests::skip("needs the right to create a mount namespace");
     }
-    run_drills(|drill, store| {
+    let (store, own) = (TestStore::directory(), TestStore::directory());
+    run_drills(&store, &own, |drill| {
         let script = r#"mount --bind -o ro "$0" "$0" && exec "$@""#;
         let path = store.path().to_str().expect("a temporary path is text");
         drill.command_prefix(&["unshare", "--mount", "sh", "-c", script, path])
     });
+}
+
+#[test]
+fn drills_need_only_s3_keys_that_may_read_the_live_bucket() {
+    let Some(store) = TestStore::s3() else { return };
+    let own = store.for_drills();
+    let mut keys = own.settings();
+    keys.retain(|(name, _)| *name == "chronik.remote.keys.dir");
+    run_drills(&store, &own, |drill| drill.set_all(&keys));
+
+    let takeover = builder(&store, &[LATEST, DRILL, TAKE_OVER]).set_all(&keys);
+    let refusal = takeover.build().refusal();
+    assert!(refusal.contains("cannot put"), "{refusal}");
 }
 
 #[test]
@@ -272,4 +288,44 @@ fn a_restore_waits_at_a_lost_object_until_it_may_skip_it() {
     let expected: Vec<String> = all.into_iter().filter(is_kept).collect();
     assert!((200..300).contains(&expected.len()), "{lost:?}");
     assert!(records(&restored, "t") == expected);
+}
+
+#[test]
+fn a_lost_pack_costs_whole_partitions_only_with_a_further_flag() {
+    let store = TestStore::directory();
+    let source = builder(&store, &[]).start();
+    source.create_topic("t", 100, 1);
+    produce_with_keys(&source, "t", &lines(0..1000, 10));
+    back_up(&source);
+    let all = records(&source, "t");
+    drop(source);
+    let pack = store.keys("logs/packs/").pop().expect("there is a pack");
+    store.remove(&pack);
+
+    let restored = builder(&store, &[LATEST, READ_ONLY, DRILL]).start();
+    wait_for_log_line(&restored, "--whole-partitions");
+    let answer = as_operator(&restored, "backup skip-lost t --yes", "").expect_success();
+    assert!(answer.contains("still waits"), "{answer}");
+    let command = "backup skip-lost t --whole-partitions";
+    let refused = as_operator(&restored, command, "");
+    assert!(refused.stderr.contains("without any record"), "{refused:?}");
+    let report = "leaves out lost records";
+    assert!(restored.log_lines_containing(report).is_empty());
+
+    as_operator(&restored, &format!("{command} --yes"), "").expect_success();
+    wait_until("all partitions to load", || {
+        let status = as_operator(&restored, "cluster status --output json", "").json();
+        status["object_storage"]["recovering_partitions"] == 0
+    });
+    let found = records(&restored, "t");
+    assert!(found.len() < all.len());
+    assert!(found.iter().all(|it| all.binary_search(it).is_ok()));
+    wait_until("the log to name each lost record", || {
+        let lines = restored.log_lines_containing(report);
+        let offset = |line: &Value, name: &str| line[name].as_i64().expect("an offset");
+        let lost = lines
+            .iter()
+            .map(|it| offset(it, "last") - offset(it, "first") + 1);
+        lost.sum::<i64>() as usize == all.len() - found.len()
+    });
 }
