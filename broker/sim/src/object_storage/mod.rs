@@ -12,10 +12,12 @@
 //! - `backups`: what each backup must contain
 //! - `expiry`: which earlier ones it must keep
 //! - `restore`: the new cluster at the end of each run
+//! - `drills`: further restores from its backups
 
 mod backups;
 mod bucket;
 mod client;
+mod drills;
 mod expiry;
 mod faults;
 mod history;

@@ -106,7 +106,11 @@ impl Workload {
         if plan.waits_for_deletion {
             self.wait_for_deletion().await?;
         }
-        self.check_bucket().await
+        self.check_bucket().await?;
+        if super::drills::are_due(source.cluster.env.seed) {
+            Box::pin(self.run_drills()).await?;
+        }
+        Ok(())
     }
 
     /// Makes the topics of the backup known, each with the records that it must have.
