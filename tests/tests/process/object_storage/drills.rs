@@ -314,7 +314,8 @@ fn a_lost_pack_costs_whole_partitions_only_with_a_further_flag() {
 
     as_operator(&restored, &format!("{command} --yes"), "").expect_success();
     wait_until("all partitions to load", || {
-        let status = as_operator(&restored, "cluster status --output json", "").json();
+        let status = as_operator(&restored, "cluster status --output json", "");
+        let status: Value = serde_json::from_str(&status.stdout).expect("JSON");
         status["object_storage"]["recovering_partitions"] == 0
     });
     let found = records(&restored, "t");
