@@ -57,6 +57,8 @@ pub enum RestoreCommand {
     },
     /// Lets the restore of a topic leave out the records of objects that are missing or damaged.
     SkipLost(TopicId),
+    /// Likewise, and also all records of a partition whose manifest is lost.
+    SkipLostManifests(TopicId),
     /// The cluster has created the object of a further timeline, after a restore had taken its prefix.
     Reclaim {
         /// The token of the claim that the proposer saw.
@@ -95,6 +97,8 @@ pub(super) struct Restore {
     pub origins: OrdMap<TopicPartition, Origin>,
     /// See [`RestoreCommand::SkipLost`].
     pub skips_lost: OrdSet<TopicId>,
+    /// Some of those. See [`RestoreCommand::SkipLostManifests`].
+    pub skips_lost_manifests: OrdSet<TopicId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,17 +133,22 @@ impl Image {
     ///
     /// Topics, settings, users, ACLs, quotas and feature levels stay. Whatever concerns the source's
     /// nodes goes, also their own dynamic settings. So do the transactions: a recovering leader ends
-    /// those that are open in its log. Mirrors are paused.
+    /// those that are open in its log. Mirrors are paused. A read-only restore can't copy objects, so it
+    /// lacks the topics that have origins.
     pub fn restored(&self, target: RestoreTarget<'_>) -> Result<Image, EpochsExhausted> {
         let mut image = Image::empty_at(target.cluster_id, ClusterVersion::NEWEST);
+        let can_copy = target.claim.state != ClaimState::ReadOnly;
+        let can_load = |topic: &Topic| can_copy || !self.is_being_copied(topic);
         for topic in self.topics() {
-            if &*topic.name != TRANSACTION_STATE_TOPIC {
+            if &*topic.name != TRANSACTION_STATE_TOPIC && can_load(topic) {
                 let unplaced =
                     UnplacedTopic::new(topic, target.timelines_since).ok_or(EpochsExhausted)?;
                 image.restore.unplaced.insert(topic.id, unplaced);
             }
         }
-        image.restore.origins = self.restore.origins.clone();
+        if can_copy {
+            image.restore.origins = self.restore.origins.clone();
+        }
         image.restore.initial_voters = target.initial_voters;
         image.restore.source_nodes = self.nodes_for_replicas().count() as u32;
         image.remote_logs = self
@@ -149,7 +158,9 @@ impl Image {
             .collect();
         let stays = |resource: &ConfigResource| match resource {
             ConfigResource::Broker(_) => false,
-            ConfigResource::Topic(name) => &**name != TRANSACTION_STATE_TOPIC,
+            ConfigResource::Topic(name) => {
+                &**name != TRANSACTION_STATE_TOPIC && self.topic(name).is_none_or(|it| can_load(it))
+            }
             _ => true,
         };
         let configs = self.configs.iter().filter(|(resource, _)| stays(resource));
@@ -192,9 +203,19 @@ impl Image {
         self.is_being_restored(id) && self.restore.skips_lost.contains(&id.topic)
     }
 
+    /// Whether it may also do without all its records.
+    pub fn skips_lost_manifest(&self, id: &TopicPartition) -> bool {
+        self.is_being_restored(id) && self.restore.skips_lost_manifests.contains(&id.topic)
+    }
+
     pub fn is_being_restored(&self, id: &TopicPartition) -> bool {
         self.partition(id)
             .is_some_and(|it| it.recovery == Some(LeaderRecovery::Restore))
+    }
+
+    /// Whether a partition of the topic still has an origin.
+    pub fn is_being_copied(&self, topic: &Topic) -> bool {
+        topic.indexed().any(|(id, _)| self.origin(&id).is_some())
     }
 
     pub fn is_read_only_restore(&self) -> bool {

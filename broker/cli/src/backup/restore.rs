@@ -36,8 +36,8 @@ pub(super) struct RestoreArgs {
     /// Name of the new topic, which must not exist (default: the same)
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
-    /// The backup, as `chronik backup list` shows it (default: the newest with a deleted topic of this
-    /// name, or else the newest)
+    /// The backup, as `chronik backup list` shows it, or latest (default: the newest with the deleted topic
+    /// of this name, or else the newest)
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Number of replicas of each partition (default: as in the backup)
@@ -61,6 +61,10 @@ pub(super) struct RestoreArgs {
 pub(super) struct SkipLostArgs {
     /// A topic that is being restored, alone or with its cluster
     topic: String,
+    /// Also give up all records of each partition whose manifest is lost, although their objects may be
+    /// intact; an earlier backup usually loses less
+    #[arg(long)]
+    whole_partitions: bool,
     /// Do not ask for confirmation; required if standard input is not a terminal
     #[arg(short, long)]
     yes: bool,
@@ -73,6 +77,8 @@ struct Restored {
     topic: String,
     backup: String,
     backup_time_ms: i64,
+    /// `None` if the backup lacks the offsets of some groups.
+    group_offsets_time_ms: Option<i64>,
     partitions: u32,
     bytes: u64,
     /// The partitions whose newest records the backup lacks.
@@ -88,6 +94,7 @@ impl From<RestoreTopicResponse> for Restored {
             topic: response.topic,
             backup: backup.name,
             backup_time_ms: backup.time_ms,
+            group_offsets_time_ms: backup.group_offsets_time_ms,
             partitions: response.partitions,
             bytes: response.bytes,
             partitions_behind: backup.behind.iter().map(|it| it.partition).collect(),
@@ -98,6 +105,21 @@ impl From<RestoreTopicResponse> for Restored {
 }
 
 impl Restored {
+    /// An incomplete backup has the offsets of an earlier one, or none.
+    fn offsets_warning(&self) -> Option<String> {
+        let backup = &self.backup;
+        match self.group_offsets_time_ms {
+            Some(time_ms) if time_ms == self.backup_time_ms => None,
+            Some(time_ms) => Some(format!(
+                "backup {backup} is incomplete, so the offsets of groups may be as old as {}",
+                format_time(time_ms)
+            )),
+            None => Some(format!(
+                "backup {backup} has no offsets of groups, or only some, so the file may lack groups"
+            )),
+        }
+    }
+
     fn to_text(&self) -> String {
         let mut lines = vec![format!(
             "restoring topic {} from backup {} of {}: {}, {}",
@@ -140,7 +162,7 @@ pub(super) async fn run(
     let request = RestoreTopicRequest {
         topic: args.topic,
         new_name: args.new_name,
-        backup: args.backup.filter(|it| it != "latest"),
+        backup: args.backup,
         replication_factor: args.replication_factor,
         configs: args.config.into_iter().collect(),
         group_offsets: file.is_some(),
@@ -160,6 +182,9 @@ pub(super) async fn run(
     }
     let restored = Restored::from(response);
     global.stdout().print(&restored, Restored::to_text)?;
+    if let Some(warning) = path.and_then(|_| restored.offsets_warning()) {
+        note(&warning);
+    }
     if args.timeout.is_zero() {
         return Ok(());
     }
@@ -221,23 +246,56 @@ pub(super) async fn skip_lost(
     global: &GlobalArgs,
 ) -> Result<(), Failure> {
     let mut client = source.connect(&args.admin, global).await?.client;
-    let topic = args.topic;
+    let (topic, whole_partitions) = (args.topic, args.whole_partitions);
     if !args.yes {
         let request = DescribeTopicRestoreRequest {
             topic: topic.clone(),
         };
         let state = send_command(client.describe_topic_restore(request)).await?;
         let details: String = state.problems.into_iter().map(|it| it + "\n").collect();
-        let action = format!("restore {topic} without the records of all its lost objects");
+        let mut action = format!("restore {topic} without the records of all its lost objects");
+        if whole_partitions {
+            action += ", and without any record of each partition whose manifest is lost";
+        }
         if !confirm(&details, &action)? {
             return Err(Failure::Failed("nothing was given up".to_owned()));
         }
     }
     let request = SkipLostObjectsRequest {
         topic: topic.clone(),
+        whole_partitions,
     };
     send_command(client.skip_lost_objects(request)).await?;
-    let result = ActionResult::new("continued", "the restore of topic", topic)
-        .with_detail("the leaders' logs name the offsets that are left out");
+    let mut detail = "the leaders' logs name the offsets that are left out".to_owned();
+    if !whole_partitions {
+        detail += "; a partition whose manifest is lost still waits";
+    }
+    let result = ActionResult::new("continued", "the restore of topic", topic).with_detail(detail);
     global.stdout().print_results(&[result])
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_server::admin::proto::Backup;
+
+    use super::*;
+
+    #[test]
+    fn offsets_that_are_older_than_their_backup_or_missing_get_a_warning() {
+        let warning = |group_offsets_time_ms| {
+            let response = RestoreTopicResponse {
+                backup: Some(Backup {
+                    time_ms: 600_000,
+                    group_offsets_time_ms,
+                    ..Backup::default()
+                }),
+                ..RestoreTopicResponse::default()
+            };
+            Restored::from(response).offsets_warning()
+        };
+        assert_eq!(warning(Some(600_000)), None);
+        let older = warning(Some(300_000)).unwrap();
+        assert!(older.ends_with(&format_time(300_000)), "{older}");
+        assert!(warning(None).unwrap().contains("no offsets"));
+    }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::{LeaderEpoch, Offset, ProducerId};
+use chronik_base::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 use chronik_base::record::TransactionResult::{Abort, Commit};
 use chronik_core::metadata::testing::{Cluster, ids};
 use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic, RestoreCommand};
 use chronik_core::stream::Partition;
 
-use super::LOST_IN_RESTORE;
+use super::{LOST_IN_RESTORE, MANIFEST_LOST_IN_RESTORE};
 use crate::manifest::{self, ObjectEntry};
 use crate::store::sim::Faults;
 use crate::test_leader::{
@@ -67,16 +67,31 @@ async fn until_copied(leader: &TestLeader) {
     drop(images.wait_for(|it| !it.has_origins()).await);
 }
 
-/// Waits until the restore says that it is stuck at this object, and lets it go on.
-async fn skip(leader: &TestLeader, key: &str) -> Arc<Partition> {
+/// Waits until the restore says that it is stuck at this object.
+async fn assert_waits_at(leader: &TestLeader, key: &str, remedy: &str) {
     pass(MINUTE).await;
     let (partition, error) = (again(leader), leader.recovery.last_error().unwrap());
     assert_eq!(partition.led_epoch(), None);
-    assert!(
-        error.contains(key) && error.ends_with(LOST_IN_RESTORE),
-        "{error}"
-    );
-    let command = RestoreCommand::SkipLost(partition.id().topic);
+    assert!(error.contains(key) && error.ends_with(remedy), "{error}");
+}
+
+async fn skip(leader: &TestLeader, key: &str) -> Arc<Partition> {
+    assert_waits_at(leader, key, LOST_IN_RESTORE).await;
+    go_on(leader, RestoreCommand::SkipLost).await
+}
+
+/// The permission to skip objects is not enough for a manifest.
+async fn skip_manifest(leader: &TestLeader, key: &str) -> Arc<Partition> {
+    assert_waits_at(leader, key, MANIFEST_LOST_IN_RESTORE).await;
+    let command = RestoreCommand::SkipLost(again(leader).id().topic);
+    leader.node.command(Command::Restore(command));
+    assert_waits_at(leader, key, MANIFEST_LOST_IN_RESTORE).await;
+    go_on(leader, RestoreCommand::SkipLostManifests).await
+}
+
+async fn go_on(leader: &TestLeader, permission: fn(TopicId) -> RestoreCommand) -> Arc<Partition> {
+    let partition = again(leader);
+    let command = permission(partition.id().topic);
     leader.node.command(Command::Restore(command));
     pass(2 * MINUTE).await;
     assert!(
@@ -215,7 +230,11 @@ async fn rule_24_a_lost_page_is_a_gap_and_a_lost_manifest_leaves_only_the_end_of
         let key = keys::log_object(owner.id(), id);
         leader.bucket.remove(&key);
         leader.bucket.set_down(false);
-        let partition = skip(&leader, &key).await;
+        let partition = if loses_page {
+            skip(&leader, &key).await
+        } else {
+            skip_manifest(&leader, &key).await
+        };
 
         assert_eq!(batches(&partition), batches(&origin).split_off(&lost_end));
         assert_eq!(partition.offsets().log_end, end);
@@ -224,5 +243,74 @@ async fn rule_24_a_lost_page_is_a_gap_and_a_lost_manifest_leaves_only_the_end_of
             assert_eq!(leader.back_up(&partition).await, None);
             assert_eq!(leader.uploaded(&partition).await.len(), 1000);
         }
+    }
+}
+
+/// Five batches are in an object of their own. The sixth shares a pack with another topic, and so does the
+/// manifest. Returns the entry of that batch.
+async fn start_with_pack() -> (TestLeader, Arc<Partition>, ObjectEntry) {
+    let leader = LeaderSetup::packed().start();
+    let [other, origin] = ["other", "orders"].map(|topic| leader.node.partition(topic));
+    for count in [5, 1] {
+        append(&other, records(1000), count).await;
+        append(&origin, records(1000), count).await;
+        let delays = tokio::join!(leader.back_up(&other), leader.back_up(&origin));
+        assert_eq!(delays, (None, None));
+    }
+    let tail = object_with(&leader, &origin, Offset::new(10)).await;
+    assert_eq!(
+        (tail.start, tail.id.slot.is_some()),
+        (Offset::new(10), true)
+    );
+    assert_eq!(leader.bucket.keys(keys::PACKS).len(), 1);
+    (leader, origin, tail)
+}
+
+/// Restores the topic on a node that has downloaded nothing yet, and no longer has the original.
+fn restore_deleted(leader: TestLeader, origin: &Partition) -> TestLeader {
+    restore(&leader, origin);
+    leader.node.command(Command::DeleteTopic(origin.id().topic));
+    leader.restart(None)
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_24_damaged_records_in_a_pack_cost_only_those_records() {
+    let (leader, origin, tail) = start_with_pack().await;
+    let key = keys::log_object(origin.id(), tail.id);
+    let mut expected = batches(&origin);
+    assert!(expected.remove(&tail.start));
+    let mut bytes = leader.bucket.object(&key).unwrap().to_vec();
+    bytes[tail.id.slot.unwrap().position as usize + 70] ^= 1;
+    leader.bucket.insert(&key, bytes.into());
+    let leader = restore_deleted(leader, &origin);
+
+    let partition = skip(&leader, &key).await;
+    assert_eq!(batches(&partition), expected);
+    assert_eq!(partition.offsets().log_end, tail.end);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_24_a_lost_pack_costs_the_records_in_other_objects_only_on_request() {
+    for is_put_back in [true, false] {
+        let (leader, origin, tail) = start_with_pack().await;
+        let (key, expected) = (keys::log_object(origin.id(), tail.id), batches(&origin));
+        let pack = leader.bucket.object(&key).unwrap();
+        leader.bucket.remove(&key);
+        let leader = restore_deleted(leader, &origin);
+        let command = RestoreCommand::SkipLost(again(&leader).id().topic);
+        leader.node.command(Command::Restore(command));
+        assert_waits_at(&leader, &key, MANIFEST_LOST_IN_RESTORE).await;
+        let error = leader.recovery.last_error().unwrap();
+        assert!(error.contains("all offsets from 0 to 11"), "{error}");
+
+        if is_put_back {
+            leader.bucket.insert(&key, pack);
+            pass(MINUTE).await;
+            assert_eq!(batches(&again(&leader)), expected);
+        } else {
+            let partition = go_on(&leader, RestoreCommand::SkipLostManifests).await;
+            assert_eq!(batches(&partition), BTreeSet::new());
+        }
+        assert_eq!(again(&leader).offsets().log_end, tail.end);
     }
 }

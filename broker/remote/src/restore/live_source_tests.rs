@@ -1,9 +1,11 @@
 //! Restores beside a cluster that runs, and what that cluster can do afterwards.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::ids::{NodeId, TopicId, TopicPartition};
 use chronik_base::io::rng::Rng;
 use chronik_config::{ConfigLayers, RestoreMode, Settings, TopicDefaults};
 use chronik_core::metadata::testing::{Cluster, InMemoryMetadata};
@@ -11,29 +13,61 @@ use chronik_core::metadata::{
     BackupId, Command, ConfigResource, Image, MetadataPlane as _, NewTopic, State, Timeline,
 };
 use chronik_core::stream::TopicSettings as _;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    BackedUpTopic, ReclaimError, ReclaimRequest, RestoreError, RestoreRequest, first_image, reclaim,
+    BackedUpTopic, FindTopicError, ReclaimError, ReclaimRequest, RestoreError, RestoreRequest,
+    first_image, reclaim,
 };
 use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{self, Backup, KeptBackup, VerifyDepth};
 use crate::deletion::Deletion;
 use crate::keys;
-use crate::ownership::{NotOwner, Ownership, OwnershipOptions};
+use crate::ownership::{NotOwner, Ownership, OwnershipOptions, TimelineObject};
+use crate::store::obstacles::{Obstacle, with_obstacles};
 use crate::store::sim::{Faults, SimStore};
+use crate::store::{ErrorKind, Operation, Store};
 use crate::test_leader::pass;
 
 const MINUTE: Duration = Duration::from_mins(1);
 
-/// A cluster with signs of life, and three backups of its topic `t`.
-async fn live() -> (TestController, TopicPartition) {
-    let mut source = TestController::start(OPTIONS).await;
+fn show_life(source: &mut TestController) {
     let ownership = source.backups.context().ownership.clone();
     source
         .tasks
         .spawn(async move { ownership.show_life(NodeId::FIRST).await });
+}
+
+/// Ends the cluster's tasks. It only writes its signs of life from now on, and to this store.
+async fn show_life_in(source: &mut TestController, store: Store) -> Result<Timeline, NotOwner> {
+    source.tasks.shutdown().await;
+    let (plane, options) = (source.leaders.plane.clone(), OwnershipOptions::new(MINUTE));
+    let ownership = Ownership::new(store, plane, Rng::seeded(9), options);
+    let state = ownership.check().await;
+    source
+        .tasks
+        .spawn(async move { ownership.show_life(NodeId::FIRST).await });
+    state
+}
+
+async fn assert_is_in_use(store: &SimStore) {
+    let request = RestoreRequest {
+        cluster_id: "drill".to_owned(),
+        ..plain()
+    };
+    let error = restore(store, &request).await.map(drop);
+    assert!(
+        matches!(error, Err(RestoreError::InUse { .. })),
+        "{error:?}"
+    );
+}
+
+/// A cluster with signs of life, and three backups of its topic `t`.
+async fn live() -> (TestController, TopicPartition) {
+    let mut source = TestController::start(OPTIONS).await;
+    show_life(&mut source);
     let id = source.leaders.create("t", &[0]);
     for _ in 0..3 {
         source.leaders.append(id, 10);
@@ -100,6 +134,24 @@ async fn take_back(
         .map(Timeline::get)
 }
 
+async fn find(source: &TestController, name: &str) -> Result<BackedUpTopic, FindTopicError> {
+    let image = source.leaders.plane.image();
+    BackedUpTopic::find(&source.store, &image, name, None).await
+}
+
+/// Begins to restore `found` under this name. Nobody copies its objects.
+fn restore_as(source: &TestController, found: &BackedUpTopic, name: &str) -> TopicId {
+    let id = Cluster::topic_id(9999);
+    let topic = NewTopic {
+        name: name.to_owned(),
+        id,
+        assignment: vec![vec![NodeId::FIRST]],
+        configs: Vec::new(),
+    };
+    source.leaders.apply(Command::Restore(found.command(topic)));
+    id
+}
+
 async fn assert_latest_is_whole(store: &SimStore, id: TopicPartition, end: i64) -> Backup {
     let store = store.snapshot().store();
     let latest = backup::kept(&store).await.unwrap().pop().unwrap();
@@ -136,6 +188,89 @@ async fn rule_21_a_restore_takes_a_prefix_only_when_its_owner_is_gone_whatever_t
     let image = restore(&source.sim, &request).await.unwrap();
     assert_eq!(began.elapsed().as_secs(), 30);
     assert_eq!(image.writable_timeline(), Some(Timeline::FIRST.next()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_an_owner_whose_store_has_lost_objects_still_shows_life() {
+    let first = keys::timeline(Timeline::FIRST);
+    for loss in ["backup", "timeline", "damage", "timeline of a restore"] {
+        let (mut source, _) = live().await;
+        match loss {
+            "backup" => {
+                let newest = source.sim.keys(keys::BACKUPS).pop().unwrap();
+                source.sim.remove(&newest);
+            }
+            "timeline" => assert!(source.sim.remove(&first)),
+            "damage" => source.damage(&first, 10),
+            _ => {
+                source = source.restore().await;
+                show_life(&mut source);
+                pass(MINUTE).await;
+                source.sim.remove(&keys::timeline(Timeline::FIRST.next()));
+            }
+        }
+        let state = source.backups.context().ownership.check().await;
+        assert!(state.unwrap_err().is_stopped(), "{loss}");
+        pass(MINUTE).await;
+        assert_is_in_use(&source.sim).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_wrong_url_gets_no_sign_of_life() {
+    let (mut source, _) = live().await;
+    let other = TimelineObject {
+        timeline: Timeline::FIRST,
+        id: Uuid::from_u128(1),
+        claim: Uuid::from_u128(1),
+        cluster_id: "other".to_owned(),
+        restored_from: None,
+    };
+    let used = source.sim.snapshot();
+    used.insert(&keys::timeline(other.timeline), other.encode().into());
+    for store in [SimStore::new(2), used] {
+        show_life_in(&mut source, store.store()).await.unwrap_err();
+        pass(MINUTE).await;
+        assert_eq!(store.changes(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_request_that_hangs_does_not_silence_the_owner() {
+    for operation in [Operation::List, Operation::Put, Operation::Delete] {
+        let (mut source, _) = live().await;
+        let count = AtomicU32::new(0);
+        let store = with_obstacles(&source.sim, move |it| {
+            let hangs = it.operation == operation
+                && it.key.starts_with(keys::ALIVE)
+                && count.fetch_add(1, Ordering::Relaxed) == 0;
+            hangs.then_some(Obstacle::Hang)
+        });
+        show_life_in(&mut source, store).await.unwrap();
+        pass(Duration::from_secs(1)).await;
+        assert_is_in_use(&source.sim).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn signs_of_life_that_cannot_be_deleted_are_not_listed_again_and_again() {
+    let (mut source, _) = live().await;
+    let store = with_obstacles(&source.sim, |it| {
+        (it.operation == Operation::Delete).then_some(Obstacle::Error(ErrorKind::Denied))
+    });
+    show_life_in(&mut source, store.clone()).await.unwrap();
+    pass(MINUTE).await;
+    let listings = store.stats(Operation::List).requests;
+    pass(60 * MINUTE).await;
+    assert_eq!(store.stats(Operation::List).requests, listings);
+
+    source.tasks.shutdown().await;
+    let pages = source.sim.keys(keys::ALIVE).len() as u64 / 3;
+    first_image(&source.store, &plain(), &Rng::seeded(3))
+        .await
+        .unwrap();
+    let listings = source.store.stats(Operation::List).requests;
+    assert!(pages > 100 && listings < 5 * pages, "{listings}, {pages}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,6 +336,77 @@ async fn rule_21_a_restore_into_another_prefix_only_reads_and_survives_faults_an
         changes,
         "two URLs may name one prefix"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_outlasts_many_short_outages_but_not_a_long_one() {
+    for (outage, succeeds) in [(Duration::from_secs(90), true), (60 * MINUTE, false)] {
+        let (mut source, id) = live().await;
+        source.tasks.shutdown().await;
+        let (target, first_puts) = (SimStore::new(1), Mutex::new(BTreeMap::new()));
+        let store = with_obstacles(&target, move |it| {
+            if it.operation != Operation::Put {
+                return None;
+            }
+            let mut first_puts = first_puts.lock();
+            let first = first_puts
+                .entry(it.key.to_owned())
+                .or_insert_with(Instant::now);
+            let fails = first.elapsed() < outage && (succeeds || it.key.starts_with(keys::LOGS));
+            fails.then_some(Obstacle::Error(ErrorKind::Transient))
+        });
+        let began = Instant::now();
+        let result = first_image(&store, &copy_from(&source.sim), &Rng::seeded(1)).await;
+        if succeeds {
+            result.unwrap();
+            assert_latest_is_whole(&target, id, 30).await;
+        } else {
+            assert!(matches!(result, Err(RestoreError::Transient(_))));
+            assert!(began.elapsed() < 10 * MINUTE);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_checks_the_records_once_and_when_it_needs_its_source_no_more() {
+    const TOPICS: u32 = 40;
+    let mut source = TestController::start(OPTIONS).await;
+    for number in 0..TOPICS {
+        let id = source.leaders.create(&format!("t{number}"), &[0]);
+        source.leaders.append(id, 1);
+    }
+    source.back_up().await;
+    source.tasks.shutdown().await;
+    let (checked, outage) = (Arc::new(AtomicU32::new(0)), Mutex::new(None));
+    let (of_source, of_target) = (checked.clone(), checked.clone());
+    let old = with_obstacles(&source.sim, move |it| {
+        let has_begun = of_source.load(Ordering::Relaxed) > 0;
+        assert!(!(has_begun && it.key.starts_with(keys::LOGS)), "{}", it.key);
+        None
+    });
+    let new = with_obstacles(&SimStore::new(1), move |it| {
+        // An object begins with its records. One byte is asked for to see whether it exists.
+        let has_records = it
+            .range
+            .as_ref()
+            .is_some_and(|it| it.start == 0 && it.end > 1);
+        if !has_records || !it.key.starts_with(keys::LOGS) {
+            return None;
+        }
+        if of_target.load(Ordering::Relaxed) == TOPICS / 2
+            && outage.lock().get_or_insert_with(Instant::now).elapsed() < MINUTE
+        {
+            return Some(Obstacle::Error(ErrorKind::Transient));
+        }
+        of_target.fetch_add(1, Ordering::Relaxed);
+        None
+    });
+    let request = RestoreRequest {
+        source: Some(old),
+        ..plain()
+    };
+    first_image(&new, &request, &Rng::seeded(1)).await.unwrap();
+    assert_eq!(checked.load(Ordering::Relaxed), TOPICS);
 }
 
 #[tokio::test(start_paused = true)]
@@ -303,6 +509,26 @@ async fn rule_21_deleting_the_timeline_of_a_restore_does_not_hide_its_backups() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_21_a_cluster_whose_timeline_is_lost_knows_its_store_by_a_backup() {
+    for (has_backups, is_damaged) in [(true, false), (true, true), (false, false)] {
+        let (source, _) = live().await;
+        usurp(&source, has_backups).await;
+        let key = keys::timeline(Timeline::FIRST);
+        if is_damaged {
+            source.damage(&key, 10);
+        } else {
+            source.sim.remove(&key);
+        }
+        let expected = if has_backups {
+            Ok(3)
+        } else {
+            Err(ReclaimError::OtherStore(source.store.name().to_owned()))
+        };
+        assert_eq!(take_back(&source, true, false).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_21_a_cluster_does_not_trust_objects_that_the_other_one_may_have_deleted() {
     let (source, id) = live().await;
     let tiered = source.leaders.create("tiered", &[0]);
@@ -325,10 +551,6 @@ async fn rule_21_a_cluster_does_not_trust_objects_that_the_other_one_may_have_de
 #[tokio::test(start_paused = true)]
 async fn rule_23_the_deleted_topic_is_found_and_its_objects_stay_until_they_are_copied() {
     let (mut source, id) = live().await;
-    let find = async |source: &TestController, name| {
-        let image = source.leaders.plane.image();
-        BackedUpTopic::find(&source.store, &image, name, None).await
-    };
     let last = source.back_up().await.backup.header.id;
     assert_eq!(find(&source, "t").await.unwrap().backup.header.id, last);
     source.leaders.apply(Command::DeleteTopic(id.topic));
@@ -336,21 +558,92 @@ async fn rule_23_the_deleted_topic_is_found_and_its_objects_stay_until_they_are_
     source.back_up().await;
     let found = find(&source, "t").await.unwrap();
     assert_eq!((found.topic.id, found.backup.header.id), (id.topic, last));
-    find(&source, "other").await.unwrap_err();
+    let error = find(&source, "other").await.unwrap_err();
+    assert_eq!(error, FindTopicError::NotInAnyBackup("other".to_owned()));
 
-    let topic = NewTopic {
-        name: "again".to_owned(),
-        id: Cluster::topic_id(9999),
-        assignment: vec![vec![NodeId::FIRST]],
-        configs: Vec::new(),
-    };
-    let (again, objects) = (topic.id, source.sim.keys(keys::LOGS));
-    source.leaders.apply(Command::Restore(found.command(topic)));
+    let objects = source.sim.keys(keys::LOGS);
+    let again = restore_as(&source, &found, "again");
     let deletion = Deletion::new(source.backups.clone());
     source.tasks.spawn(async move { deletion.run().await });
     pass(3 * OPTIONS.retention).await;
     assert_eq!(source.sim.keys(keys::LOGS), objects);
-    find(&source, "again").await.unwrap_err();
+    let error = find(&source, "again").await.unwrap_err();
+    assert!(matches!(error, FindTopicError::Unfinished(_)), "{error}");
     source.leaders.apply(Command::DeleteTopic(again));
     assert!(!source.leaders.plane.image().has_origins());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_of_several_deleted_topics_with_one_name_none_is_chosen_silently() {
+    let (source, id) = live().await;
+    let real = source.back_up().await.backup.header.id;
+    source.leaders.apply(Command::DeleteTopic(id.topic));
+    let found = find(&source, "t").await.unwrap();
+    let abandoned = restore_as(&source, &found, "t");
+    source.back_up().await;
+    source.leaders.apply(Command::DeleteTopic(abandoned));
+    assert_eq!(find(&source, "t").await.unwrap().backup.header.id, real);
+
+    let recreated = source.leaders.create("t", &[0]);
+    let empty = source.back_up().await.backup.header.id;
+    source.leaders.apply(Command::DeleteTopic(recreated.topic));
+    let error = find(&source, "t").await.unwrap_err();
+    let FindTopicError::Ambiguous(choices) = &error else {
+        panic!("{error}");
+    };
+    let choices: Vec<_> = choices.iter().map(|it| (it.id, it.bytes > 0)).collect();
+    assert_eq!(choices, [(empty, false), (real, true)]);
+    assert!(error.to_string().contains(&real.to_string()), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_only_a_damaged_backup_that_may_have_newer_records_stops_the_search() {
+    let (source, id) = live().await;
+    let back_up = async || source.back_up().await.backup.header.id;
+    let damage = |id| source.sim.insert(&keys::backup(id), "short".into());
+    let found = async || find(&source, "t").await.map(|it| it.backup.header.id);
+    let (older, readable, last) = (back_up().await, back_up().await, back_up().await);
+    damage(older);
+    assert_eq!(found().await, Ok(last));
+
+    source.leaders.apply(Command::DeleteTopic(id.topic));
+    back_up().await;
+    let later = back_up().await;
+    back_up().await;
+    damage(later);
+    assert_eq!(found().await, Ok(last));
+
+    damage(last);
+    let error = found().await.unwrap_err();
+    assert!(
+        matches!(error, FindTopicError::NewerIsDamaged { readable: id, .. } if id == readable),
+        "{error}"
+    );
+    let error = find(&source, "other").await.unwrap_err();
+    assert!(matches!(error, FindTopicError::Backup(_)), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_a_drill_does_not_wait_for_a_topic_whose_objects_it_cannot_copy() {
+    let (source, _) = live().await;
+    restore_as(&source, &find(&source, "t").await.unwrap(), "again");
+    let resource = ConfigResource::Topic("again".into());
+    source.leaders.apply(Command::SetConfigs {
+        resource: resource.clone(),
+        changes: vec![("segment.ms".to_owned(), Some("5".to_owned()))],
+    });
+    let mut backup = source.back_up().await.backup.clone();
+    // So the restore gives settings to its topics.
+    backup.topic_defaults = TopicDefaults::new();
+    put(&source.sim, &backup);
+    for (mode, has_it) in [
+        (RestoreMode::ReadOnly, false),
+        (RestoreMode::TakeOver, true),
+    ] {
+        let request = RestoreRequest::of_latest(mode);
+        let image = restore(&source.sim, &request).await.unwrap();
+        assert_eq!(image.has_origins(), has_it);
+        assert_eq!(image.configs(&resource).count(), 2 * usize::from(has_it));
+        assert_eq!(image.remote_logs().count(), 1 + usize::from(has_it));
+    }
 }

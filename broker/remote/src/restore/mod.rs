@@ -12,6 +12,8 @@
 mod copy;
 #[cfg(test)]
 mod live_source_tests;
+#[cfg(test)]
+mod pack_tests;
 mod reclaim;
 #[cfg(test)]
 mod tests;
@@ -33,17 +35,20 @@ use chronik_core::metadata::{
 };
 pub use reclaim::{ReclaimError, ReclaimRequest, reclaim};
 use tokio::time::Instant;
-pub use topic::{BackedUpTopic, FindTopicError};
+pub use topic::{BackedUpTopic, FindTopicError, LastBackup};
 use watch::Watcher;
 
 use crate::backup::{self, Backup, BackupError};
 use crate::ownership::{TimelineError, TimelineObject, backup_ids, timelines};
-use crate::store::{ErrorKind, Store, StoreError};
+use crate::store::{ErrorKind, Operation, Store, StoreError};
 
 /// How long a restore tries again while the store is down. Then the process ends, so that whatever
 /// supervises it shows the reason.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often that time begins anew because an attempt has written something. A source may let each backup
+/// expire before it is copied.
+const MAX_EXTENSIONS: u32 = 10;
 
 const LEAVE_IT: &str = "set chronik.restore.read.only=true, or name this prefix in chronik.restore.url and an empty one in chronik.remote.url";
 
@@ -172,25 +177,31 @@ pub async fn first_image(
     request: &RestoreRequest,
     rng: &Rng,
 ) -> Result<Image, RestoreError> {
-    // From the first failure on, because an attempt may take long.
-    let mut deadline = None;
+    let (mut deadline, mut extensions) = (None, 0);
     let restore = Restore {
         store,
         request,
         rng,
     };
     loop {
-        match restore.attempt().await {
-            Err(RestoreError::Transient(error))
-                if Instant::now()
-                    < *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT) =>
-            {
+        let written = store.stats(Operation::Put).bytes;
+        let result = restore.attempt().await;
+        if store.stats(Operation::Put).bytes > written && extensions < MAX_EXTENSIONS {
+            (deadline, extensions) = (None, extensions + 1);
+        }
+        match result {
+            Err(RestoreError::Transient(error)) if may_retry(&mut deadline) => {
                 tracing::warn!(%error, "cannot restore the backup yet; retrying");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
             result => return result,
         }
     }
+}
+
+/// To be called after each failure. The time counts from the first, because an attempt may take long.
+fn may_retry(deadline: &mut Option<Instant>) -> bool {
+    Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT)
 }
 
 struct Restore<'a> {
@@ -273,9 +284,15 @@ impl Restore<'_> {
     fn keep_defaults(&self, backup: &Backup, image: &mut Image) {
         // The image has no settings of single nodes.
         let layers = self.request.layers.with_image(image, NodeId::FIRST);
+        let can_copy = !image.is_read_only_restore();
+        let restored: Vec<_> = backup
+            .image
+            .topics()
+            .filter(|it| !is_internal(&it.name) && (can_copy || !backup.image.is_being_copied(it)))
+            .collect();
         for (name, value) in layers.defaults_to_keep(&backup.topic_defaults) {
             let mut topics = 0;
-            for topic in backup.image.topics().filter(|it| !is_internal(&it.name)) {
+            for topic in &restored {
                 let resource = ConfigResource::Topic(Arc::clone(&topic.name));
                 if image.config(&resource, &name).is_none() {
                     image.set_topic_config(&topic.name, &name, &value);
@@ -381,6 +398,14 @@ fn log(backup: &Backup, claim: &TimelineClaim) {
             first,
             "the backup lacks the newer records of topics with remote.log.copy.disable"
         );
+    }
+    for topic in backup.image.topics() {
+        if claim.state == ClaimState::ReadOnly && backup.image.is_being_copied(topic) {
+            tracing::warn!(
+                topic = %topic.name,
+                "a read-only restore leaves out a topic that was itself being restored during the backup"
+            );
+        }
     }
     for resource in backup.image.config_resources() {
         if let ConfigResource::Broker(node) = resource {
