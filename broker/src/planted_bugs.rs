@@ -68,6 +68,12 @@ pub enum PlantedBug {
     ForwardAckedEarly,
     /// A mirror partition applies the retention that it last copied.
     MirrorAppliesRetention,
+    /// A mirror topic inherits its cleanup policy if this cluster's default is that of the source.
+    MirrorInheritsPolicy,
+    /// A fail-back does not look at what the source has deleted.
+    AdoptionIgnoresLogStart,
+    /// A promotion takes records that are past the source's retention for a loss.
+    ExpiredRecordsAreLoss,
 }
 
 impl PlantedBug {
@@ -103,12 +109,15 @@ impl PlantedBug {
         Self::CompactionAboveRemoteEnd,
     ];
 
-    pub const OF_MIRRORS: [Self; 5] = [
+    pub const OF_MIRRORS: [Self; 8] = [
         Self::MirrorBeginsEpoch,
         Self::CollidingProducerIds,
         Self::OffsetsOfActiveGroup,
         Self::ForwardAckedEarly,
         Self::MirrorAppliesRetention,
+        Self::MirrorInheritsPolicy,
+        Self::AdoptionIgnoresLogStart,
+        Self::ExpiredRecordsAreLoss,
     ];
 }
 

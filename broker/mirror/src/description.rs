@@ -13,7 +13,7 @@ use tonic::Status;
 use crate::controller::acl_fence::leftovers;
 use crate::controller::topics::topics_of;
 use crate::findings::{FENCE_SUBJECT, NOT_COPIED, error, line, ranked, some_of, warning};
-use crate::groups::settings_findings;
+use crate::groups::{LEFT_BEHIND, is_left_behind, settings_findings};
 use crate::nodes::{Nodes, led_by};
 use crate::proto::{
     self, ControllerReport, DescribeMirrorsRequest, DescribeMirrorsResponse, DescribeNodeRequest,
@@ -84,6 +84,7 @@ pub(crate) fn promotion(promotion: &Promotion, obstacles: Vec<String>) -> proto:
         deadline_ms: promotion.deadline_ms,
         obstacles,
         notes,
+        lasting_obstacles: Vec::new(),
     }
 }
 
@@ -183,6 +184,8 @@ impl NodeReports {
         findings.extend(settings_findings(
             warnings.map(|it| (it.name.as_str(), it.settings_warning.as_str())),
         ));
+        let left_behind = groups.values().filter(|it| is_left_behind(it));
+        findings.extend(left_behind.map(|it| warning(format!("group {}", it.name), LEFT_BEHIND)));
         let fenced = leftovers(image, mirror);
         if !fenced.is_empty() {
             let names = some_of(fenced.iter().map(|it| &it.name));

@@ -15,6 +15,10 @@ pub(crate) const STALE_SUBJECT: &str = "metadata";
 /// How the finding about a topic that the mirror lacks begins.
 pub const NOT_COPIED: &str = "it is not copied";
 
+/// The advice in a refusal that the user can override.
+pub(crate) const ACCEPT_LOSS: &str =
+    "to accept the loss, pass --accept-loss (acceptLoss in a ChronikMirror)";
+
 const MAX_FINDINGS: usize = 1000;
 /// How many names a message lists.
 const MAX_NAMES: usize = 5;

@@ -32,6 +32,9 @@ pub(super) struct AdoptArgs {
     name: String,
     #[command(flatten)]
     topics: TopicArgs,
+    /// Also adopt topics of which the source keeps less; they lose those records here
+    #[arg(long)]
+    accept_loss: bool,
     /// Only show the topics that would be adopted
     #[arg(long)]
     dry_run: bool,
@@ -105,8 +108,12 @@ pub(super) async fn adopt(args: AdoptArgs, session: &Session<'_>) -> Result<(), 
         name: args.name,
         topics: Some(args.topics.selection()),
         dry_run: args.dry_run,
+        accept_loss: args.accept_loss,
     };
     let changed = send_command(session.client().adopt_topics(request)).await?;
+    for note in &changed.notes {
+        exit::note(note);
+    }
     let outcome = if args.dry_run {
         "would adopt"
     } else {

@@ -24,6 +24,9 @@ pub(super) struct CreateArgs {
     /// read-only copies of those in the other
     #[arg(long)]
     fail_back: bool,
+    /// With --fail-back, also topics of which the other cluster keeps less; they lose those records here
+    #[arg(long, requires = "fail_back")]
+    accept_loss: bool,
     #[command(flatten)]
     wait: WaitArgs,
     /// Only check what would be copied, as `chronik mirror check` does
@@ -62,7 +65,8 @@ pub(super) async fn run(args: CreateArgs, session: &mut Session<'_>) -> Result<(
     let source = format!("it copies cluster {}", response.source_cluster_id);
     let mut results = vec![ActionResult::new(outcome, "mirror", &name).with_detail(source)];
     let adopted = if args.fail_back {
-        adopt_all(&name, session).await.map(|it| results.extend(it))
+        let adopted = adopt_all(&name, args.accept_loss, session).await;
+        adopted.map(|it| results.extend(it))
     } else {
         Ok(())
     };
@@ -106,7 +110,11 @@ fn promoted_topics(mirror: &Mirror) -> Option<String> {
     })
 }
 
-async fn adopt_all(name: &str, session: &Session<'_>) -> Result<Vec<ActionResult>, Failure> {
+async fn adopt_all(
+    name: &str,
+    accept_loss: bool,
+    session: &Session<'_>,
+) -> Result<Vec<ActionResult>, Failure> {
     let request = AdoptTopicsRequest {
         operator_epoch: None,
         name: name.to_owned(),
@@ -115,8 +123,12 @@ async fn adopt_all(name: &str, session: &Session<'_>) -> Result<Vec<ActionResult
             names: Vec::new(),
         }),
         dry_run: false,
+        accept_loss,
     };
     let adopted = send_command(session.client().adopt_topics(request)).await?;
+    for note in &adopted.notes {
+        exit::note(note);
+    }
     let result = |topic| ActionResult::new("adopted", "topic", topic);
     Ok(adopted.topics.into_iter().map(result).collect())
 }

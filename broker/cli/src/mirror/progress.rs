@@ -45,6 +45,11 @@ impl StatusLine {
             *next_line = Instant::now() + LINE_INTERVAL;
         }
     }
+
+    /// Prints a line that stays.
+    pub(super) fn note(&self, text: &str) {
+        self.bar.suspend(|| exit::note(text));
+    }
 }
 
 impl Drop for StatusLine {

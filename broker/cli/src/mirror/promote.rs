@@ -4,12 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_client::units::parse_duration;
-use chronik_mirror::proto::{CancelPromotionRequest, PromoteGroupsRequest, PromoteTopicsRequest};
+use chronik_mirror::proto::{
+    CancelPromotionRequest, PromoteGroupsRequest, PromoteTopicsRequest, PromoteTopicsResponse,
+};
 use chronik_mirror::reversal::{
     self, PollOptions, Progress, PromotionResult, Reversal, ReversalError,
 };
 use clap::{ArgGroup, Args, ValueEnum};
 use serde::Serialize;
+use tonic::{Response, Status};
 
 use super::args::TopicArgs;
 use super::change::print_topics;
@@ -49,7 +52,8 @@ pub(super) struct PromoteArgs {
     /// Stop the writers at the source first
     #[arg(long, value_name = "HOW", value_enum)]
     fence: Option<FenceKind>,
-    /// Also promote topics that lack older records which the source still has
+    /// Also promote topics that lack older records which the source still has, and although promoted groups
+    /// without members lack offsets
     #[arg(long)]
     accept_loss: bool,
     /// Only list the obstacles and notes that there are now; exit code 1 if there are obstacles
@@ -81,7 +85,8 @@ pub(super) struct ReverseArgs {
     /// How long to wait for open transactions, and for the last records
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_timeout)]
     timeout: Duration,
-    /// Also promote topics that lack older records which the source still has
+    /// Also promote topics that lack older records which the source still has; the source then deletes them
+    /// too. Also go on although promoted groups without members lack offsets
     #[arg(long)]
     accept_loss: bool,
 }
@@ -152,7 +157,7 @@ pub(super) async fn run(args: PromoteArgs, session: &Session<'_>) -> Result<(), 
     );
     let promotion = async {
         let line = StatusLine::new(SHOW_AFTER);
-        let show = |step: Progress<'_>| line.show(&describe_step(&step));
+        let show = |step: Progress<'_>| show_step(&line, &step);
         let mut client = session.client();
         Ok(reversal::promote_and_wait(&mut client, request, PollOptions::default(), &show).await)
     };
@@ -177,12 +182,12 @@ pub(super) async fn reverse(args: ReverseArgs, session: &Session<'_>) -> Result<
     let interrupted = "the reversal is not finished, and the source may refuse writes; repeat this command to finish it";
     let steps = async {
         let line = StatusLine::new(SHOW_AFTER);
-        let show = |step: Progress<'_>| line.show(&describe_step(&step));
+        let show = |step: Progress<'_>| show_step(&line, &step);
         let (mut here, mut there) = (session.client(), source.mirrors.clone());
         Ok(reversal::reverse(&mut here, &mut there, &reversal, &show).await)
     };
     let outcome = wait_unless_interrupted(interrupted, steps).await?;
-    let refused = "nothing was promoted, and the source accepts writes again";
+    let refused = "nothing was promoted, and the source accepts writes";
     report(outcome)?.finish(refused, session)?;
     exit::note(&format!(
         "the former source mirrors this cluster now; see: chronik mirror describe {}{}",
@@ -214,8 +219,9 @@ fn report(outcome: Result<PromotionResult, ReversalError>) -> Result<Report, Fai
     }
 }
 
-fn describe_step(step: &Progress<'_>) -> String {
-    match step {
+fn show_step(line: &StatusLine, step: &Progress<'_>) {
+    let text = match step {
+        Progress::Noted(note) => return line.note(note),
         Progress::CheckingSource => "checking that the source can mirror this cluster".to_owned(),
         Progress::Fencing => "stopping the writes at the source".to_owned(),
         Progress::Draining { open_transactions } => format!(
@@ -232,7 +238,8 @@ fn describe_step(step: &Progress<'_>) -> String {
         }
         Progress::MirroringBack => "making the source mirror this cluster".to_owned(),
         Progress::Unfencing => "allowing writes at the source again".to_owned(),
-    }
+    };
+    line.show(&text);
 }
 
 /// Says what the copy lacks while the promotion can still be cancelled. If that fails, the promotion
@@ -243,11 +250,21 @@ async fn announce(request: &PromoteTopicsRequest, session: &Session<'_>) {
         ..request.clone()
     };
     let mut client = session.client();
-    let answer = tokio::time::timeout(ANNOUNCE_TIMEOUT, client.promote_topics(dry_run)).await;
-    if let Ok(Ok(response)) = answer {
-        for note in response.into_inner().promotion.unwrap_or_default().notes {
-            exit::note(&note);
-        }
+    for note in preview_notes(Box::pin(client.promote_topics(dry_run))).await {
+        exit::note(&note);
+    }
+}
+
+async fn preview_notes(
+    dry_run: impl Future<Output = Result<Response<PromoteTopicsResponse>, Status>>,
+) -> Vec<String> {
+    match tokio::time::timeout(ANNOUNCE_TIMEOUT, dry_run).await {
+        Ok(Ok(response)) => response.into_inner().promotion.unwrap_or_default().notes,
+        Ok(Err(_)) => Vec::new(),
+        Err(_elapsed) => vec![
+            "the preview of what the copy lacks took too long; see the result, or --dry-run"
+                .to_owned(),
+        ],
     }
 }
 
@@ -298,4 +315,15 @@ async fn promote_groups(
     };
     send_command(session.client().promote_groups(request)).await?;
     session.stdout().print_results(&results)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn mirror_rule_21_a_preview_that_takes_too_long_says_so() {
+        let notes = preview_notes(std::future::pending()).await;
+        assert!(notes[0].contains("--dry-run"), "{notes:?}");
+    }
 }

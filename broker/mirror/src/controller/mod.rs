@@ -8,16 +8,18 @@
 //! | ACLs and quotas | `security` | `security_sync` |
 //! | promotions | `promotion::verifier` | `promotion`, `acl_fence` |
 //!
-//! `log_starts` finds records that a copy lacks, `late_writes` watches the source after a promotion, and
-//! `report` has what users are shown.
+//! `log_starts` finds records that a copy lacks, with `retention`, and `lacking_records` keeps looking for
+//! them. `late_writes` watches the source after a promotion, and `report` has what users are shown.
 
 pub(crate) mod acl_fence;
 mod deletions;
+mod lacking_records;
 mod late_writes;
-mod log_starts;
+pub(crate) mod log_starts;
 pub(crate) mod promotion;
 pub(crate) mod replicas;
 mod report;
+pub(crate) mod retention;
 mod security;
 pub(crate) mod security_sync;
 #[cfg(test)]

@@ -6,8 +6,11 @@ use chronik_config::check::{CheckError, ConfigOverrides, check_topic};
 use chronik_config::{ConfigLayers, topic_definition};
 use chronik_core::metadata::ConfigChange;
 use chronik_core::metadata::mirror::is_local_setting;
+#[cfg(any(test, feature = "testing"))]
+use chronik_core::planted_bugs::{PlantedBug, is_planted};
 
-use crate::findings::{some_of, warning};
+use super::retention::Retention;
+use crate::findings::{error, some_of, warning};
 use crate::proto::Finding;
 use crate::source_admin::{MIRROR_NAME, Origin, SourceSettings};
 
@@ -37,8 +40,33 @@ impl SkippedSettings {
     }
 }
 
-/// The settings to store on a topic that has `current`: those that are set on the source's topic, and
-/// those that it inherits there but would not here.
+/// The finding about a topic that gets none of the source's settings.
+pub(crate) fn not_copied(topic: &str, why: &str, is_compacted: bool) -> Finding {
+    let advice = if is_compacted {
+        "; it is still compacted by the old ones, unless you pause it"
+    } else {
+        ""
+    };
+    let message = format!("its settings are not copied: {why}{advice}");
+    error(format!("topic {topic}"), message)
+}
+
+/// Whether a setting decides which records are removed. A new default of this cluster must not change
+/// that, even while the source can't be asked.
+fn removes_records(name: &str, is_compacted: bool) -> bool {
+    #[cfg(any(test, feature = "testing"))]
+    if is_planted(PlantedBug::MirrorInheritsPolicy) {
+        return false;
+    }
+    match name {
+        "cleanup.policy" | "retention.ms" | "retention.bytes" => true,
+        "delete.retention.ms" | "min.compaction.lag.ms" => is_compacted,
+        _ => false,
+    }
+}
+
+/// The settings to store on a topic that has `current`: those that are set on the source's topic, those
+/// that it inherits there but would not here, and those that remove records.
 pub(crate) fn wanted(
     layers: &ConfigLayers,
     topic: &str,
@@ -48,6 +76,7 @@ pub(crate) fn wanted(
 ) -> Result<ConfigOverrides, CheckError> {
     let mut wanted = current.clone();
     wanted.retain(|name, _| is_local_setting(name));
+    let is_compacted = Retention::at_source(source).is_compacted;
     let replacements = TIMESTAMP_LIMITS
         .into_iter()
         .filter(|name| !source.contains_key(*name))
@@ -66,7 +95,10 @@ pub(crate) fn wanted(
         match definition.parse(text) {
             Ok(value) => {
                 let differs = layers.topic_default(definition).as_ref() != Some(&value);
-                if *origin == Origin::Topic || differs && definition.has_effect() {
+                if *origin == Origin::Topic
+                    || removes_records(name, is_compacted)
+                    || differs && definition.has_effect()
+                {
                     wanted.insert(name.to_owned(), value.to_string());
                 }
             }
@@ -143,6 +175,29 @@ mod tests {
             ("retention.ms", "-1"),
         ];
         assert_eq!((wanted, findings), (overrides(&expected), vec![]));
+    }
+
+    #[test]
+    fn mirror_rule_13_settings_that_remove_records_are_stored_although_they_are_the_defaults() {
+        for (policy, count) in [("delete", 3), ("compact", 5)] {
+            let settings = [
+                ("cleanup.policy", policy),
+                ("retention.ms", "604800000"),
+                ("retention.bytes", "-1"),
+                ("delete.retention.ms", "86400000"),
+                ("min.compaction.lag.ms", "0"),
+            ];
+            let source = settings.map(|(name, value)| (name, value, Origin::Default));
+            assert_eq!(copy(&[], &source).0, overrides(&settings[..count]));
+        }
+    }
+
+    #[test]
+    fn mirror_rule_13_a_compacted_topic_without_new_settings_says_how_to_keep_its_records() {
+        for is_compacted in [false, true] {
+            let message = not_copied("t", "it is denied", is_compacted).message;
+            assert_eq!(message.contains("pause it"), is_compacted, "{message}");
+        }
     }
 
     #[test]

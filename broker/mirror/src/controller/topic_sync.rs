@@ -12,9 +12,9 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::deletions::{MissingTopics, fate};
-use super::log_starts::{COPY_AGAIN, compare_log_starts};
 use super::replicas::fewer_replicas;
 use super::report::SyncTask;
+use super::retention::Retention;
 use super::settings::{self, SkippedSettings};
 use super::topics::{
     NewTopics, PARTITIONS_PER_COMMAND, Planner, epochs_to_raise, followed_topics, missing_topics,
@@ -169,27 +169,8 @@ impl Worker {
             let findings = self.sync_settings(&source_admin, &topics).await?;
             self.report_findings(SyncTask::Settings, findings);
             sync_state.settings = Some((Instant::now(), topics.len()));
-            self.report_lacking_records(&source_admin, &source, &image, &topics)
-                .await;
         }
         Ok(())
-    }
-
-    /// A partition whose start is unknown is left out. Its fetches report the same error.
-    async fn report_lacking_records(
-        &self,
-        source_admin: &SourceAdmin,
-        source: &SourceCluster,
-        image: &Image,
-        topics: &[(&Topic, &MirrorTopic)],
-    ) {
-        let ids: Vec<_> = topics.iter().map(|(it, _)| it.id).collect();
-        let leaders = self.nodes.leader_reports(image, &ids).await;
-        let short_timeout = source_admin.with_timeout(self.options().peer_timeout);
-        let starts = compare_log_starts(&short_timeout, source, topics, &leaders).await;
-        let findings = (starts.lacking.iter())
-            .map(|(topic, lack)| error(format!("topic {topic}"), format!("{lack}; {COPY_AGAIN}")));
-        self.report_findings(SyncTask::LogStarts, findings.collect());
     }
 
     /// Fails the topics that the source no longer has. Returns findings for those that it only hides.
@@ -267,10 +248,11 @@ impl Worker {
                     topic: topic.id,
                     changes: settings::changes(&current, wanted),
                 }),
-                Err(why) => findings.push(error(
-                    format!("topic {}", topic.name),
-                    format!("its settings are not copied: {why}"),
-                )),
+                Err(why) => {
+                    let config = self.context().settings.topic(&image, &topic.name);
+                    let is_compacted = Retention::of(&config).is_compacted;
+                    findings.push(settings::not_copied(&topic.name, &why, is_compacted));
+                }
             }
         }
         self.change_each(changes).await?;

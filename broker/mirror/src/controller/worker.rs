@@ -97,6 +97,7 @@ impl Worker {
             Box::pin(self.follow_promotions()),
             Box::pin(self.follow_topics()),
             Box::pin(self.follow_security()),
+            Box::pin(self.watch_log_starts()),
             Box::pin(self.watch_late_writes()),
         );
     }

@@ -35,7 +35,7 @@ impl Round<'_> {
         let differences = Differences::of(group, &local, topics);
         let Differences { behind, ahead, .. } = &differences;
         status.reason = behind.iter().chain(ahead).next().map(ToString::to_string);
-        if differences.has_gone_back(group, status.local, &mut status.memory.left_at) {
+        if differences.has_gone_back(group, status.local, &mut status.memory.trail) {
             let (mirror, group) = (self.mirror.id, Arc::clone(id));
             let demote = |reply| GroupRequest::Mirror(MirrorRequest::Demote(mirror, group, reply));
             let demoted = self.sync.groups.request_with_timeout(id, demote).await;

@@ -24,6 +24,27 @@ pub(super) struct Differences {
     pub(super) ahead: Vec<Difference>,
     /// Whether the source has offsets that can't be compared.
     is_partial: bool,
+    /// Whether only one of the clusters has an offset for a partition.
+    has_other_partitions: bool,
+}
+
+/// What the rounds have seen of a promoted group at the source.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Trail {
+    /// Its last [`progress`] there.
+    progress: Option<i64>,
+    /// Whether it would go on there from where it has ended here, and not as a second instance.
+    continues: bool,
+}
+
+impl Trail {
+    /// Of a group that has left the source with these offsets.
+    pub(super) fn of_moved(group: &SourceGroup) -> Self {
+        Self {
+            progress: Some(progress(group)),
+            continues: true,
+        }
+    }
 }
 
 impl fmt::Display for Difference {
@@ -43,7 +64,7 @@ pub(super) fn topics_of(differences: &[Difference]) -> Vec<String> {
 }
 
 /// A number that changes when the group commits.
-pub(super) fn progress(group: &SourceGroup) -> i64 {
+fn progress(group: &SourceGroup) -> i64 {
     let offsets = group.offsets.values().flatten();
     offsets.fold(0, |sum, it| sum.wrapping_add(it.offset))
 }
@@ -54,12 +75,16 @@ impl Differences {
         local: &BTreeMap<OffsetKey, i64>,
         topics: Topics<'_>,
     ) -> Self {
-        let mut found = Self::default();
+        let mut found = Self {
+            has_other_partitions: local.keys().any(|it| !group.offsets.contains_key(it)),
+            ..Self::default()
+        };
         for (key, position) in &group.offsets {
             match (topics.target(key), position) {
                 (Ok(None), _) => {}
                 (Ok(Some(target)), Some(position)) if target.promoted_at.is_none() => {
                     let (here, source) = (local.get(key).copied(), position.offset);
+                    found.has_other_partitions |= here.is_none();
                     let key = key.clone();
                     let difference = Difference { key, here, source };
                     if here < Some(source) {
@@ -74,30 +99,30 @@ impl Differences {
         found
     }
 
-    /// Whether a promoted group has gone back to the source: it is empty here, has committed there since
-    /// it left, and would lose no progress.
+    /// Whether a promoted group has gone back to the source: it is empty here, has committed there, and
+    /// would lose no progress.
     ///
-    /// `left_at` is its `progress` at the source when it was last known to be only here. That is unknown
-    /// until it has been empty there, because a group that is promoted by force may still commit there.
+    /// That may also be an instance that has never stopped there. So the group must have left the source
+    /// and not have run in both clusters since, or have been reset there to its offsets here.
     pub(super) fn has_gone_back(
         &self,
         group: &SourceGroup,
         local: LocalGroup,
-        left_at: &mut Option<i64>,
+        trail: &mut Trail,
     ) -> bool {
         if group.is_share || !local.is_promoted || self.is_partial {
             return false;
         }
-        let (now, is_only_behind) = (
-            progress(group),
-            self.ahead.is_empty() && !self.behind.is_empty(),
-        );
-        if left_at.is_some_and(|it| it != now) && is_only_behind && !local.has_members {
-            return true;
+        let now = progress(group);
+        if trail.progress.replace(now).is_none_or(|it| it == now) {
+            return false;
         }
-        if left_at.is_some() || !group.is_active {
-            *left_at = Some(now);
+        let is_behind = !self.behind.is_empty();
+        if self.has_other_partitions || !self.ahead.is_empty() || (is_behind && local.has_members) {
+            trail.continues = false;
+        } else if !is_behind && !local.has_members {
+            trail.continues = true;
         }
-        false
+        is_behind && trail.continues
     }
 }

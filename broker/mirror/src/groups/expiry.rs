@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::GroupSync;
 use super::error::GroupSyncError;
 use super::round::MAX_CONCURRENT_GROUPS;
+use super::settings;
 use super::source::{GroupReader, Listing};
 use super::status::Report;
 use crate::source::source_text;
@@ -108,7 +109,7 @@ impl Expiry<'_> {
         }
         Box::pin(self.sync.share_groups.expire_mirrored(self.mirror.id, id)).await?;
         tracing::info!(mirror = %self.mirror.name, group = ?id, "expired a group that the source no longer has");
-        Ok(())
+        Box::pin(settings::remove(&self.sync.context, id)).await
     }
 
     async fn set_missing(&self, id: &Arc<str>, is_missing: bool) -> Result<(), GroupSyncError> {

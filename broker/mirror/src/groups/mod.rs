@@ -43,9 +43,9 @@ pub use self::error::GroupSyncError;
 use self::round::Scope;
 pub(crate) use self::settings::settings_findings;
 use self::status::Report;
-pub(crate) use self::status::WITH_MEMBERS_HERE;
+pub(crate) use self::status::{LEFT_BEHIND, WITH_MEMBERS_HERE, is_left_behind};
 pub use self::survey::list_source_groups;
-pub(crate) use self::survey::{check_settings, readers_of};
+pub(crate) use self::survey::{ExcludedGroups, check_settings};
 use crate::{MirrorContext, proto};
 
 static ROUNDS_FAILED: RateLimitedLog = RateLimitedLog::new("failed copies of groups");

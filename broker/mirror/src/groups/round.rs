@@ -17,7 +17,7 @@ use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, timeout};
 
 use super::GroupSync;
-use super::difference::progress;
+use super::difference::Trail;
 use super::error::GroupSyncError;
 use super::expiry::Expiry;
 use super::plan::{GroupPlan, OffsetMismatch, SourceGroup, SourceIds, Topics, plan_group};
@@ -362,13 +362,13 @@ impl Round<'_> {
         status.delays_promotion = mismatches
             .find(|(key, _)| topics.is_stopping(&key.topic))
             .map(|(key, it)| describe(key, *it));
-        status.memory.left_at = None;
+        status.memory.trail = Trail::default();
         let promotes = plan.promotes;
         match self.write(id, group.is_share, plan).await {
             Ok(()) if promotes => {
                 tracing::info!(mirror = %self.mirror.name, group = ?id, "promoted a group whose members wait");
                 status.set_promoted();
-                status.memory.left_at = Some(progress(&group));
+                status.memory.trail = Trail::of_moved(&group);
             }
             Ok(()) => {}
             Err(error) => status = self.failed(id, &error),

@@ -1,5 +1,5 @@
-//! Copies the settings that are set on groups (mirroring rule 14). None is ever removed, because this
-//! cluster may be the only one that has it.
+//! Copies the settings that are set on groups (mirroring rule 14). None is removed before its group
+//! expires, because this cluster may be the only one that has it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -114,6 +114,19 @@ pub(super) async fn apply(
         })?;
     }
     Ok(())
+}
+
+/// Removes all settings of a group that has expired.
+pub(super) async fn remove(context: &MirrorContext, id: &Arc<str>) -> Result<(), GroupSyncError> {
+    let resource = ConfigResource::Group(Arc::clone(id));
+    let image = context.metadata.image();
+    let changes = image.configs(&resource);
+    let plan = SettingsPlan {
+        changes: changes.map(|(name, _)| (name.to_owned(), None)).collect(),
+        warning: None,
+    };
+    let plans = BTreeMap::from([(Arc::clone(id), plan)]);
+    apply(context, &plans).await
 }
 
 /// One finding for the groups that have the same warning. An empty one is none.

@@ -7,6 +7,7 @@ use chronik_base::ids::PartitionIndex;
 use chronik_coordinator::group::{LocalGroup, Presence};
 use tokio::time::Instant;
 
+use super::difference::Trail;
 use super::error::GroupSyncError;
 use crate::proto;
 use crate::source::source_text;
@@ -15,11 +16,20 @@ use crate::source::source_text;
 pub(crate) const WITH_MEMBERS_HERE: &str =
     "it has members here from before the mirror began; it is mirrored once they have left";
 
+/// What [`is_left_behind`] means for users.
+pub(crate) const LEFT_BEHIND: &str = "it is promoted, so its offsets are not copied, but it has no members here and has got further at the source; to have them copied again, delete the group here";
+
+/// Whether a group may have been promoted by accident, or have gone back without being noticed.
+pub(crate) fn is_left_behind(group: &proto::MirrorGroup) -> bool {
+    group.state() == proto::GroupState::Promoted
+        && !group.has_members
+        && !group.behind_topics.is_empty()
+}
+
 /// What a round leaves for the next one. A new coordinator begins without it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Memory {
-    /// See [`super::difference::Differences::has_gone_back`].
-    pub(super) left_at: Option<i64>,
+    pub(super) trail: Trail,
     /// Since when the source's complete listings have lacked the group.
     pub(super) missing_since: Option<Instant>,
     /// When its settings were last copied.
@@ -70,9 +80,11 @@ impl GroupStatus {
     pub(super) fn set_promoted(&mut self) {
         self.local = LocalGroup {
             is_promoted: true,
+            has_members: self.local.has_members,
             ..LocalGroup::default()
         };
-        (self.reason, self.delays_promotion, self.memory.left_at) = (None, None, None);
+        (self.reason, self.delays_promotion) = (None, None);
+        self.memory.trail = Trail::default();
     }
 
     fn reason(&self, is_paused: bool, error: Option<&GroupSyncError>) -> String {
@@ -172,6 +184,7 @@ impl Report {
                 behind_topics: status.behind_topics.clone(),
                 ahead_topics: status.ahead_topics.clone(),
                 settings_warning: status.memory.settings_warning.clone().unwrap_or_default(),
+                has_members,
             }
         });
         groups.collect()

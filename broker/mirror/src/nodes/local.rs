@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::io::blocking;
 use chronik_core::metadata::mirror::{WriteFence, check_mirror_name};
 use chronik_core::stream::Partition;
 use tonic::{Request, Response, Status};
 
 use crate::MirrorContext;
 use crate::controller::Reports;
+use crate::controller::retention::Retention;
 use crate::fetcher::Fetcher;
 use crate::findings::line;
 use crate::groups::{GroupSync, GroupSyncError};
@@ -18,7 +20,8 @@ use crate::proto::mirror_peers_server::MirrorPeers;
 use crate::proto::{
     DescribeNodeRequest, Fence, FenceReport, FenceReports, LeaderReport, LeaderReports,
     LeadersRequest, MirrorReport, NodeReport, PromoteGroupRequest, PromoteGroupsResponse,
-    ReachSourceRequest, ReachSourceResponse, SyncGroupsRequest, SyncGroupsResponse,
+    ReachSourceRequest, ReachSourceResponse, RetentionReport, RetentionReports, SyncGroupsRequest,
+    SyncGroupsResponse,
 };
 
 /// Serves `MirrorPeers`. The callers limit the time of each call.
@@ -51,6 +54,7 @@ impl MirrorPeerService {
             high_watermark: position.high_watermark.get(),
             last_stable: position.last_stable.get(),
             last_epoch: position.last_epoch.map(LeaderEpoch::get),
+            bytes: partition.log().bytes_from(position.log_start),
             ..LeaderReport::default()
         };
         if let Some(status) = self.fetcher.status(&partition.id()) {
@@ -60,6 +64,31 @@ impl MirrorPeerService {
             report.error = status.error.map(line).unwrap_or_default();
         }
         Some(report)
+    }
+
+    /// Records that can't be searched count as not expired. So do those that are only in the object store.
+    async fn retention_report(&self, partition: &Partition) -> RetentionReport {
+        let (context, offsets) = (&self.context, partition.offsets());
+        let config = (context.settings).topic(&context.metadata.image(), partition.topic());
+        let oldest_ms = Retention::of(&config).oldest_ms(context.clock.wall_ms());
+        let mut expired_end = offsets.log_start;
+        if let Some(oldest_ms) = oldest_ms.filter(|_| offsets.local_start <= offsets.log_start) {
+            let (log, upto) = (Arc::clone(partition.log()), offsets.flushed_end);
+            match blocking(move || log.offset_for_timestamp(oldest_ms, upto)).await {
+                Ok(kept) => expired_end = kept.map_or(upto, |it| it.offset),
+                Err(error) => {
+                    let (topic, partition) = (partition.topic(), partition.index());
+                    tracing::warn!(%topic, %partition, %error, "could not find the oldest record that the retention keeps");
+                }
+            }
+        }
+        RetentionReport {
+            topic_id: topic_id_of(partition),
+            index: partition.index().get(),
+            log_start: offsets.log_start.get(),
+            expired_end: expired_end.get(),
+            log_end: offsets.log_end.get(),
+        }
     }
 }
 
@@ -160,6 +189,19 @@ impl MirrorPeers for MirrorPeerService {
         Ok(Response::new(FenceReports {
             partitions: partitions.collect(),
         }))
+    }
+
+    async fn describe_retention(
+        &self,
+        request: Request<LeadersRequest>,
+    ) -> Result<Response<RetentionReports>, Status> {
+        let mut partitions = Vec::new();
+        for partition in self.replicas(request.into_inner()).await {
+            if partition.led_epoch().is_some() {
+                partitions.push(self.retention_report(&partition).await);
+            }
+        }
+        Ok(Response::new(RetentionReports { partitions }))
     }
 
     async fn sync_groups(

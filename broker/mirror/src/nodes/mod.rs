@@ -22,7 +22,7 @@ use crate::proto::mirror_peers_client::MirrorPeersClient;
 use crate::proto::mirror_peers_server::MirrorPeers as _;
 use crate::proto::{
     DescribeNodeRequest, FenceReport, LeaderReport, LeadersRequest, NodeReport,
-    PromoteGroupRequest, ReachSourceRequest, SyncGroupsRequest,
+    PromoteGroupRequest, ReachSourceRequest, RetentionReport, SyncGroupsRequest,
 };
 use crate::{ControllerOptions, MAX_MESSAGE_BYTES};
 
@@ -162,6 +162,32 @@ impl Nodes {
                 leaders,
                 self.options.peer_timeout,
                 method!(describe_fences),
+                request,
+            )
+            .await;
+        let mut reports = BTreeMap::new();
+        for (node, answer) in answers {
+            for report in answer.into_iter().flat_map(|it| it.partitions) {
+                reports.extend(
+                    led_by(image, node, &report.topic_id, report.index).map(|id| (id, report)),
+                );
+            }
+        }
+        reports
+    }
+
+    /// The same for any topics. Their leaders read from their disks for this.
+    pub(crate) async fn retention_reports(
+        &self,
+        image: &Image,
+        topics: &[TopicId],
+    ) -> BTreeMap<TopicPartition, RetentionReport> {
+        let (leaders, request) = (leaders_of(image, topics), leaders_request(image, topics));
+        let answers = self
+            .ask_all(
+                leaders,
+                self.options.source_timeout,
+                method!(describe_retention),
                 request,
             )
             .await;

@@ -16,8 +16,8 @@ use tonic::{Code, Status};
 
 use self::calls::{Cluster, is_transient, method};
 pub use self::calls::{PollOptions, Transport};
-use self::promotion::RunningPromotion;
 pub use self::promotion::promote_and_wait;
+use self::promotion::{RunningPromotion, promotion_error};
 use crate::description::unknown_mirror;
 use crate::findings::STALE_SUBJECT;
 use crate::proto::mirrors_client::MirrorsClient;
@@ -29,8 +29,12 @@ use crate::proto::{
 #[derive(Debug, Clone, Copy)]
 pub enum Progress<'a> {
     CheckingSource,
+    /// A note of the dry run, while nothing is changed yet.
+    Noted(&'a str),
     Fencing,
-    Draining { open_transactions: u32 },
+    Draining {
+        open_transactions: u32,
+    },
     Verifying(&'a Mirror),
     MirroringBack,
     Unfencing,
@@ -69,7 +73,8 @@ pub struct Reversal {
     pub topics: TopicSelection,
     /// For the end of open transactions, and again for the promotion.
     pub timeout: Duration,
-    /// Whether the topics may lack records from the start of the source's logs.
+    /// Whether the topics may lack records from the start of the source's logs, which the source then
+    /// deletes too.
     pub accepts_loss: bool,
     pub polling: PollOptions,
 }
@@ -96,17 +101,22 @@ pub async fn reverse<T: Transport, U: Transport>(
     };
     let (mirror, spec) = steps.check().await?;
     let mut fenced = steps.names(&mirror, |it| it.state() != TopicState::Stopped);
-    let promoted = match steps.fence_and_promote(&mut fenced).await {
+    if !fenced.is_empty() && !is_verifying(&mirror) {
+        steps.preview(&fenced).await?;
+    }
+    let mut promoted = match steps.fence_and_promote(&mut fenced).await {
         Ok(promoted) => promoted,
         Err(error) => return Err(steps.roll_back(error, &fenced).await),
     };
-    steps.mirror_back(spec).await.map_err(|why| {
+    let deleted = steps.mirror_back(spec).await.map_err(|why| {
         let message = format!(
             "the topics are promoted, and stay fenced at the old source, but are not mirrored back yet: {}; repeat the command to continue",
             why.message()
         );
         ReversalError::SourceCall(Status::new(why.code(), message))
     })?;
+    let deleted = deleted.iter();
+    (promoted.notes).extend(deleted.map(|it| format!("at the former source: {it}")));
     Ok(promoted)
 }
 
@@ -212,6 +222,31 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
             Some(error) => Err(at_source(format!("{}: {}", error.subject, error.message))),
             None => Ok((mirror, spec)),
         }
+    }
+
+    /// Refuses a promotion that is known to fail, before any writer is stopped for it. If an earlier run
+    /// has stopped them, the promotion itself has to fail, because only that lifts the fence.
+    async fn preview(&self, topics: &BTreeSet<String>) -> Result<(), ReversalError> {
+        let request = proto::DescribeMirrorsRequest::default();
+        let at_source = self.source.call(method!(describe_mirrors), request).await;
+        let fenced = at_source.map_err(ReversalError::SourceCall)?.fenced_topics;
+        if fenced.iter().any(|it| topics.contains(it)) {
+            return Ok(());
+        }
+        let examined = self
+            .destination
+            .call(method!(promote_topics), self.promotion(true))
+            .await;
+        let examined = examined.map_err(promotion_error)?.promotion;
+        let examined = examined.unwrap_or_default();
+        for note in &examined.notes {
+            (self.progress)(Progress::Noted(note));
+        }
+        let obstacles = examined.lasting_obstacles;
+        if obstacles.is_empty() {
+            return Ok(());
+        }
+        Err(ReversalError::Refused { obstacles })
     }
 
     /// Returns how many partitions have an open transaction.
@@ -329,7 +364,8 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
         }
     }
 
-    async fn mirror_back(&self, spec: MirrorSpec) -> Result<(), Status> {
+    /// Returns notes about the records that the source deletes for this.
+    async fn mirror_back(&self, spec: MirrorSpec) -> Result<Vec<String>, Status> {
         (self.progress)(Progress::MirroringBack);
         let Reversal { name, topics, .. } = self.reversal;
         // The broker that the old source asks may not have applied the promotion yet.
@@ -362,11 +398,12 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
             name: name.clone(),
             topics: Some(topics.clone()),
             dry_run: false,
+            accept_loss: self.reversal.accepts_loss,
         };
         self.source
             .call_while(should_repeat, method!(adopt_topics), adopt)
             .await
-            .map(drop)
+            .map(|adopted| adopted.notes)
     }
 }
 

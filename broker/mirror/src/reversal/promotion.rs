@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::calls::{Cluster, PollOptions, Transport, method};
 use super::{OnProgress, Progress, PromotionResult, ReversalError};
@@ -62,6 +62,16 @@ async fn remaining_fence<T: Transport>(cluster: &Cluster<T>, mut mirror: Mirror)
     }
 }
 
+/// What an error of `PromoteTopics` means.
+pub(super) fn promotion_error(why: Status) -> ReversalError {
+    match why.code() {
+        Code::FailedPrecondition => ReversalError::Refused {
+            obstacles: vec![why.message().to_owned()],
+        },
+        _ => ReversalError::Call(why),
+    }
+}
+
 /// A promotion that has begun.
 pub(super) struct RunningPromotion {
     name: String,
@@ -82,12 +92,7 @@ impl RunningPromotion {
         let response = cluster
             .call(method!(promote_topics), request)
             .await
-            .map_err(|why| match why.code() {
-                Code::FailedPrecondition => ReversalError::Refused {
-                    obstacles: vec![why.message().to_owned()],
-                },
-                _ => ReversalError::Call(why),
-            })?;
+            .map_err(promotion_error)?;
         let Some(promotion) = response.promotion else {
             return Ok(None);
         };

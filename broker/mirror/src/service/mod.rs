@@ -1,8 +1,10 @@
 //! The gRPC service for administrators, with one function for each RPC.
 //!
 //! `mirrors` checks, creates, changes and deletes mirrors. `topics` pauses, resumes, truncates and
-//! adopts their topics. `takeover` promotes and fails over, and `fence` is the source's part of that.
+//! adopts their topics, and `adoption_losses` guards the last of these. `takeover` promotes and fails
+//! over, and `fence` is the source's part of that.
 
+mod adoption_losses;
 mod fence;
 mod mirrors;
 mod takeover;
@@ -170,7 +172,8 @@ fn names_of(topics: &[(&Topic, &MirrorTopic)]) -> Vec<String> {
 type Answer<T> = Result<Response<T>, Status>;
 
 fn changed(topics: Vec<String>) -> Response<ChangedTopics> {
-    Response::new(ChangedTopics { topics })
+    let notes = Vec::new();
+    Response::new(ChangedTopics { topics, notes })
 }
 
 impl Mirrors for MirrorService {
@@ -276,6 +279,6 @@ impl Mirrors for MirrorService {
         &self,
         request: Request<proto::AdoptTopicsRequest>,
     ) -> Answer<ChangedTopics> {
-        self.adopt(request.into_inner()).await.map(changed)
+        self.adopt(request.into_inner()).await.map(Response::new)
     }
 }

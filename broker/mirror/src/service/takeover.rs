@@ -13,6 +13,7 @@ use super::{MirrorRequest, MirrorService, ids_of, names_of, selection};
 use crate::controller::promotion::{
     Gaps, Obstacle, PromotionCheck, known_obstacles, listed, producer_note,
 };
+use crate::controller::retention::Retention;
 use crate::controller::topics::read_only_topics;
 use crate::controller::{acl_fence, connect};
 use crate::findings::{line, some_of};
@@ -102,9 +103,11 @@ impl MirrorService {
             obstacles.extend(gaps.obstacles);
             obstacles.sort();
             obstacles.dedup();
+            let lasting = obstacles.partition_point(Obstacle::outlasts_fence);
             return Ok(respond(Some(proto::Promotion {
                 state: proto::PromotionState::Verifying.into(),
                 obstacles: listed(&obstacles),
+                lasting_obstacles: listed(&obstacles[..lasting]),
                 notes: gaps.notes,
                 ..Default::default()
             })));
@@ -167,7 +170,7 @@ impl MirrorService {
             Box::pin(check.dry_run()).await
         };
         examine.await.unwrap_or_else(|why| Gaps {
-            obstacles: vec![Obstacle::Other(format!(
+            obstacles: vec![Obstacle::Final(format!(
                 "the promotion can't be verified: {why}"
             ))],
             notes: Vec::new(),
@@ -228,9 +231,11 @@ impl MirrorService {
         let topics = described.mirrors.into_iter().flat_map(|it| it.topics);
         Ok(proto::FailOverTopicsResponse {
             topics: topics.filter(|it| names.contains(&it.name)).collect(),
-            notes: (self.retention_note(&current, &selected).into_iter())
-                .chain(producer_note(&current.image))
-                .collect(),
+            notes: (self
+                .retention_note(&current, &selected, request.dry_run)
+                .into_iter())
+            .chain(producer_note(&current.image))
+            .collect(),
         })
     }
 
@@ -239,16 +244,16 @@ impl MirrorService {
         &self,
         current: &MirrorRequest<'_>,
         topics: &[(&Topic, &MirrorTopic)],
+        dry_run: bool,
     ) -> Option<String> {
         let names = topics.iter().map(|(it, _)| &*it.name);
         let limited = some_of(names.filter(|name| {
-            let config = self.context().settings.topic(&current.image, name);
-            config.cleanup_policy.iter().any(|it| it == "delete")
-                && (config.retention_ms >= 0 || config.retention_bytes >= 0)
+            Retention::of(&self.context().settings.topic(&current.image, name)).is_limited()
         }));
+        let advice = retention_advice(dry_run, current.image.cluster_version());
         (!limited.is_empty()).then(|| {
             format!(
-                "a failover starts the retention of {limited} again, with the settings that were last copied; to keep older records, first pause the topic, and raise its retention.ms or retention.bytes here"
+                "a failover starts the retention of {limited} again, with the settings that were last copied; to keep older records, {advice}"
             )
         })
     }
@@ -294,5 +299,32 @@ impl MirrorService {
             }
         }
         Ok(())
+    }
+}
+
+fn retention_advice(dry_run: bool, version: ClusterVersion) -> String {
+    let raise = "raise retention.ms or retention.bytes here";
+    if !dry_run {
+        format!("{raise} now")
+    } else if version < ClusterVersion::INTEGRITY {
+        let needed = ClusterVersion::INTEGRITY;
+        format!("{raise} right afterwards; doing that first needs cluster version {needed}")
+    } else {
+        format!("first pause the topic, and {raise}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mirror_rule_9_the_advice_of_a_failover_can_be_followed_when_it_is_given() {
+        let (old, new) = (ClusterVersion::OPERATIONS, ClusterVersion::INTEGRITY);
+        assert!(retention_advice(true, new).starts_with("first pause"));
+        assert!(retention_advice(true, old).ends_with("needs cluster version 5"));
+        for version in [old, new] {
+            assert!(retention_advice(false, version).ends_with("here now"));
+        }
     }
 }

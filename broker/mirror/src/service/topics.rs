@@ -9,6 +9,7 @@ use chronik_core::metadata::mirror::{
     PartitionChangeKind, PartitionFailure,
 };
 use chronik_core::metadata::{Outcome, Topic};
+use futures::FutureExt as _;
 use tonic::Status;
 
 use super::{MirrorRequest, MirrorService, ids_of, names_of, selection};
@@ -165,7 +166,7 @@ impl MirrorService {
     pub(super) async fn adopt(
         &self,
         request: proto::AdoptTopicsRequest,
-    ) -> Result<Vec<String>, Status> {
+    ) -> Result<proto::ChangedTopics, Status> {
         let selection = selection(request.topics)?;
         let current = self
             .begin("adopt topics for", &request.name, request.operator_epoch)
@@ -224,6 +225,11 @@ impl MirrorService {
                 return Err(current.refused(format!("topic {}: {why}", topic.name)));
             }
         }
+        let accepts_loss = request.accept_loss;
+        let notes = self
+            .check_adoption_losses(&current, &source_admin, &topics, &described, accepts_loss)
+            .boxed()
+            .await?;
         if !request.dry_run && !topics.is_empty() {
             current
                 .change(MirrorChange::AdoptTopics(
@@ -231,7 +237,10 @@ impl MirrorService {
                 ))
                 .await?;
         }
-        Ok(names)
+        Ok(proto::ChangedTopics {
+            topics: names,
+            notes,
+        })
     }
 }
 

@@ -40,6 +40,19 @@ pub(crate) enum Bound {
     LastStable,
     HighWatermark,
     LogEnd,
+    /// The first record with this timestamp or a later one. Without any, the largest possible offset.
+    Time(i64),
+}
+
+impl Bound {
+    /// As ListOffsets names it.
+    fn timestamp(self) -> i64 {
+        match self {
+            Self::LogStart => -2,
+            Self::LastStable | Self::HighWatermark | Self::LogEnd => -1,
+            Self::Time(ms) => ms,
+        }
+    }
 }
 
 /// What the header of a batch says.
@@ -74,6 +87,15 @@ impl SourceAdmin {
         bound: Bound,
     ) -> PartitionResults<Offset> {
         let requests = partitions.iter().map(|key| (key.clone(), bound)).collect();
+        self.offsets_of_each(cluster, requests).await
+    }
+
+    /// The bounds may differ only in their times.
+    pub(crate) async fn offsets_of_each(
+        &self,
+        cluster: &SourceCluster,
+        requests: Vec<(PartitionKey, Bound)>,
+    ) -> PartitionResults<Offset> {
         let ask: SendRequests<_, _> = |leader, requests| Box::pin(list_offsets(leader, requests));
         self.ask_leaders("ListOffsets", cluster, requests, ask)
             .await
@@ -171,7 +193,7 @@ fn unless_error<T>(code: i16, answer: T) -> Result<T, i16> {
     if code == 0 { Ok(answer) } else { Err(code) }
 }
 
-/// All requests have the same bound.
+/// All requests have the same kind of bound.
 async fn list_offsets(
     leader: Arc<BrokerConnection>,
     requests: PartitionRequests<Bound>,
@@ -181,7 +203,7 @@ async fn list_offsets(
         message!(ListOffsetsPartition {
             partition_index: it.index,
             current_leader_epoch: it.leader_epoch,
-            timestamp: if it.detail == Bound::LogStart { -2 } else { -1 },
+            timestamp: it.detail.timestamp(),
         })
     };
     let topics = requests.iter().map(|(name, partitions)| {
@@ -206,7 +228,9 @@ async fn list_offsets(
         .topics
     {
         for it in topic.partitions {
-            let offset = unless_error(it.error_code, it.offset).and_then(|offset| {
+            let is_beyond_end = it.offset == -1 && matches!(bound, Some(Bound::Time(_)));
+            let offset = if is_beyond_end { i64::MAX } else { it.offset };
+            let offset = unless_error(it.error_code, offset).and_then(|offset| {
                 Offset::try_from(offset).map_err(|_| ErrorCode::OffsetNotAvailable.code())
             });
             reply.insert((topic.name.to_string(), it.partition_index), offset);

@@ -1,4 +1,4 @@
-//! Uploads and recoveries of a mirror partition, whose log has lower epochs than its leader.
+//! Uploads, recoveries and retention of a mirror partition, whose log has lower epochs than its leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +16,16 @@ use chronik_core::stream::Partition;
 use chronik_core::stream::testing::{append_mirrored, stored_batch};
 use tokio::runtime::Handle;
 
-use crate::test_leader::{LeaderSetup, TestLeader, local, pass, records};
+use crate::test_leader::{LeaderSetup, RETENTION_CHECK_INTERVAL, TestLeader, local, pass, records};
 
 const MINUTE: Duration = Duration::from_mins(1);
 
 fn start() -> TestLeader {
-    let leader = LeaderSetup::default().start();
+    start_with(LeaderSetup::default())
+}
+
+fn start_with(setup: LeaderSetup) -> TestLeader {
+    let leader = setup.start();
     leader.node.command(create_mirror("m", ".*"));
     let change = MirrorChange::CreateTopics(vec![new_mirror_topic("orders", 1, &[&[0]])]);
     let image = leader.node.plane.image();
@@ -108,4 +112,24 @@ async fn mirror_rule_8_the_store_does_not_bring_back_what_a_reset_has_dropped() 
     let leader = leader.lose_logs();
     pass(MINUTE).await;
     assert_eq!(local(&orders(&leader)).0, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn mirror_rule_9_a_tiered_copy_keeps_its_objects_until_the_source_deletes_their_records() {
+    let mut setup = LeaderSetup::tiered();
+    (setup.log.retention_ms, setup.log.retention_bytes) = (Some(1), Some(1));
+    let leader = start_with(setup);
+    let batches = (0..30).map(|index| stored_batch(&records(1000).build(), 2 * index, 3));
+    let batches: Vec<Bytes> = batches.collect();
+    copy(&leader, batches.clone()).await;
+    let partition = orders(&leader);
+    assert_eq!(leader.back_up(&partition).await, None);
+    pass(3 * RETENTION_CHECK_INTERVAL).await;
+    assert_eq!(leader.record(&partition).log_start, Offset::FIRST);
+    assert_eq!(leader.uploaded(&partition).await, batches.concat());
+
+    let (epoch, start) = (partition.led_epoch().unwrap(), Offset::new(24));
+    partition.follow_log_start(epoch, start).unwrap();
+    pass(3 * RETENTION_CHECK_INTERVAL).await;
+    assert_eq!(leader.record(&partition).log_start, start);
 }

@@ -111,6 +111,12 @@ impl Image {
         })
     }
 
+    /// Whether all partitions of the topic are fetched from the source. Otherwise they may have records
+    /// that exist nowhere else.
+    pub fn is_copied_entirely(&self, id: TopicId) -> bool {
+        self.follows_source(id) && self.mirror_topic(id).is_some_and(|it| !it.has_failed())
+    }
+
     /// Whether the partition's leader is to fetch from the source.
     pub fn is_copied(&self, id: &TopicPartition) -> bool {
         let topic = self.mirror_topic(id.topic);

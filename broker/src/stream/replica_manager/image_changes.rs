@@ -196,7 +196,8 @@ impl<'a> ImageChanges<'a> {
                 self.configure(&topic.name);
             }
         } else if !self.image.has_same_mirrors(before) {
-            let role = |image: &Image, id| (image.is_mirror_topic(id), image.follows_source(id));
+            let role =
+                |image: &Image, id| (image.is_mirror_topic(id), image.is_copied_entirely(id));
             let ids = self.image.mirror_topics().chain(before.mirror_topics());
             let changed = ids.filter(|(id, _)| role(self.image, *id) != role(before, *id));
             for topic in changed.filter_map(|(id, _)| self.image.topic_by_id(id)) {
@@ -218,7 +219,7 @@ impl<'a> ImageChanges<'a> {
         if let Some(topic) = image.topic(topic).filter(|it| image.is_mirror_topic(it.id)) {
             let config = Arc::make_mut(&mut config);
             config.cleanup_policy.delete = false;
-            if !image.follows_source(topic.id) {
+            if !image.is_copied_entirely(topic.id) {
                 config.min_compaction_lag_ms = u64::MAX;
             }
         }

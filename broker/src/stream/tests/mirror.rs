@@ -7,7 +7,7 @@ use chronik_base::record::{BatchBuilder, Compression};
 use super::{Cluster, node};
 use crate::log::{CleanupPolicy, LogConfig};
 use crate::metadata::mirror::{
-    LogReset, MirrorChange, MirrorCommand, PartitionChange, PartitionChangeKind,
+    LogReset, MirrorChange, MirrorCommand, PartitionChange, PartitionChangeKind, PartitionFailure,
 };
 use crate::metadata::testing::mirror::{change_mirror, create_mirror};
 use crate::metadata::{ClusterVersion, Command};
@@ -296,6 +296,41 @@ fn mirror_rule_9_a_topic_that_does_not_follow_its_source_is_not_compacted() {
         cluster.members[0].compact();
         assert_eq!(cluster.values(0).starts_with("0 1 2 "), is_paused);
     }
+}
+
+#[test]
+fn mirror_rule_9_a_diverged_partition_is_neither_compacted_nor_expires() {
+    let config = LogConfig {
+        segment_bytes: 200,
+        min_cleanable_dirty_ratio: 0.0,
+        retention_bytes: Some(0),
+        cleanup_policy: CleanupPolicy {
+            delete: true,
+            compact: true,
+        },
+        ..LogConfig::default()
+    };
+    let mut cluster = Cluster::with_config(ClusterVersion::NEWEST, 1, 1, 1, &config);
+    cluster.adopt();
+    for base in 0..12 {
+        let batch = BatchBuilder::new(Compression::None);
+        let batch = batch.record(1000, Some(b"key"), Some(base.to_string().as_bytes()));
+        cluster.copy(&[stored_batch(&batch.build(), base, 1)]);
+    }
+    cluster.run(8);
+    let registration = cluster.image().partition(&cluster.partition);
+    let failure = PartitionChange {
+        partition: cluster.partition,
+        leader_epoch: registration.expect("it exists").leader_epoch,
+        kind: PartitionChangeKind::Fail(PartitionFailure::Diverged(Offset::new(2))),
+    };
+    cluster.accept(Command::Mirror(MirrorCommand::ChangePartitions(vec![
+        failure,
+    ])));
+    cluster.deliver_images();
+    cluster.members[0].apply_retention();
+    cluster.members[0].compact();
+    assert_eq!(cluster.values(0), "0 1 2 3 4 5 6 7 8 9 10 11");
 }
 
 #[test]

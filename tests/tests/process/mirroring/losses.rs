@@ -7,7 +7,7 @@ use rdkafka::consumer::Consumer;
 use super::site::Site;
 
 impl Site {
-    fn done(&self, command: &str) -> String {
+    pub(super) fn done(&self, command: &str) -> String {
         self.run(command, "").expect_success()
     }
 
@@ -30,7 +30,7 @@ impl Site {
 }
 
 #[track_caller]
-fn expect_line(text: &str, parts: &[&str]) {
+pub(super) fn expect_line(text: &str, parts: &[&str]) {
     let has_all = |line: &str| parts.iter().all(|it| line.contains(it));
     assert!(text.lines().any(has_all), "no line has {parts:?}:\n{text}");
 }
@@ -85,6 +85,59 @@ fn mirror_rule_12_the_last_copy_of_a_deleted_topic_does_not_expire() {
     assert!(!done.contains("retention"), "{done}");
     new.pass_retention_check();
     assert_eq!(new.cluster[0].consume_all("t"), "a\nb\n");
+}
+
+#[test]
+fn mirror_rule_12_the_last_copy_of_a_recreated_topic_does_not_expire() {
+    let (old, new) = with_expired_records();
+    old.done("topic delete t");
+    old.cluster[0].produce("t", "second life\n");
+    new.wait_for_item("topics", "t", |it| it["state"] == "failed");
+    new.pass_retention_check();
+    assert_eq!(new.cluster[0].consume_all("t"), "a\nb\n");
+
+    let done = new.mirror("failover", "--topic t --yes").expect_success();
+    expect_line(&done, &["retention of t", "here now"]);
+}
+
+#[test]
+fn mirror_rule_13_a_new_default_does_not_compact_a_copy_whose_source_is_lost() {
+    let settings = [
+        ("log.retention.check.interval.ms", "100"),
+        ("log.cleaner.backoff.ms", "100"),
+    ];
+    let mut old = Site::start("old", 1);
+    let mut new = Site::start_with("new", 1, |node| node.set_all(&settings));
+    let create = |site: &Site, topic: &str| {
+        let configs = "--config segment.ms=100 --config min.cleanable.dirty.ratio=0";
+        site.done(&format!("topic create {topic} {configs}"));
+    };
+    let write = |site: &Site, topic: &str, value: &str| {
+        let record = format!("{{\"key\":\"k\",\"value\":\"{value}\"}}\n");
+        let produce = format!("produce {topic} --input json");
+        site.run(&produce, &record).expect_success();
+    };
+    create(&old, "t");
+    for value in ["a", "b", "c"] {
+        write(&old, "t", value);
+    }
+    new.point_at(&old, "");
+    new.mirror("create", "--topics t --wait").expect_success();
+    old.cluster[0].kill();
+    new.cluster[0].change_setting("log.cleanup.policy", "compact");
+    new.cluster.restart(0);
+
+    create(&new, "local");
+    for value in ["first", "second"] {
+        write(&new, "local", value);
+        wait_until("a topic with the default to be compacted", || {
+            write(&new, "local", "later");
+            !new.cluster[0].consume_all("local").contains(value)
+        });
+    }
+    assert_eq!(new.cluster[0].consume_all("t"), "a\nb\nc\n");
+    let described = new.done("topic describe t");
+    expect_line(&described, &["cleanup.policy=delete"]);
 }
 
 #[test]
@@ -211,6 +264,30 @@ fn mirror_rule_25_a_group_that_goes_back_is_mirrored_again_and_a_trial_run_is_na
     let promoted = new.mirror("promote", "--all").expect_success();
     expect_line(&promoted, &["read further here", ": trial;"]);
     assert_eq!(new.offsets_of("trial"), "t,0,2\n");
+}
+
+#[test]
+fn mirror_rule_21_a_promoted_group_that_runs_only_at_the_source_is_a_warning_and_an_obstacle() {
+    let (old, new) = (Site::start("old", 1), Site::start("new", 1));
+    old.cluster[0].produce("t", "a\nb\nc\n");
+    old.done("group reset billing -t t --to-offset 1");
+    new.copy(&old, "");
+    new.wait_for_item("groups", "billing", |it| it["in_sync"] == true);
+    new.mirror("promote", "--group billing").expect_success();
+    old.done("group reset billing -t t --to-offset 3");
+
+    wait_until("the description to warn of the group", || {
+        let findings = new.describe()["findings"].to_string();
+        findings.contains("group billing") && findings.contains("delete the group here")
+    });
+    for flags in ["--all --timeout 2s", "--all --dry-run"] {
+        let refused = new.mirror("promote", flags);
+        assert_eq!(refused.code, 1, "{refused:?}");
+        expect_line(&refused.stdout, &["group billing", "--accept-loss"]);
+    }
+    let accepted = new.mirror("promote", "--all --accept-loss");
+    expect_line(&accepted.expect_success(), &["lack offsets", "billing"]);
+    assert_eq!(new.offsets_of("billing"), "t,0,1\n");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod copy;
 mod failover;
+mod log_starts;
 mod losses;
 mod promotion;
 mod site;

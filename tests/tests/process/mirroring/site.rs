@@ -1,6 +1,7 @@
 //! A cluster that can be either end of the mirror [`MIRROR`].
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use bytes::Bytes;
 use chronik_client::NetworkClient;
@@ -34,8 +35,33 @@ impl Site {
         nodes: usize,
         configure: impl Fn(NodeBuilder) -> NodeBuilder,
     ) -> Self {
+        let mut site = Self::build(cluster_id, nodes, configure);
+        site.cluster.start_all();
+        site.cluster.administer(&["upgrade"]).expect_success();
+        site
+    }
+
+    /// Two nodes of this release, in a cluster that an earlier one has formed and that is not upgraded.
+    pub(super) fn formed_by(cluster_id: &str, earlier: &Path) -> Self {
+        let mut site = Self::build(cluster_id, 2, |node| node);
+        for id in 0..2 {
+            site.cluster[id].change_binary(Some(earlier.to_owned()));
+        }
+        site.cluster.start_all();
+        for id in 0..2 {
+            site.cluster[id].change_binary(None);
+            site.cluster.restart(id);
+        }
+        site
+    }
+
+    fn build(
+        cluster_id: &str,
+        nodes: usize,
+        configure: impl Fn(NodeBuilder) -> NodeBuilder,
+    ) -> Self {
         let config_dir = TempDir::new().unwrap();
-        let mut cluster = Cluster::build(nodes, |_, node| {
+        let cluster = Cluster::build(nodes, |_, node| {
             configure(node.set_all(&[
                 ("cluster_id", cluster_id),
                 (
@@ -47,8 +73,6 @@ impl Site {
                 ("transaction.state.log.num.partitions", "1"),
             ]))
         });
-        cluster.start_all();
-        cluster.administer(&["upgrade"]).expect_success();
         Self {
             cluster,
             config_dir,

@@ -9,7 +9,7 @@ use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{Mirror, MirrorTopic};
 use chronik_core::metadata::{Image, Topic};
 use futures::FutureExt as _;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::gaps::Gaps;
 use super::obstacle::{MAX_LISTED, Obstacle, Producer};
@@ -19,6 +19,7 @@ use crate::controller::topic_sync::plan_new_topics;
 use crate::controller::topics::{missing_topics, original};
 use crate::controller::worker::SyncError;
 use crate::findings::explained;
+use crate::groups::ExcludedGroups;
 use crate::nodes::Nodes;
 use crate::source_admin::{Bound, PartitionKey, SourceAdmin, SourceCluster};
 
@@ -255,8 +256,23 @@ impl PromotionCheck<'_> {
         }
     }
 
-    /// The obstacles and the notes that there are now. It looks twice, to notice writers.
+    /// The obstacles and the notes that there are now.
     pub(crate) async fn dry_run(&self) -> Result<Gaps, SyncError> {
+        let (excluded, topics) = (ExcludedGroups::default(), self.names());
+        let search = excluded.search(&self.nodes.local.context, self.mirror, &topics);
+        // The note says if the search has not ended.
+        let (gaps, _) = tokio::join!(
+            biased;
+            self.look_twice().boxed(),
+            timeout(2 * self.nodes.options.peer_timeout, search.boxed()),
+        );
+        let mut gaps = gaps?;
+        gaps.notes.extend(excluded.note());
+        Ok(gaps)
+    }
+
+    /// One look would notice no writer.
+    async fn look_twice(&self) -> Result<Gaps, SyncError> {
         let stable_end_time = self.nodes.options.stable_end_time;
         let mut verifier = Verifier::new(stable_end_time);
         // Only the ends matter, which the verifier keeps.

@@ -3,15 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use chronik_coordinator::name_pattern::NameMatcher;
-
 use super::check::PromotionCheck;
 use super::obstacle::{MAX_LISTED, Obstacle};
 use super::verifier::Observation;
 use crate::controller::log_starts::{COPY_AGAIN, compare_log_starts};
 use crate::controller::replicas::fewer_replicas;
-use crate::findings::{explained, line, some_of};
-use crate::groups::{GroupSyncError, WITH_MEMBERS_HERE, readers_of, settings_findings};
+use crate::findings::{ACCEPT_LOSS, line, some_of};
+use crate::groups::{
+    GroupSyncError, LEFT_BEHIND, WITH_MEMBERS_HERE, is_left_behind, settings_findings,
+};
 use crate::proto::{DescribeNodeRequest, GroupState, MirrorGroup};
 
 #[derive(Debug, Default)]
@@ -24,14 +24,13 @@ pub(crate) struct Gaps {
 impl PromotionCheck<'_> {
     /// Takes the groups as their last round has left them.
     pub(super) async fn gaps(&self, seen: &Observation) -> Gaps {
-        let (mut gaps, groups, excluded) = tokio::join!(
+        let (mut gaps, groups) = tokio::join!(
             biased;
             Box::pin(self.record_gaps(seen)),
             Box::pin(self.group_gaps()),
-            Box::pin(self.excluded_groups()),
         );
         gaps.obstacles.extend(groups.obstacles);
-        gaps.notes.extend(groups.notes.into_iter().chain(excluded));
+        gaps.notes.extend(groups.notes);
         let replicas = fewer_replicas(
             self.image,
             &self.nodes.local.context.settings,
@@ -46,15 +45,20 @@ impl PromotionCheck<'_> {
     }
 
     async fn record_gaps(&self, seen: &Observation) -> Gaps {
-        let starts =
-            compare_log_starts(self.source_admin, &seen.source, self.topics, &seen.leaders).await;
+        let (source_admin, now_ms) = (self.source_admin, self.nodes.local.context.clock.wall_ms());
+        let starts = compare_log_starts(
+            source_admin,
+            &seen.source,
+            self.topics,
+            &seen.leaders,
+            now_ms,
+        )
+        .await;
         let mut gaps = Gaps::default();
+        let unknown = starts.unknown.iter();
         gaps.obstacles
-            .extend(starts.unknown.iter().map(|(key, why)| {
-                let why = format!("its start at the source is unknown: {}", explained(why));
-                Obstacle::of_partition(key, why)
-            }));
-        let lacking = starts.lacking.iter();
+            .extend(unknown.map(|(key, why)| Obstacle::of_partition(key, why)));
+        let lacking = starts.lacks().into_iter();
         let lacking = lacking.map(|(topic, lack)| format!("topic {topic}: {lack}"));
         if self.accepts_loss {
             let count = lacking.len();
@@ -63,12 +67,13 @@ impl PromotionCheck<'_> {
             gaps.notes
                 .extend(more.map(|it| format!("{it} more topics lack offsets")));
         } else {
-            gaps.obstacles.extend(lacking.map(|it| {
-                Obstacle::Final(format!(
-                    "{it}; {COPY_AGAIN}; to do without them, pass --accept-loss"
-                ))
-            }));
+            gaps.obstacles.extend(
+                lacking.map(|it| Obstacle::Final(format!("{it}; {ACCEPT_LOSS}; {COPY_AGAIN}"))),
+            );
         }
+        gaps.notes.extend(note(&starts.expired, |topics| {
+            format!("the source has older records of {topics}, but they are past its retention")
+        }));
         let missed = self.topics.iter().filter_map(|(topic, state)| {
             let counts = state.missed_offsets.values().copied();
             let count = counts.reduce(u64::saturating_add)?;
@@ -103,31 +108,11 @@ impl PromotionCheck<'_> {
             }
         }
         groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        let mut gaps = judge_groups(&groups, &self.names(), self.ends_mirror);
+        let mut gaps = judge_groups(&groups, &self.names(), self.ends_mirror, self.accepts_loss);
         gaps.notes.extend(note(unknown, |why| {
             format!("not all groups are checked: {why}")
         }));
         gaps
-    }
-
-    async fn excluded_groups(&self) -> Option<String> {
-        let search = async {
-            let included = NameMatcher::new(&self.mirror.spec.groups)?;
-            let (source, limit) = (self.source_admin.source(), self.nodes.options.peer_timeout);
-            let readers =
-                readers_of(source, &self.names(), |it| !included.matches(it), limit).await?;
-            Ok::<_, GroupSyncError>(readers)
-        };
-        match search.await {
-            Ok(readers) => note(readers, |groups| {
-                format!(
-                    "these groups have offsets in the topics at the source, but the mirror does not include them, so here they begin where auto.offset.reset says: {groups}"
-                )
-            }),
-            Err(why) => Some(format!(
-                "groups that the mirror does not include may have offsets in the topics at the source: {why}"
-            )),
-        }
     }
 }
 
@@ -144,6 +129,7 @@ pub(super) fn judge_groups(
     groups: &[MirrorGroup],
     topics: &BTreeSet<String>,
     ends_mirror: bool,
+    accepts_loss: bool,
 ) -> Gaps {
     let concerns = |names: &[String]| names.iter().any(|it| topics.contains(it));
     let (mut gaps, mut concerned) = (Gaps::default(), Vec::new());
@@ -155,15 +141,22 @@ pub(super) fn judge_groups(
         let name = group.name.as_str();
         concerned.push((name, group.settings_warning.as_str()));
         active.extend(group.active_at_source.then_some(name));
-        ahead.extend(concerns(&group.ahead_topics).then_some(name));
-        if concerns(&group.behind_topics) && group.state() == GroupState::Promoted {
+        // One that has members here has moved, and is meant to read on.
+        ahead.extend((concerns(&group.ahead_topics) && !group.has_members).then_some(name));
+        if !concerns(&group.behind_topics) {
+            continue;
+        }
+        if is_left_behind(group) && !accepts_loss {
+            let obstacle = format!("group {name}: {LEFT_BEHIND}; {ACCEPT_LOSS}");
+            gaps.obstacles.push(Obstacle::Group(obstacle));
+        } else if group.state() == GroupState::Promoted {
             behind.push(name);
-        } else if concerns(&group.behind_topics) {
+        } else {
             let error = GroupSyncError::Group {
                 group: name.to_owned(),
                 reason: WITH_MEMBERS_HERE.to_owned(),
             };
-            gaps.obstacles.push(Obstacle::Other(error.to_string()));
+            gaps.obstacles.push(Obstacle::Group(error.to_string()));
         }
     }
     let notes = [

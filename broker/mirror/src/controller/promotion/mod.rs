@@ -8,13 +8,14 @@ mod obstacle;
 mod tests;
 mod verifier;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_client::admin::create_acls;
-use chronik_core::metadata::Image;
 use chronik_core::metadata::mirror::{
-    Mirror, MirrorChange, MirrorState, Promotion, PromotionState,
+    Mirror, MirrorChange, MirrorState, MirrorTopic, Promotion, PromotionState,
 };
+use chronik_core::metadata::{Image, Topic};
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -28,6 +29,7 @@ use super::report::SyncTask;
 use super::topics::read_only_topics;
 use super::worker::{SyncError, Worker};
 use crate::findings::{error, explained, line, some_of};
+use crate::groups::ExcludedGroups;
 use crate::proto::Severity;
 
 /// What users should know about producers after a promotion or a failover (rule 19).
@@ -41,7 +43,10 @@ pub(crate) fn producer_note(image: &Image) -> Option<String> {
 /// One leader's verification of one promotion.
 struct Attempt<'a> {
     promotion: &'a Promotion,
+    excluded: &'a ExcludedGroups,
     verifier: Verifier,
+    /// Whether the copy was once seen without gaps.
+    has_checked_gaps: bool,
     needs_fence: bool,
     /// When producers were last looked up. That takes too long for each round.
     named_at: Option<Instant>,
@@ -136,9 +141,38 @@ impl Worker {
 
     /// Returns whether the topics were promoted. If not, an obstacle is final.
     async fn verify(&self, promotion: &Promotion) -> bool {
+        let excluded = ExcludedGroups::default();
+        // Writers may be waiting, so the search gets only the time that the rounds take anyway.
+        let search = async {
+            let (image, mirror) = self.wait_until(|_, _| true).await;
+            let topics = self.topics_to_promote(&image, promotion).into_iter();
+            let topics: BTreeSet<String> = topics.map(|(it, _)| it.name.to_string()).collect();
+            excluded.search(self.context(), &mirror, &topics).await;
+            std::future::pending::<bool>().await
+        };
+        tokio::select! {
+            biased;
+            never = search.boxed() => never,
+            is_promoted = self.run_rounds(promotion, &excluded).boxed() => is_promoted,
+        }
+    }
+
+    fn topics_to_promote<'a>(
+        &self,
+        image: &'a Image,
+        promotion: &Promotion,
+    ) -> Vec<(&'a Topic, &'a MirrorTopic)> {
+        let mut topics = read_only_topics(image, &self.name);
+        topics.retain(|(_, it)| promotion.ends_mirror || it.state == MirrorState::Stopping);
+        topics
+    }
+
+    async fn run_rounds(&self, promotion: &Promotion, excluded: &ExcludedGroups) -> bool {
         let mut attempt = Attempt {
             promotion,
+            excluded,
             verifier: Verifier::new(self.options().stable_end_time),
+            has_checked_gaps: false,
             needs_fence: promotion.fences_with_acl,
             named_at: None,
         };
@@ -168,8 +202,7 @@ impl Worker {
 
     async fn round(&self, attempt: &mut Attempt<'_>) -> Result<Round, SyncError> {
         let (image, mirror) = self.wait_until(|_, _| true).await;
-        let mut topics = read_only_topics(&image, &self.name);
-        topics.retain(|(_, it)| attempt.promotion.ends_mirror || it.state == MirrorState::Stopping);
+        let topics = self.topics_to_promote(&image, attempt.promotion);
         let mut known: Vec<_> = topics
             .iter()
             .flat_map(|(topic, it)| known_obstacles(topic, it))
@@ -189,6 +222,24 @@ impl Worker {
             return Ok(Round::Blocked(known));
         }
         let source_admin = self.source_admin(&mirror).await?;
+        let check = PromotionCheck {
+            nodes: &self.nodes,
+            source_admin: &source_admin,
+            image: &image,
+            mirror: &mirror,
+            topics: &topics,
+            ends_mirror: attempt.promotion.ends_mirror,
+            accepts_loss: attempt.promotion.accepts_loss,
+        };
+        // No writer is stopped, or waited for, while the promotion could not succeed anyway.
+        if !attempt.has_checked_gaps {
+            let seen = check.observe().boxed().await?;
+            let obstacles = check.gaps(&seen).boxed().await.obstacles;
+            if !obstacles.is_empty() {
+                return Ok(self.back_off(attempt.promotion, obstacles).await);
+            }
+            attempt.has_checked_gaps = true;
+        }
         if attempt.needs_fence {
             let fences: Vec<_> = topics.iter().map(|(it, _)| fence_of(&it.name)).collect();
             let creation = Box::pin(create_acls(source_admin.client(), &fences));
@@ -202,15 +253,6 @@ impl Worker {
                 }
             }
         }
-        let check = PromotionCheck {
-            nodes: &self.nodes,
-            source_admin: &source_admin,
-            image: &image,
-            mirror: &mirror,
-            topics: &topics,
-            ends_mirror: attempt.promotion.ends_mirror,
-            accepts_loss: attempt.promotion.accepts_loss,
-        };
         let seen = check.observe().await?;
         let lost = check.lost_topics(&seen.source).await;
         if !lost.is_empty() {
@@ -257,18 +299,22 @@ impl Worker {
             Box::pin(check.left_behind(&seen.source)),
             Box::pin(check.divergences(seen)),
         );
-        let mut obstacles = [gaps.obstacles, left_behind?, diverged].concat();
-        if obstacles.iter().any(Obstacle::is_final) {
-            obstacles.sort();
-            return Ok(Round::Blocked(obstacles));
-        }
+        let obstacles = [gaps.obstacles, left_behind?, diverged].concat();
         if !obstacles.is_empty() {
-            self.report_obstacles(attempt.promotion, &obstacles);
-            // These steps are too much work for the source to repeat them at once.
-            sleep(self.options().stable_end_time / 10).await;
-            return Ok(Round::StillBlocked);
+            return Ok(self.back_off(attempt.promotion, obstacles).await);
         }
         self.complete(attempt, check, gaps.notes).await
+    }
+
+    /// Ends a round whose steps are too much work for the source to repeat them at once.
+    async fn back_off(&self, promotion: &Promotion, mut obstacles: Vec<Obstacle>) -> Round {
+        if obstacles.iter().any(Obstacle::is_final) {
+            obstacles.sort();
+            return Round::Blocked(obstacles);
+        }
+        self.report_obstacles(promotion, &obstacles);
+        sleep(self.options().stable_end_time / 10).await;
+        Round::StillBlocked
     }
 
     /// Copies settings, ACLs, quotas and offsets. Returns what could not be copied.
@@ -319,7 +365,10 @@ impl Worker {
             let why = "the source answers too slowly to show that its log ends stand still";
             return Ok(Round::Blocked(vec![Obstacle::Other(why.to_owned())]));
         }
-        notes.extend(producer_note(check.image).filter(|_| !topics.is_empty()));
+        if !topics.is_empty() {
+            notes.extend(attempt.excluded.note());
+            notes.extend(producer_note(check.image));
+        }
         if attempt.promotion.fences_with_acl {
             let names = some_of(check.topics.iter().map(|(it, _)| &it.name));
             notes.push(line(format!(

@@ -15,6 +15,8 @@ pub(super) const MAX_LISTED: usize = 20;
 pub(crate) enum Obstacle {
     /// Waiting does not help.
     Final(String),
+    /// A group lacks offsets, and is not mirrored until its members come or go.
+    Group(String),
     /// It has been written to at the source since `offset`.
     Writer {
         partition: PartitionKey,
@@ -46,6 +48,11 @@ impl Obstacle {
     pub(super) fn is_final(&self) -> bool {
         matches!(self, Self::Final(_))
     }
+
+    /// Whether it would be of no use to stop the source's writers. These kinds come first.
+    pub(crate) fn outlasts_fence(&self) -> bool {
+        matches!(self, Self::Final(_) | Self::Group(_))
+    }
 }
 
 impl fmt::Display for Producer {
@@ -67,7 +74,7 @@ impl fmt::Display for Obstacle {
                 .unwrap_or_default()
         };
         match self {
-            Self::Final(text) | Self::Other(text) => f.write_str(text),
+            Self::Final(text) | Self::Group(text) | Self::Other(text) => f.write_str(text),
             Self::Writer {
                 partition: (topic, index),
                 offset,

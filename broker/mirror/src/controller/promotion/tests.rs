@@ -1,5 +1,6 @@
 //! Tests of the verification of a promotion.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +10,12 @@ use chronik_core::metadata::mirror::{MirrorChange, TopicFailure};
 use chronik_core::metadata::testing::Cluster;
 use tokio::time::Instant;
 
+use super::gaps::{Gaps, judge_groups};
 use super::obstacle::{Obstacle, Producer, listed};
 use super::verifier::{Observation, Verifier, epoch_mismatch};
 use crate::controller::tests::{change, mirrored, source};
 use crate::controller::topics::topics_of;
-use crate::proto::LeaderReport;
+use crate::proto::{GroupState, LeaderReport, MirrorGroup};
 
 /// The verification of the only partition of `t`.
 struct Fixture {
@@ -180,4 +182,42 @@ fn obstacles_name_their_producer_and_are_limited() {
         r"t-1 has an open transaction of producer id 4 (transactional id pay\n) from offset 3"
     ));
     assert_eq!(texts[20..], ["and 5 more"]);
+}
+
+/// What a promoted group means for a promotion of `t`, if it is behind there or else ahead.
+fn judge_promoted_group(is_behind: bool, has_members: bool, accepts_loss: bool) -> Gaps {
+    let topics_if = |applies: bool| Vec::from_iter(applies.then(|| "t".to_owned()));
+    let group = MirrorGroup {
+        name: "g".to_owned(),
+        state: GroupState::Promoted.into(),
+        behind_topics: topics_if(is_behind),
+        ahead_topics: topics_if(!is_behind),
+        has_members,
+        ..Default::default()
+    };
+    judge_groups(
+        &[group],
+        &BTreeSet::from(["t".to_owned()]),
+        true,
+        accepts_loss,
+    )
+}
+
+#[test]
+fn mirror_rule_21_a_promoted_group_that_is_empty_and_behind_needs_a_flag() {
+    let refused = judge_promoted_group(true, false, false);
+    assert!(refused.obstacles[0].outlasts_fence());
+    assert!(refused.obstacles[0].to_string().contains("--accept-loss"));
+    for (has_members, accepts_loss) in [(true, false), (false, true)] {
+        let gaps = judge_promoted_group(true, has_members, accepts_loss);
+        assert!(gaps.obstacles.is_empty(), "{gaps:?}");
+        assert!(gaps.notes[0].contains("lack offsets"), "{gaps:?}");
+    }
+}
+
+#[test]
+fn mirror_rule_21_a_group_that_reads_on_here_is_not_taken_for_a_trial_run() {
+    let notes = |has_members| judge_promoted_group(false, has_members, false).notes;
+    assert!(notes(false)[0].contains("trial run"));
+    assert!(notes(true).is_empty());
 }

@@ -9,6 +9,7 @@ use chronik_core::metadata::{PartitionRegistration, Topic};
 use tokio::time::Instant;
 
 use super::obstacle::Obstacle;
+use crate::controller::log_starts::NO_LEADER;
 use crate::controller::topics::original;
 use crate::findings::explained;
 use crate::proto::LeaderReport;
@@ -181,9 +182,7 @@ impl Verifier {
         let Some(leader) =
             leader.filter(|it| it.leader_epoch == registration.leader_epoch.get() && !is_resetting)
         else {
-            return Err(other(
-                "it has no leader here that answers; see: chronik cluster status",
-            ));
+            return Err(other(NO_LEADER));
         };
         if leader.log_end > end.get() {
             return Err(other(&format!(

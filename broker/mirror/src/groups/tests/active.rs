@@ -60,3 +60,21 @@ async fn mirror_rule_25_a_group_with_members_here_is_never_mirrored_again() {
     let refused = test.coordinators.groups.request("g", demote).await.unwrap();
     assert_eq!(refused.unwrap_err().code, ErrorCode::NonEmptyGroup);
 }
+
+#[tokio::test(start_paused = true)]
+async fn mirror_rule_25_commits_without_members_do_not_undo_a_forced_promotion() {
+    let test = Fixture::with_promoted_group(false).await;
+    assert_eq!(test.after_commit(6, false).await, (true, 4));
+    assert_eq!(test.after_commit(7, false).await, (true, 4));
+    assert!(is_left_behind(&test.status("g")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn mirror_rule_25_a_restart_at_the_source_does_not_undo_a_forced_promotion() {
+    let test = Fixture::with_promoted_group(true).await;
+    assert_eq!(test.after_commit(6, false).await, (true, 4));
+    assert_eq!(test.after_commit(7, true).await, (true, 4));
+    assert!(test.joins("g").await);
+    test.round().await;
+    assert!(!is_left_behind(&test.status("g")));
+}

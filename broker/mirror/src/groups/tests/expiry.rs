@@ -111,3 +111,18 @@ async fn mirror_rule_14_no_group_expires_because_the_clock_jumps() {
     test.round().await;
     assert!(test.has_offset("g", 4).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn mirror_rule_14_the_settings_of_a_group_expire_with_it() {
+    let (test, _) = Fixture::with_group(false, false).await;
+    test.source.0.lock().settings = vec![("share.isolation.level", "read_committed")];
+    test.sync.sync_now("m").await.unwrap();
+    test.source.0.lock().groups.clear();
+    test.round().await;
+    test.round().await;
+    assert_eq!(test.settings(), ["share.isolation.level=read_committed"]);
+    test.pass_retention().await;
+    test.round().await;
+    assert!(!test.exists("g").await);
+    assert!(test.settings().is_empty());
+}

@@ -1,10 +1,12 @@
 //! Tests of the sync, with real coordinators and a source in memory. The mirror is `m`, its topic `t`.
 
 mod active;
+mod difference;
 mod expiry;
 mod plan;
 mod settings;
 pub(crate) mod source;
+mod survey;
 
 use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -5,7 +5,7 @@ use chronik_core::metadata::ConfigResource;
 use super::*;
 
 impl Fixture {
-    fn settings(&self) -> Vec<String> {
+    pub(super) fn settings(&self) -> Vec<String> {
         let image = self.node.plane.image();
         let resource = ConfigResource::Group("g".into());
         let settings = image.configs(&resource);

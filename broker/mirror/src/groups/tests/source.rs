@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use chronik_base::io::net::Stream;
@@ -46,6 +47,8 @@ pub(super) struct SourceState {
     /// Whether it has the versions of Kafka 2.1.
     pub(super) is_old: bool,
     pub(super) is_coordinator_silent: bool,
+    /// Of each response.
+    pub(super) delay: Option<Duration>,
     /// As while a coordinator moves.
     pub(super) lists_nothing: bool,
     pub(super) groups: BTreeMap<&'static str, FakeGroup>,
@@ -83,6 +86,10 @@ impl FakeSource {
             stream.read_exact(&mut frame).await?;
             if node == COORDINATOR && self.0.lock().is_coordinator_silent {
                 return std::future::pending().await;
+            }
+            let delay = self.0.lock().delay;
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
             }
             let mut frame = Bytes::from(frame);
             let (api, version) = (ApiKey::new(frame.get_i16()), frame.get_i16());
