@@ -107,7 +107,7 @@ pub struct ChronikMirrorSpec {
     /// For a fail-back: makes topics of this cluster read-only copies of those with the same ids at the
     /// source. Removing a name undoes nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub adopt: Option<MirrorTopics>,
+    pub adopt: Option<MirrorAdopt>,
 }
 
 /// Regular expressions, each of which must match a whole name.
@@ -145,6 +145,26 @@ pub struct MirrorTopics {
     pub all: bool,
 }
 
+/// The topics of a fail-back.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = topics_or_all())]
+pub struct MirrorAdopt {
+    /// Names of the topics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(min = 1, max = 1000),
+        inner(length(min = 1, max = 249), regex(pattern = TOPIC_NAME))
+    )]
+    pub topics: Vec<String>,
+    /// Each topic that the mirror includes, and that has the same id at the source.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
+    /// Whether topics are adopted of which the source keeps less. They lose those records here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_loss: bool,
+}
+
 /// A planned takeover.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -168,6 +188,10 @@ pub struct MirrorPromote {
     /// Whether an ACL at the source denies writes to the topics first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fence_with_acl: bool,
+    /// Whether the topics may lack older records that the source still has, and promoted groups without
+    /// members may lack offsets. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_loss: bool,
     /// Change this number to repeat a refused promotion at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]

@@ -47,7 +47,9 @@ pub use listener::{
     Authentication, AuthenticationType, Authorization, Listener, ListenerType, SecretRef,
 };
 pub use metadata::InheritedMetadata;
-pub use mirror::{ChronikMirror, ChronikMirrorSpec, MirrorPromote, MirrorTopics, NamePatterns};
+pub use mirror::{
+    ChronikMirror, ChronikMirrorSpec, MirrorAdopt, MirrorPromote, MirrorTopics, NamePatterns,
+};
 pub use mirror_source::{
     CertificateAndKey, ClientSecret, MirrorSource, PasswordSecret, SourceAuthentication,
     SourceAuthenticationType, SourceTls, TrustedCertificate,

@@ -75,6 +75,11 @@ fn selected(topics: Option<&MirrorTopics>) -> BTreeSet<String> {
     topics.map_or_else(BTreeSet::new, |it| names_of(&it.topics, it.all))
 }
 
+fn adopted(spec: &ChronikMirrorSpec) -> BTreeSet<String> {
+    let adopt = spec.adopt.as_ref();
+    adopt.map_or_else(BTreeSet::new, |it| names_of(&it.topics, it.all))
+}
+
 fn promoted(spec: &ChronikMirrorSpec) -> BTreeSet<String> {
     let promote = spec.promote.as_ref();
     promote.map_or_else(BTreeSet::new, |it| names_of(&it.topics, it.all))
@@ -104,7 +109,7 @@ impl MirrorRecord {
                 ..Self::default()
             };
         }
-        self.adopted = &self.adopted & &selected(spec.adopt.as_ref());
+        self.adopted = &self.adopted & &adopted(spec);
         let wanted = &promoted(spec) | &selected(spec.failover.as_ref());
         self.taken_over = &self.taken_over & &wanted;
         let promote = hash(&json!(spec.promote));
@@ -149,11 +154,11 @@ impl MirrorRecord {
 
     /// The topics that are left to adopt.
     pub fn adoption(&self, spec: &ChronikMirrorSpec) -> Option<TopicSelection> {
-        left(&selected(spec.adopt.as_ref()), &self.adopted)
+        left(&adopted(spec), &self.adopted)
     }
 
     pub fn complete_adoption(&mut self, spec: &ChronikMirrorSpec) {
-        self.adopted = selected(spec.adopt.as_ref());
+        self.adopted = adopted(spec);
     }
 
     /// The topics that are left to fail over.

@@ -5,9 +5,10 @@ use tonic::{Code, Response, Status};
 use super::brokers::{Brokers, expecting};
 use super::outcome::Outcome;
 use crate::admin::mirror_proto::{
-    AdoptTopicsRequest, AlterMirrorRequest, CreateMirrorRequest, DeleteMirrorRequest,
-    DescribeMirrorsRequest, FailOverTopicsRequest, FailOverTopicsResponse, Mirror, MirrorSpec,
-    PauseMirrorRequest, PromoteTopicsRequest, Promotion, ResumeMirrorRequest, TopicSelection,
+    AdoptTopicsRequest, AlterMirrorRequest, ChangedTopics, CreateMirrorRequest,
+    DeleteMirrorRequest, DescribeMirrorsRequest, FailOverTopicsRequest, FailOverTopicsResponse,
+    Mirror, MirrorSpec, PauseMirrorRequest, PromoteTopicsRequest, Promotion, ResumeMirrorRequest,
+    TopicSelection,
 };
 use crate::admin::root_cause;
 use crate::crd::MirrorPromote;
@@ -105,17 +106,22 @@ impl MirrorCalls<'_> {
         changed.map(drop)
     }
 
-    /// Returns the topics that have become mirror topics.
-    pub(super) async fn adopt(&self, topics: TopicSelection) -> Result<Vec<String>, Outcome> {
+    /// Returns the topics that have become mirror topics, and what they lose.
+    pub(super) async fn adopt(
+        &self,
+        topics: TopicSelection,
+        accept_loss: bool,
+    ) -> Result<ChangedTopics, Outcome> {
         let request = AdoptTopicsRequest {
             operator_epoch: Some(self.brokers.epoch()),
             name: self.name.clone(),
             topics: Some(topics),
             dry_run: false,
+            accept_loss,
         };
         let mut client = self.brokers.mirrors_client();
-        let adopted = self.change_topics("adopt", client.adopt_topics(request));
-        Ok(adopted.await?.topics)
+        self.change_topics("adopt", client.adopt_topics(request))
+            .await
     }
 
     pub(super) async fn fail_over(
@@ -147,7 +153,7 @@ impl MirrorCalls<'_> {
             timeout_ms: u64::from(timeout_seconds(promote).unsigned_abs()) * 1000,
             fence_with_acl: promote.fence_with_acl,
             dry_run,
-            accept_loss: false,
+            accept_loss: promote.accept_loss,
         };
         let mut client = self.brokers.mirrors_client();
         let begun = self.change_topics("promote", client.promote_topics(request));

@@ -354,10 +354,17 @@ impl Application<'_> {
         let Some(topics) = self.record.adoption(&self.resource.spec) else {
             return Ok(());
         };
-        let adopted = self.calls.adopt(topics).await?;
+        let adopt = self.resource.spec.adopt.as_ref();
+        let accept_loss = adopt.is_some_and(|it| it.accept_loss);
+        let adopted = self.calls.adopt(topics, accept_loss).await?;
         self.record.complete_adoption(&self.resource.spec);
-        let topics = count(adopted.len(), "topic");
-        let note = format!("Made {topics} read-only, to follow the source.");
+        let topics = count(adopted.topics.len(), "topic");
+        let mut note = format!("Made {topics} read-only, to follow the source");
+        if !adopted.notes.is_empty() {
+            let notes = adopted.notes.iter().map(|it| clause(it));
+            note = [note, first_names(notes, adopted.notes.len())].join("; ");
+        }
+        note.push('.');
         self.report(EventType::Normal, "Adopted", &note).await;
         self.describe().await
     }

@@ -27,6 +27,8 @@ pub(super) struct MirrorState {
     pub(super) lacks_file: bool,
     /// What a dry run of a promotion finds.
     pub(super) obstacles: Vec<String>,
+    /// Whether an adoption would delete records.
+    pub(super) has_last_copy: bool,
     /// The writes that have succeeded.
     pub(super) calls: Vec<&'static str>,
 }
@@ -91,6 +93,9 @@ pub(super) fn routes(all: &Arc<Mutex<Metadata>>) -> Router {
         Ok(ChangedTopics::default())
     });
     let adopt = route("AdoptTopics", all, |it, request: AdoptTopicsRequest| {
+        if it.mirroring.has_last_copy && !request.accept_loss {
+            return Err(Status::failed_precondition("it deletes offsets 0 to 9"));
+        }
         write(it, "adopt", request.operator_epoch)?;
         Ok(ChangedTopics::default())
     });
@@ -135,7 +140,12 @@ fn promote(
         ..Promotion::default()
     });
     if !request.dry_run {
-        let mirror = write(it, "promote", request.operator_epoch)?;
+        let call = if request.accept_loss {
+            "promote with a loss"
+        } else {
+            "promote"
+        };
+        let mirror = write(it, call, request.operator_epoch)?;
         mirror.promotion.clone_from(&promotion);
     }
     let topics = vec![TOPIC.to_owned()];

@@ -304,6 +304,39 @@ async fn mirror_rule_21_a_refused_promotion_is_repeated_only_after_a_pause_and_w
 }
 
 #[tokio::test]
+async fn mirror_rule_21_a_promotion_that_is_refused_for_a_log_start_can_accept_the_loss() {
+    let mut fixture = start().await;
+    let lack = "topic orders: it lacks offsets that the source still has";
+    fixture.brokers.metadata().mirroring.obstacles = vec![lack.to_owned()];
+    let promote = json!({ "promote": { "all": true } });
+    fixture.apply("old", promote).await;
+    change_mirror(&fixture, |it| end_promotion(it, PromotionState::Refused));
+    fixture.check().await;
+    assert_eq!(take_calls(&fixture), ["promote"]);
+    assert_eq!(fixture.ready("old"), "False PromotionRefused");
+    assert!(fixture.warnings("old")[0].contains(lack));
+
+    let accept = json!({ "promote": { "acceptLoss": true } });
+    fixture.apply("old", accept).await;
+    assert_eq!(take_calls(&fixture), ["promote with a loss"]);
+}
+
+#[tokio::test]
+async fn mirror_rule_24_an_adoption_that_deletes_records_waits_until_the_loss_is_accepted() {
+    let mut fixture = start().await;
+    fixture.brokers.metadata().mirroring.has_last_copy = true;
+    let adopt = json!({ "adopt": { "all": true } });
+    fixture.apply("old", adopt).await;
+    assert_eq!(fixture.ready("old"), "False Refused");
+    assert_eq!(take_calls(&fixture), [""; 0]);
+
+    let accept = json!({ "adopt": { "acceptLoss": true } });
+    fixture.apply("old", accept).await;
+    assert_eq!(take_calls(&fixture), ["adopt"]);
+    assert_eq!(fixture.ready("old"), "True Mirroring");
+}
+
+#[tokio::test]
 async fn mirror_rule_22_a_failover_needs_no_source_and_only_a_new_resource_begins_again() {
     let mut fixture = start().await;
     fixture.server.delete("secrets", "login");
