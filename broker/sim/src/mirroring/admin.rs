@@ -90,6 +90,7 @@ impl Run {
                 self.pause(200).await;
                 self.move_clients();
                 self.site(source).net.heal();
+                self.delete_at_one_side().await?;
             }
         }
         self.pause(200).await;
@@ -152,13 +153,23 @@ impl Run {
 
     async fn fail_back(&self, side: Side) {
         self.create_mirror(side).await;
-        let request = proto::AdoptTopicsRequest {
+        let mut request = proto::AdoptTopicsRequest {
             name: NAME.to_owned(),
             topics: Some(selection(None)),
             ..Default::default()
         };
-        let call = |mut client: Client, it| async move { client.adopt_topics(it).await };
-        self.call(side, "adopt", request, call).await;
+        loop {
+            let mut client = self.client(side).await;
+            let result = client.adopt_topics(request.clone()).await;
+            let result = result.map(Response::into_inner);
+            let result = result.map_err(|it| it.message().to_owned());
+            note!(self.cluster(side).env.trace, "adopt: {result:?}");
+            let Err(error) = result else {
+                return;
+            };
+            request.accept_loss |= self.must_accept_loss(&error);
+            self.pause(MAX_BACKOFF_MS).await;
+        }
     }
 
     pub(super) async fn fail_over(&self, side: Side, topic: Option<&str>) {
@@ -216,22 +227,9 @@ impl Run {
             .try_promotion(side, PROMOTION_TIMEOUT, accepts_loss)
             .await
         {
-            accepts_loss |= self.must_accept_loss(&error);
+            accepts_loss |= self.must_accept_loss(&error.to_string());
             self.pause(MAX_BACKOFF_MS).await;
         }
-    }
-
-    /// Whether a promotion was refused because a log starts above the source's. That is right only
-    /// after a deletion of records, which a crash or a failover may have taken back at the source.
-    fn must_accept_loss(&self, error: &ReversalError) -> bool {
-        if !error.to_string().contains("--accept-loss") {
-            return false;
-        }
-        if self.partitions.lock().iter().all(|it| it.deleted_end == 0) {
-            self.report(format!("no record was deleted, but {error}"));
-        }
-        self.count("losses accepted");
-        true
     }
 
     pub(super) async fn try_promotion(
@@ -278,7 +276,9 @@ impl Run {
                 // The user may not have seen that it has ended.
                 Ok(Ok(_)) if crashes == 0 => return,
                 Ok(Ok(_)) => {}
-                Ok(Err(error)) => reversal.accepts_loss |= self.must_accept_loss(&error),
+                Ok(Err(error)) => {
+                    reversal.accepts_loss |= self.must_accept_loss(&error.to_string());
+                }
                 Err(_elapsed) => self.count("crashes of reverse"),
             }
             self.pause(MAX_BACKOFF_MS).await;

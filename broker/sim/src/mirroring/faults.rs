@@ -10,7 +10,7 @@ use chronik_core::metadata::{Command, Membership as _, MetadataPlane as _};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::plan::{COMPACTED_TOPIC, ORDERS_TOPIC, SCRATCH_TOPIC, STABLE_END_MS};
+use super::plan::{COMPACTED_TOPIC, ORDERS_TOPIC, SCRATCH_TOPIC, STABLE_END_MS, SourceFault};
 use super::site::{Side, Site};
 use super::writers::Writer;
 use super::{POLL_INTERVAL, Run, step};
@@ -263,6 +263,10 @@ impl Run {
 
     /// Deletes the records of a partition up to a committed offset, often the last one.
     fn delete_records(&self, side: Side) -> Option<()> {
+        // Such a run must have no reason for a refusal.
+        if self.plan.source_fault == Some(SourceFault::ExpiryAfterFailover) {
+            return None;
+        }
         let cluster = self.cluster(side);
         let id = cluster.choose(cluster.partitions_of_topic(ORDERS_TOPIC))?;
         let replica = cluster.find_leader(id)?.partitions.get(&id)?;
@@ -282,7 +286,7 @@ impl Run {
 
     /// A node writes its next checkpoint only after seconds, and compacts nothing above the last one.
     /// `close` only writes one.
-    fn compact(&self, side: Side) {
+    pub(super) fn compact(&self, side: Side) {
         self.observe();
         let cluster = self.cluster(side);
         for node in cluster.serving_nodes().iter().filter(|_| self.chance(80)) {

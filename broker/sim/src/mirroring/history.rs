@@ -60,6 +60,8 @@ pub(super) struct SideHistory {
     /// Whether that was ever so. Replicas outside of the ISR may then have the dropped records.
     pub(super) has_stale_replicas: bool,
     pub(super) losses: Losses,
+    /// The offset of a record that the other side has deleted, and whose loss nobody has accepted.
+    pub(super) last_copy: Option<i64>,
 }
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent facts")]
@@ -79,6 +81,8 @@ pub(super) struct PartitionHistory {
     pub(super) is_deleted: bool,
     /// The highest offset up to which an administrator has deleted records.
     pub(super) deleted_end: i64,
+    /// The records below it are older than the topic's retention.
+    pub(super) expired_end: i64,
     pub(super) acks: Vec<Ack>,
 }
 
@@ -100,6 +104,7 @@ impl PartitionHistory {
             has_late_records: false,
             is_deleted: false,
             deleted_end: 0,
+            expired_end: 0,
             acks: Vec::new(),
         }
     }

@@ -7,7 +7,8 @@
 //! - `writers`, `reader` and `group`: the load, as Kafka's requests
 //! - `admin`: what the administrator does, over gRPC
 //! - `faults` and `source_faults`: faults of both sides, and what may go wrong at a source
-//! - `stale_settings`: retentions and clocks by which a copy would delete its records
+//! - `stale_settings`: retentions, policies and clocks by which a copy would delete its records
+//! - `losses`: logs that start at different offsets, and the refusals that follow from that
 //! - `committed_log` and `history`: what the checker knows about a partition
 //! - `observer` and `ending`: the rules for replicas during a run, and at its end
 
@@ -17,6 +18,7 @@ mod ending;
 mod faults;
 mod group;
 mod history;
+mod losses;
 mod observer;
 mod plan;
 mod reader;
@@ -164,6 +166,7 @@ impl Run {
         let partitions = partitions.map(|(id, topic)| PartitionHistory::new(id, topic));
         *self.partitions.lock() = partitions.collect();
 
+        self.write_expired_record().await?;
         let mut clients = self.start_clients().await?;
         let mut member = MemberHandle::start(self, 0);
         self.prepare_source().await?;

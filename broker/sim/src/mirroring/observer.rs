@@ -3,6 +3,7 @@
 //! - A leader drops committed records only if an administrator allows it (mirroring rules 7 and 8).
 //! - A log start passes only what an administrator has deleted at a source, whatever the settings and
 //!   the clocks say. So a copy never deletes what may be the last one (rule 9).
+//! - A fail-back deletes such a record only if the administrator accepts the loss (rule 24).
 //! - No leader has a batch of a higher epoch than its own (rule 5).
 //! - A partition fails only where the logs part, and a topic only if it is deleted (rules 7 and 12).
 //! - A fenced source commits nothing beyond the end at which it was promoted (rule 20).
@@ -164,6 +165,9 @@ impl<'a> Observer<'a> {
             ));
         }
         let history = partition.at(side);
+        if let Some(offset) = history.last_copy.filter(|it| *it < start) {
+            return Err(format!("the last copy of offset {offset} is deleted"));
+        }
         let from = (history.checked.get(&node.process)).map_or(start, |it| start.max(*it));
         let is_in_sync = history.registration.as_ref().is_some_and(|it| {
             Some(it.leader_epoch) == history.led_epoch && it.isr.contains(&node.broker.node)

@@ -59,6 +59,12 @@ pub(super) enum SourceFault {
     RaisedRetention,
     /// The destination lowers the retention that a topic inherits.
     LoweredDefault,
+    /// The destination compacts the topics that inherit their cleanup policy.
+    CompactingDefault,
+    /// After a failover, the destination deletes a record that the source keeps.
+    LossAfterFailover,
+    /// After a failover, the source deletes a record that is past the retention, and then takes over again.
+    ExpiryAfterFailover,
 }
 
 impl SourceFault {
@@ -68,7 +74,7 @@ impl SourceFault {
 
     /// Whether it only tempts the mirror to delete records.
     pub(super) fn is_of_settings(self) -> bool {
-        matches!(self, Self::RaisedRetention | Self::LoweredDefault)
+        self != Self::UncleanElection && !self.deletes_topic()
     }
 }
 
@@ -137,6 +143,9 @@ impl MirrorPlan {
             3 => Some(SourceFault::DeletedTopic),
             4 | 5 => Some(SourceFault::RaisedRetention),
             6 => Some(SourceFault::LoweredDefault),
+            7 => Some(SourceFault::CompactingDefault),
+            8 => Some(SourceFault::LossAfterFailover),
+            9 => Some(SourceFault::ExpiryAfterFailover),
             _ => None,
         };
         let mut nodes = match rng.random_range(0..20) {
@@ -157,8 +166,9 @@ impl MirrorPlan {
         // The topic that is created again would be in the way of a promotion in the other direction.
         let returns =
             !source_fault.is_some_and(SourceFault::deletes_topic) && rng.random_ratio(1, 5);
+        let returns = returns || source_fault == Some(SourceFault::ExpiryAfterFailover);
         let has_old_producer_ids = rng.random_bool(0.5);
-        Self {
+        let mut plan = Self {
             nodes,
             forwards_produce: rng.random_bool(0.7),
             has_old_producer_ids,
@@ -172,6 +182,26 @@ impl MirrorPlan {
             last_faults: one_of(rng, [0, 0, 1, 2]),
             partition_fetch_bytes: one_of(rng, [1, 300, 1 << 20]),
             min_session_partitions: one_of(rng, [1, 8]),
+        };
+        plan.fit_takeovers();
+        plan
+    }
+
+    /// Gives the source's fault the takeovers that it needs.
+    fn fit_takeovers(&mut self) {
+        use SourceFault::{ExpiryAfterFailover, LossAfterFailover};
+        if matches!(
+            self.source_fault,
+            Some(LossAfterFailover | ExpiryAfterFailover)
+        ) {
+            // A crash could take the deletion back.
+            (self.rounds[0].takeover, self.rounds[0].step_faults) = (Takeover::FailOver, 0);
+        }
+        if self.source_fault == Some(ExpiryAfterFailover)
+            && self.rounds[1].takeover == Takeover::FailOver
+        {
+            let round = &mut self.rounds[1];
+            (round.takeover, round.group_move) = (Takeover::Promote, GroupMove::Rolling);
         }
     }
 

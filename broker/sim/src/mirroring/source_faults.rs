@@ -33,6 +33,9 @@ impl Run {
             SourceFault::DeletedTopic => self.delete_topic(false).await,
             SourceFault::RaisedRetention => self.raise_retention().await,
             SourceFault::LoweredDefault => self.lower_default().await,
+            SourceFault::CompactingDefault => self.compact_by_default().await,
+            // They follow in the takeover.
+            SourceFault::LossAfterFailover | SourceFault::ExpiryAfterFailover => Ok(()),
         }
     }
 

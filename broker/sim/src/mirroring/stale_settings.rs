@@ -1,5 +1,5 @@
 //! Gives a copy reasons to delete records that it must keep: a retention that the source no longer has,
-//! a default of its own, and a wrong clock (mirroring rule 9). The observer checks the log starts.
+//! a default of its own, and a wrong clock (mirroring rule 9). The observer checks the logs.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{POLL_INTERVAL, Run, step};
 use crate::trace::note;
 
 /// Nothing expires in a run while the clocks are right.
-const RETENTION_MS: i64 = 3_600_000;
+pub(super) const RETENTION_MS: i64 = 3_600_000;
 /// A little more than the interval of the checks of the retention.
 const EXPIRY_TIME: Duration = Duration::from_millis(1_200);
 
@@ -20,12 +20,14 @@ impl Run {
     /// Sets the retention that the mirror copies with the topic.
     pub(super) async fn limit_retention(&self) {
         let (topic, retention) = match self.plan.source_fault {
-            Some(SourceFault::RaisedRetention) => (ORDERS_TOPIC, Some(RETENTION_MS)),
+            Some(SourceFault::RaisedRetention | SourceFault::ExpiryAfterFailover) => {
+                (ORDERS_TOPIC, Some(RETENTION_MS))
+            }
             Some(SourceFault::LoweredDefault) => (ORDERS_TOPIC, None),
             Some(SourceFault::RecreatedTopic | SourceFault::DeletedTopic) => {
                 (SCRATCH_TOPIC, Some(RETENTION_MS))
             }
-            Some(SourceFault::UncleanElection) | None => return,
+            _ => return,
         };
         let topic = ConfigResource::Topic(topic.into());
         self.set(Side::East, topic, "retention.ms", retention).await;
@@ -66,6 +68,32 @@ impl Run {
         Ok(())
     }
 
+    /// The topic has no cleanup policy of its own at the source, which the mirror may not reach.
+    pub(super) async fn compact_by_default(&self) -> Result<(), String> {
+        let compact = async {
+            // The mirror copies some segments first.
+            sleep(EXPIRY_TIME).await;
+            if self.chance(50) {
+                self.cut_off(Side::East);
+            }
+            let (all, name) = (ConfigResource::BrokerDefault, "log.cleanup.policy");
+            let policy = Some("compact".to_owned());
+            self.set_text(Side::West, all.clone(), name, policy).await;
+            sleep(EXPIRY_TIME).await;
+            self.compact(Side::West);
+            self.set_text(Side::West, all, name, None).await;
+            self.site(Side::East).net.heal();
+        };
+        step("the default is not changed", compact).await?;
+        // Compaction moves no log start, so the replicas are read again.
+        for partition in self.partitions.lock().iter_mut() {
+            partition.at_mut(Side::West).checked.clear();
+        }
+        self.observe();
+        self.count("policies changed");
+        Ok(())
+    }
+
     /// For a while, all records of the first mirror are older than their retention by its clocks.
     pub(super) async fn move_clocks(&self) {
         note!(self.trace, "the clocks of West are ahead");
@@ -81,8 +109,19 @@ impl Run {
     }
 
     async fn set(&self, side: Side, resource: ConfigResource, name: &str, value: Option<i64>) {
+        let value = value.map(|it| it.to_string());
+        self.set_text(side, resource, name, value).await;
+    }
+
+    async fn set_text(
+        &self,
+        side: Side,
+        resource: ConfigResource,
+        name: &str,
+        value: Option<String>,
+    ) {
         note!(self.trace, "{side:?}: {resource:?} gets {name}={value:?}");
-        let changes = vec![(name.to_owned(), value.map(|it| it.to_string()))];
+        let changes = vec![(name.to_owned(), value)];
         let command = Command::SetConfigs { resource, changes };
         while self.cluster(side).propose(command.clone()).await.is_none() {
             sleep(POLL_INTERVAL).await;

@@ -54,6 +54,8 @@ pub(super) struct Writer {
     /// The producer id and the epoch. `None` at first, and after a failure.
     producer: Option<(i64, i16)>,
     next_sequence: BTreeMap<TopicPartition, i32>,
+    /// How old its next record claims to be. Another one follows it in its batch.
+    backdates_ms: i64,
 }
 
 impl Writer {
@@ -68,6 +70,7 @@ impl Writer {
             producer: None,
             last_round: first_round,
             next_sequence: BTreeMap::new(),
+            backdates_ms: 0,
         }
     }
 
@@ -101,6 +104,18 @@ impl Writer {
             let write = writer.prepare(id, false);
             writer.deliver(&write).await;
         }
+    }
+
+    /// Writes a batch to the first source whose first record is old. The others keep it from expiring.
+    pub(super) async fn backdate(run: &Arc<Run>, id: TopicPartition, age_ms: i64) {
+        let mut writer = Self {
+            name: "old".to_owned(),
+            backdates_ms: age_ms,
+            ..Self::idempotent(run, 0)
+        };
+        while writer.init(Side::East).await.is_none() {}
+        let write = writer.prepare(id, false);
+        writer.deliver(&write).await;
     }
 
     /// Writes until the run ends.
@@ -319,13 +334,14 @@ impl Writer {
         };
         let elapsed_ms = run.trace.elapsed().as_millis() as i64;
         let mut records = Vec::new();
-        for _ in 0..=run.below(3) {
+        for _ in 0..=run.below(3).max(u64::from(self.backdates_ms > 0)) {
             // Keys go out of use, so that nothing repairs a lost value or a lost tombstone.
             let key = Bytes::from((elapsed_ms / 1_000 + run.below(2) as i64).to_string());
             self.records += 1;
             let value = Bytes::from(format!("{}.{}", self.name, self.records));
             let value = Some(value).filter(|_| !(has_tombstones && run.chance(15)));
-            batch = batch.record(START_MS + elapsed_ms, Some(&key), value.as_deref());
+            let timestamp_ms = START_MS + elapsed_ms - std::mem::take(&mut self.backdates_ms);
+            batch = batch.record(timestamp_ms, Some(&key), value.as_deref());
             records.push((key, value.unwrap_or_default()));
             *sequence += 1;
         }
