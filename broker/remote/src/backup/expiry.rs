@@ -49,10 +49,17 @@ pub(super) fn inherit(
     let step = step.clamp(0, ms(retention.interval.min(retention.total)));
     let mut ages = ages(previous);
     // A shorter setting may be a mistake, or that of only this node. So it takes effect gradually.
-    let oldest = ages[0].1;
-    let former = previous.retention_ms.unwrap_or(oldest);
-    let former = former.min(oldest.max(MIN_FORMER_RETENTION_MS));
-    let total = ms(retention.total).max(former.saturating_sub(step));
+    let (oldest, oldest_age) = ages[0];
+    let mut former = previous.retention_ms.unwrap_or(oldest_age);
+    // The ages of another timeline's backups have begun anew, and don't say how far back these reach.
+    if oldest.timeline == previous.id.timeline {
+        former = former.min(oldest_age.max(MIN_FORMER_RETENTION_MS));
+    }
+    // A restored cluster may have the default, so its source's time counts while it has that one's backups.
+    if oldest.timeline == timeline {
+        former = former.saturating_sub(step);
+    }
+    let total = ms(retention.total).max(former);
     for (_, age) in &mut ages {
         // A restore may have begun from the wrong backup, and long after the source was lost. So the
         // others get a whole retention time from now on, and are not thinned out.
@@ -155,6 +162,22 @@ mod tests {
         let later = run(&restored, DAY, RETENTION);
         assert_eq!(kept_of(&source, &later), source.kept.len() + 1);
         assert_eq!(kept_of(&source, &next(&later, 11 * DAY + 1, RETENTION)), 0);
+    }
+
+    #[test]
+    fn rule_14_a_restored_cluster_with_a_shorter_retention_keeps_its_source_for_the_longer_one() {
+        let long = Retention {
+            total: Duration::from_hours(10 * 24),
+            ..RETENTION
+        };
+        let source = run(&after(0), 11 * DAY, long);
+        let mut restored = source.clone();
+        restored.id.timeline = Timeline::FIRST.next();
+        inherit(&mut restored, &source, RETENTION, &[]);
+        let later = run(&restored, 10 * DAY - 2 * HOUR, RETENTION);
+        assert_eq!(kept_of(&source, &later), source.kept.len() + 1);
+        assert_eq!(kept_of(&source, &run(&later, 3 * HOUR, RETENTION)), 0);
+        assert_eq!(run(&later, 10 * DAY, RETENTION).retention_ms, Some(DAY));
     }
 
     #[test]
