@@ -93,7 +93,28 @@ impl Job {
         if to_replace.iter().any(|it| !is_replaceable(it.start)) {
             return Ok(whole_log());
         }
-        let to_replace: Vec<_> = to_replace.into_iter().map(|it| it.id).collect();
+        let mut to_replace: Vec<_> = to_replace.into_iter().map(|it| it.id).collect();
+        // The lost manifest may have replaced a small last object (rule 2). If it is put back, rule 14
+        // deletes that object, so the new manifest must not name it.
+        let small_bytes = self.resources.options.small_object_bytes as u64;
+        if let Some(last) = manifest.objects.last_mut()
+            && is_earlier
+            && last.bytes() < small_bytes
+            && last.end > facts.log_start(record)
+        {
+            if is_local(last.start) && is_replaceable(last.start) {
+                to_replace.push(last.id);
+            } else {
+                match self.copy_object(last, 1).await {
+                    Ok(copy) => *last = copy,
+                    // It stays named, so the next check reports it.
+                    Err(UploadError::Manifest(error)) if error.is_lost() => {
+                        tracing::warn!(%error, "an object is lost, and its records are on no disk");
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }
         let has_only_manifest = manifest.objects.last().is_none_or(|it| it.id != at.object);
         if to_replace.is_empty() && !is_earlier && !(has_only_manifest && is_lost(at.object)) {
             return Ok(Healing::Nothing);

@@ -410,13 +410,7 @@ impl Job {
         let has_written = has_written || manifest.packed().next().is_some();
         let attempts = if has_written { PUT_ATTEMPTS } else { 1 };
         for entry in manifest.objects.iter_mut().filter(|it| is_packed(it)) {
-            let (object, ms) = (
-                manifest::load_object(store, partition, entry).await?,
-                entry.uploaded_ms,
-            );
-            *entry = self
-                .put(attempts, |id| manifest::data_object(id, &object, ms))
-                .await?;
+            *entry = self.copy_object(entry, attempts).await?;
         }
         let max_entries = options.manifest_entries + usize::from(last.is_none());
         while let Some(objects) = manifest.next_page(max_entries) {
@@ -427,6 +421,18 @@ impl Job {
         let end = last.map_or(manifest.end, |it| it.index.end);
         manifest.epochs = self.partition.log().epochs_below(end);
         let encode = |id| manifest::last_object(id, last, manifest.clone(), uploaded_ms);
+        self.put(attempts, encode).await
+    }
+
+    /// Writes a small object again, under a new key of its own.
+    pub(super) async fn copy_object(
+        &self,
+        entry: &ObjectEntry,
+        attempts: u32,
+    ) -> Result<ObjectEntry, UploadError> {
+        let store = &self.resources.context.store;
+        let object = manifest::load_object(store, self.partition.id(), entry).await?;
+        let encode = |id| manifest::data_object(id, &object, entry.uploaded_ms);
         self.put(attempts, encode).await
     }
 
