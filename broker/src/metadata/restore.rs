@@ -181,6 +181,22 @@ impl Image {
         self.restore.origins.get(id)
     }
 
+    pub fn origins(&self) -> impl Iterator<Item = &Origin> {
+        self.restore.origins.values()
+    }
+
+    /// The remote logs whose objects a restore of this image needs, in the order of their partitions. One
+    /// that is also an origin may occur twice.
+    pub fn needed_logs(&self) -> Vec<(TopicPartition, RemoteLog)> {
+        let own = self.remote_logs().map(|(id, log)| (id, *log));
+        let logs = own.chain(self.origins().map(|it| (it.partition, it.log)));
+        let mut logs: Vec<_> = logs.filter(|(_, log)| log.manifest.is_some()).collect();
+        // Of two with the same manifest, the one with the lower log start needs more.
+        logs.sort_by_key(|(id, log)| (*id, log.manifest_object(), log.log_start));
+        logs.dedup_by_key(|(id, log)| (*id, log.manifest_object()));
+        logs
+    }
+
     /// Whether the restore of a single topic still needs the objects of its backup.
     pub fn has_origins(&self) -> bool {
         !self.restore.origins.is_empty()

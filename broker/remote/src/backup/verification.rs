@@ -54,7 +54,7 @@ pub async fn verify(
     mut progress: impl FnMut(&Verification),
 ) -> Result<Verification, StoreError> {
     let store = &store.without_earlier_downloads();
-    let manifests = backup.image.remote_logs();
+    let manifests = backup.image.needed_logs().into_iter();
     let manifests = manifests.filter_map(|(partition, log)| Some((partition, log.manifest?)));
     let mut results = stream::iter(manifests.collect::<Vec<_>>())
         .map(|(partition, at)| entries(store, partition, at))

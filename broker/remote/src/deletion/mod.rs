@@ -161,11 +161,6 @@ impl Deletion {
             return Ok(());
         }
 
-        // The restore of a topic needs the objects of its backup, which may have expired meanwhile.
-        if new.image.has_origins() {
-            return Ok(());
-        }
-
         let mut plan = Plan::new(header.id.timeline, listed_topics, new.image.clone());
         plan.keep(&new.backup.image);
         for id in kept {

@@ -25,6 +25,9 @@ pub(super) struct Plan {
     /// The topics that had objects before `present`, and are neither in it nor in a kept backup.
     deleted_topics: BTreeSet<TopicId>,
     oldest_manifests: BTreeMap<TopicPartition, ManifestLocation>,
+    /// The partitions from which a topic is restored. They keep all objects, because the origin may be of
+    /// another timeline, whose manifests don't lead to the present one.
+    origins: BTreeSet<TopicPartition>,
     /// The packs with manifests.
     packs: BTreeSet<(Timeline, PackId)>,
     /// The first and the last index of the packs that a manifest names besides its own.
@@ -44,6 +47,7 @@ impl Plan {
             present: present.clone(),
             deleted_topics: listed_topics,
             oldest_manifests: BTreeMap::new(),
+            origins: BTreeSet::new(),
             packs: BTreeSet::new(),
             pack_ranges: BTreeMap::new(),
         };
@@ -63,6 +67,12 @@ impl Plan {
                     *oldest = manifest;
                 }
                 self.keep_packs(manifest.object);
+            }
+        }
+        for origin in image.origins() {
+            self.origins.insert(origin.partition);
+            if let Some(manifest) = origin.log.manifest_object() {
+                self.keep_packs(manifest);
             }
         }
     }
@@ -92,7 +102,7 @@ impl Plan {
     }
 
     pub(super) fn decide(&self, partition: TopicPartition, object: ObjectId) -> DeletionDecision {
-        if object.timeline > self.timeline {
+        if object.timeline > self.timeline || self.origins.contains(&partition) {
             return DeletionDecision::Keep;
         }
         if self.deleted_topics.contains(&partition.topic) {

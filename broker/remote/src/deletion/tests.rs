@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::ids::LeaderEpoch;
+use chronik_core::metadata::testing::{Cluster, ids};
 use chronik_core::metadata::topic_names::OFFSETS_TOPIC;
-use chronik_core::metadata::{Command, MetadataPlane as _, Timeline};
+use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic, RestoreCommand, Timeline};
 use tokio::time::sleep;
 
 use super::*;
@@ -270,4 +272,34 @@ async fn rule_14_a_round_that_the_store_has_refused_is_repeated_soon() {
     controller.sim.set_faults(Faults::default());
     sleep(OPTIONS.interval * 3).await;
     assert_eq!(deletion.last_error(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_an_origin_stays_while_a_kept_backup_has_it_and_protects_nothing_else() {
+    let (controller, _deletion) = start(OPTIONS).await;
+    let (leaders, origin) = (&controller.leaders, topic(&controller, "origin", 3));
+    let (objects, again) = (log_keys(&controller), Cluster::topic_id(9999));
+    let other = topic(&controller, "other", 1);
+    let log = *leaders.plane.image().remote_log(&origin).expect("uploaded");
+    leaders.apply(Command::Restore(RestoreCommand::Topic {
+        topic: NewTopic {
+            name: "again".to_owned(),
+            id: again,
+            assignment: vec![ids(&[1])],
+            configs: Vec::new(),
+        },
+        leader_epoch: LeaderEpoch::new(5),
+        logs: vec![(origin, log)],
+    }));
+    for id in [origin, other] {
+        leaders.apply(Command::DeleteTopic(id.topic));
+    }
+    sleep(EXPIRY).await;
+    assert_eq!(log_keys(&controller), objects);
+
+    leaders.apply(Command::DeleteTopic(again));
+    sleep(Duration::from_hours(2)).await;
+    assert_eq!(log_keys(&controller), objects);
+    sleep(EXPIRY).await;
+    assert_eq!(log_keys(&controller).len(), 0);
 }
