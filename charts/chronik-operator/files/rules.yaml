@@ -176,6 +176,15 @@ groups:
           description: >-
             New backups don't restore whole, and the leaders have not replaced the objects. `chronik backup verify` names
             them, and `chronik cluster status` the last backup that is known to restore.
+      - alert: ChronikKeptBackupsDamaged
+        expr: max by (namespace, chronik_cluster) (chronik_backup_damaged_backups) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.chronik_cluster }} keeps {{ $value }} backups that do not restore whole'
+          description: >-
+            The object store has lost objects, perhaps the only ones of a deleted topic. `chronik backup verify NAME --records`
+            names them. The alert ends when these backups expire.
       - alert: ChronikBackupUnverified
         expr: >-
           max by (namespace, chronik_cluster) (chronik_backup_verified_age_seconds) > 900

@@ -24,7 +24,7 @@ fn firing(values: [u64; 4]) -> Vec<String> {
 }
 
 /// The alerts that fire for a node with these values of these metrics.
-fn firing_with(metrics: [&str; 4], values: [u64; 4]) -> Vec<String> {
+fn firing_with<const N: usize>(metrics: [&str; N], values: [u64; N]) -> Vec<String> {
     let labels = r#"{namespace="kafka",chronik_cluster="events",pod="events-main-0"}"#;
     let family = |(name, value)| {
         format!("# HELP {name} A gauge.\n# TYPE {name} gauge\n{name}{labels} {value}\n")
@@ -67,4 +67,11 @@ fn lost_objects_a_missing_check_and_a_failing_deletion_each_have_an_alert() {
     assert_eq!(firing([12_000, 3900, 0, 0]), ["ChronikBackupUnverified"]);
     assert_eq!(firing([10, 3900, 1, 0]), ["ChronikBackupDamaged"]);
     assert_eq!(firing([10, 3900, 0, 1]), ["ChronikObjectDeletionFailing"]);
+}
+
+#[test]
+fn a_damaged_earlier_backup_has_an_alert() {
+    let firing = |count| firing_with(["chronik_backup_damaged_backups"], [count]);
+    assert_eq!(firing(0), [""; 0]);
+    assert_eq!(firing(1), ["ChronikKeptBackupsDamaged"]);
 }
