@@ -13,7 +13,7 @@ pub struct BackupCheck {
     pub backup: BackupId,
     /// When it ended.
     pub time_ms: i64,
-    /// The newest backup that is known to restore. It does not expire.
+    /// The newest backup that is known to restore, or else the last one that was. It does not expire.
     pub verified: Option<BackupRecord>,
     /// The kept backups that are known not to restore whole, oldest first.
     pub damaged: Vec<BackupId>,
@@ -22,9 +22,14 @@ pub struct BackupCheck {
 }
 
 impl BackupCheck {
+    /// The newest backup that is known to restore.
+    pub fn newest_whole(&self) -> Option<BackupRecord> {
+        self.verified.filter(|it| !self.damaged.contains(&it.id))
+    }
+
     /// Whether the backup that was checked restores.
     pub fn is_whole(&self) -> bool {
-        self.verified.is_some_and(|it| it.id == self.backup)
+        self.newest_whole().is_some_and(|it| it.id == self.backup)
     }
 
     pub fn lost_in(&self, partition: TopicPartition) -> &[LostObject] {

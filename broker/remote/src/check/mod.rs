@@ -2,39 +2,44 @@
 //! `docs/internals/object-storage.md`). Only the controller does this. The leaders then upload again what
 //! is lost.
 //!
-//! - `sample`: which objects a check downloads. No I/O.
+//! - `sample`: which backups and objects have their turn. No I/O.
 //! - `scan`: finds the lost objects of one backup
+//! - `findings`: the earlier backups, and the result
 //! - this file: when to check, and which backups
 
+mod findings;
 mod sample;
 mod scan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::ids::TopicPartition;
 use chronik_core::metadata::{
-    BackupCheck, BackupId, BackupRecord, ClusterVersion, Command, Image, LostObject,
-    MAX_REMOTE_COMMITS, ObjectId, RemoteLog,
+    BackupCheck, BackupId, ClusterVersion, Command, LostObject, ObjectId,
 };
+use findings::{Findings, manifest_of};
 use parking_lot::Mutex;
-use sample::{Budget, Slice};
-use scan::Scan;
+use sample::{Budget, Place, Slice, Turns};
+use scan::{Scan, Verdict};
 use tokio::time::Instant;
 
 use crate::Backoff;
-use crate::backup::{self, Backup, BackupFailure, Backups, NewBackup, while_controller};
-use crate::manifest::ObjectEntry;
+use crate::backup::{
+    BackupError, BackupFailure, BackupHeader, BackupOptions, Backups, NewBackup, while_controller,
+};
+use crate::manifest::{ObjectEntry, ObjectError};
 use crate::ownership::backup_ids;
-use crate::store::Store;
+use crate::store::ErrorKind;
 
-/// The most damaged backups that the metadata names.
-const MAX_DAMAGED: usize = 1000;
+/// How many pinned backups a check looks at. Each may be the only one that has a deleted topic.
+const PINNED_AT_ONCE: usize = 4;
 
-type LostObjects = BTreeMap<(TopicPartition, ObjectId), LostObject>;
+type Key = (TopicPartition, ObjectId);
+type LostObjects = BTreeMap<Key, LostObject>;
 
 /// The checks of a cluster's backups, on one of its nodes.
 pub struct Checks {
@@ -48,12 +53,53 @@ pub struct Checks {
 struct Progress {
     checked: Option<Arc<NewBackup>>,
     lost: LostObjects,
-    /// The last slice of the objects that was downloaded, and when.
-    slice: Option<(Slice, Instant)>,
-    /// The earlier backup whose turn it was.
-    earlier: Option<BackupId>,
+    /// For each partition with objects that could not be read, one that the next check tries again.
+    unread: BTreeMap<TopicPartition, ObjectId>,
+    /// The last slice of the objects that was downloaded.
+    slice: Option<Slice>,
+    /// When the last regular check began. Those that follow it early, after a loss or an error, have no
+    /// slice, and only what it has left of the budget.
+    began: Option<Instant>,
+    budget: Budget,
+    regular_checks: u64,
+    recorded_checks: usize,
+    pinned_turns: Turns,
+    other_turns: Turns,
+    places: BTreeMap<BackupId, Place>,
     /// How many checks in a row have failed, or have found only losses that were known.
     futile: u32,
+}
+
+impl Progress {
+    /// Returns the slice of the check that begins, if it is a regular one.
+    fn begin(&mut self, total_bytes: u64, options: &BackupOptions, now_ms: i64) -> Option<Slice> {
+        let interval = options.deletion_interval;
+        if self.began.is_some_and(|it| it.elapsed() < interval) {
+            return None;
+        }
+        self.began = Some(Instant::now());
+        self.budget = Budget::new(options.check_bytes / 2);
+        self.regular_checks += 1;
+        if self.regular_checks.is_multiple_of(options.check_slices) {
+            self.places.retain(|_, place| *place != Place::End);
+        }
+        let number = now_ms.unsigned_abs() / interval.as_millis().max(1) as u64;
+        match self.slice {
+            Some(last) => last.next(total_bytes, options),
+            None => Slice::numbered(number, total_bytes, options),
+        }
+    }
+
+    /// Those of the `earlier` backups of `newest` whose turn it is.
+    fn in_turn(&mut self, newest: &BackupHeader, earlier: &[BackupId]) -> Vec<BackupId> {
+        self.places
+            .retain(|id, _| earlier.binary_search(id).is_ok());
+        let ids = earlier.iter().copied();
+        let (pinned, others): (Vec<_>, Vec<_>) = ids.partition(|id| newest.pinned.contains(id));
+        let mut in_turn = self.pinned_turns.take(&pinned, PINNED_AT_ONCE);
+        in_turn.extend(self.other_turns.take(&others, 1));
+        in_turn
+    }
 }
 
 impl Checks {
@@ -110,7 +156,11 @@ impl Checks {
                 progress.futile = progress.futile.saturating_add(1);
                 let pause = backoff.full_delay(progress.futile);
                 // After an outage, the status must not show its error for long.
-                result.map_or(pause.min(options.interval), |_| pause)
+                if result.is_err_and(|it| !is_lasting(&it)) {
+                    pause.min(options.interval)
+                } else {
+                    pause
+                }
             };
             tokio::time::sleep(pause).await;
         }
@@ -129,7 +179,8 @@ impl Checks {
         new.expect("`self` keeps the sender alive")
     }
 
-    /// Returns whether the backup restores.
+    /// Returns whether the backup restores. If some objects can't be read, it records what the others
+    /// show, and then fails.
     async fn check(
         &self,
         term: u64,
@@ -145,17 +196,23 @@ impl Checks {
         let recorded = before.iter().flat_map(|it| &it.lost);
         known.extend(recorded.map(|it| ((it.partition, it.object), *it)));
 
-        let slice = self.next_slice(progress, header.bytes);
-        let mut budget = Budget::new(context.options.check_bytes / 2);
+        let slice = progress.begin(header.bytes, &context.options, context.clock.wall_ms());
         let checked = progress.checked.as_ref().map(|it| &it.backup.image);
-        let mut downloads = |partition, object: &ObjectEntry| {
+        let (budget, unread) = (&mut progress.budget, &progress.unread);
+        let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
             let checked = checked.and_then(|image| manifest_of(image, partition));
             known.contains_key(&(partition, object.id))
+                || unread.get(&partition) == Some(&object.id)
                 || slice.is_some_and(|it| it.has(partition, object.id))
                 || (Some(object.id) > checked && budget.take(object))
         };
-        let mut scan = scan::run(store, logs_of(&new.backup.image), &mut downloads).await?;
-        let is_whole = read(store, header.id).await?.is_some() && scan.lost.is_empty();
+        let mut scan = scan::run(store, new.backup.image.needed_logs(), &mut downloads).await?;
+        let is_stored = findings::read(store, header.id).await?.is_some();
+        let verdict = if is_stored {
+            scan.verdict()
+        } else {
+            Verdict::Damaged
+        };
         let has_news = scan.lost.keys().any(|key| !known.contains_key(key));
         for (key, lost) in &mut scan.lost {
             *lost = known.get(key).copied().unwrap_or(*lost);
@@ -163,185 +220,78 @@ impl Checks {
 
         let mut findings = Findings {
             store,
+            image: &image,
             newest: &new.backup,
+            known: &known,
+            error: scan.error.take().map(BackupFailure::from),
             scan,
             damaged: before.iter().flat_map(|it| &it.damaged).copied().collect(),
             whole: Vec::new(),
         };
-        findings.note(&new.backup, is_whole);
+        findings.note(header, verdict);
         let stored = backup_ids(store).await?;
         let kept = header.kept.iter().map(|it| it.id);
         let (earlier, missing): (Vec<_>, Vec<_>) =
             kept.partition(|id| stored.binary_search(id).is_ok());
         findings.damaged.extend(missing);
         // The earlier backups take turns, unless a loss may concern all of them.
-        let in_turn = earlier.iter().find(|id| Some(**id) > progress.earlier);
-        let in_turn = in_turn.or(earlier.first()).copied();
         let checks_all = has_news || findings.scan.lacks_earlier_manifest();
+        let mut in_turn = progress.in_turn(header, &earlier);
+        if verdict != Verdict::Whole {
+            in_turn.extend(before.and_then(BackupCheck::newest_whole).map(|it| it.id));
+        }
         for &id in earlier.iter().rev() {
-            if checks_all || Some(id) == in_turn {
-                findings.add_earlier(id, &mut budget).await?;
+            if checks_all || in_turn.contains(&id) {
+                let place = progress.places.entry(id).or_default();
+                findings
+                    .add_earlier(id, &mut progress.budget, place)
+                    .await?;
+            }
+        }
+        // An object that could not be read this time may still be lost, and its records must stay local.
+        for (key, lost) in &known {
+            if findings.scan.may_have_missed(*key) {
+                findings.scan.lost.entry(*key).or_insert(*lost);
             }
         }
 
         // Objects may have gone with a prefix that was taken over, or with a backup that has expired.
         context.ownership.check().await?;
         let last = self.backups.subscribe().borrow().clone();
-        let last = &last.as_ref().unwrap_or(new).backup;
-        let check = findings.check(last, before, context.clock.wall_ms());
-        report(&check, &findings.scan, has_news);
+        let last = &last.as_ref().unwrap_or(new).backup.header;
+        let check = findings.check(last, progress.recorded_checks, context.clock.wall_ms());
+        report(&check, &findings.scan, verdict, has_news);
         let command = Command::RecordBackupCheck(check);
         context.propose(term, command).await?;
-        progress.slice = slice.map(|it| (it, Instant::now())).or(progress.slice);
-        (progress.checked, progress.earlier) = (Some(Arc::clone(new)), in_turn);
-        progress.lost = findings.scan.lost;
+        progress.slice = slice.or(progress.slice);
+        progress.checked = Some(Arc::clone(new));
+        progress.recorded_checks += 1;
+        let Findings { scan, error, .. } = findings;
+        (progress.lost, progress.unread) = (scan.lost, scan.unread.into_iter().collect());
         if has_news {
             progress.futile = 0;
         }
-        Ok(is_whole)
+        error.map_or(Ok(verdict == Verdict::Whole), Err)
     }
+}
 
-    /// `None` for a check that follows the last one early, to see whether a loss is repaired.
-    fn next_slice(&self, progress: &Progress, total_bytes: u64) -> Option<Slice> {
-        let context = self.backups.context();
-        let options = &context.options;
-        match progress.slice {
-            Some((_, time)) if time.elapsed() < options.deletion_interval => None,
-            Some((last, _)) => last.next(total_bytes, options),
-            None => {
-                let interval_ms = options.deletion_interval.as_millis().max(1) as u64;
-                let number = context.clock.wall_ms().unsigned_abs() / interval_ms;
-                Slice::numbered(number, total_bytes, options)
-            }
+/// Whether the store has answered, and will go on refusing an object until somebody acts.
+fn is_lasting(failure: &BackupFailure) -> bool {
+    match failure {
+        BackupFailure::Object(ObjectError::Store(error))
+        | BackupFailure::LastBackup(BackupError::Store(error)) => {
+            error.kind != ErrorKind::Transient
         }
+        BackupFailure::Object(_) | BackupFailure::LastBackup(_) => true,
+        _ => false,
     }
 }
 
-/// What one check has found so far.
-struct Findings<'a> {
-    store: &'a Store,
-    newest: &'a Backup,
-    /// That of the newest backup.
-    scan: Scan,
-    damaged: BTreeSet<BackupId>,
-    whole: Vec<BackupRecord>,
-}
-
-impl Findings<'_> {
-    fn note(&mut self, backup: &Backup, is_whole: bool) {
-        if is_whole {
-            self.whole.push(backup.header.record());
-        } else {
-            self.damaged.insert(backup.header.id);
-        }
-    }
-
-    /// Checks what an earlier backup does not share with the newest. Later ones must come first.
-    async fn add_earlier(
-        &mut self,
-        id: BackupId,
-        budget: &mut Budget,
-    ) -> Result<(), BackupFailure> {
-        let Some(backup) = read(self.store, id).await? else {
-            self.damaged.insert(id);
-            return Ok(());
-        };
-        let (newest, scan) = (&self.newest.image, &self.scan);
-        let is_shared =
-            |partition, log: &RemoteLog| log.manifest_object() == manifest_of(newest, partition);
-        let (shared, own): (Vec<_>, Vec<_>) = logs_of(&backup.image)
-            .into_iter()
-            .partition(|(partition, log)| is_shared(*partition, log));
-        let mut downloads = |partition, object: &ObjectEntry| {
-            let oldest = scan.oldest_objects.get(&partition);
-            let is_own = oldest.is_none_or(|oldest| object.id < *oldest)
-                || Some(object.id) == manifest_of(&backup.image, partition);
-            scan.lost.contains_key(&(partition, object.id)) || (is_own && budget.take(object))
-        };
-        let own = scan::run(self.store, own, &mut downloads).await?;
-        let lossy: BTreeSet<_> = scan.lost.keys().map(|(partition, _)| *partition).collect();
-        let shares_loss = shared
-            .iter()
-            .any(|(partition, _)| lossy.contains(partition));
-        self.note(&backup, own.lost.is_empty() && !shares_loss);
-
-        for (&(partition, object), lost) in &mut self.scan.lost {
-            // After the reset of a mirror topic, or a restore, earlier manifests have other records.
-            let continues = id.timeline == self.newest.header.id.timeline
-                && [newest, &backup.image]
-                    .iter()
-                    .all(|it| it.mirror_topic(partition.topic).is_none());
-            if let Some(log) = backup.image.remote_log(&partition)
-                && continues
-                && self.scan.lost_manifests.contains(&(partition, object))
-                && lost.earlier.is_none()
-                && own.oldest_objects.contains_key(&partition)
-            {
-                (lost.start, lost.earlier) = (log.end, log.manifest);
-            }
-        }
-        Ok(())
-    }
-
-    /// The result, for the backups that `last` keeps.
-    fn check(&self, last: &Backup, before: Option<&BackupCheck>, time_ms: i64) -> BackupCheck {
-        let is_kept = |id| last.header.id == id || last.header.keeps(id);
-        let whole = self
-            .whole
-            .iter()
-            .copied()
-            .chain(before.and_then(|it| it.verified));
-        let whole = whole.filter(|it| is_kept(it.id) && !self.damaged.contains(&it.id));
-        let damaged: Vec<_> = self
-            .damaged
-            .iter()
-            .copied()
-            .filter(|id| is_kept(*id))
-            .collect();
-        // If there are too many, those that can't be repaired must not hide the others.
-        let mut lost: Vec<_> = self.scan.lost.values().copied().collect();
-        lost.sort_by_key(|it| {
-            before.is_some_and(|before| before.lost_in(it.partition).contains(it))
-        });
-        lost.truncate(MAX_REMOTE_COMMITS);
-        lost.sort_by_key(|it| (it.partition, it.start));
-        BackupCheck {
-            backup: self.newest.header.id,
-            time_ms,
-            verified: whole.max_by_key(|it| it.id),
-            damaged: damaged[damaged.len().saturating_sub(MAX_DAMAGED)..].to_vec(),
-            lost,
-        }
-    }
-}
-
-/// `None` if the backup's own object is missing or damaged.
-async fn read(store: &Store, id: BackupId) -> Result<Option<Backup>, BackupFailure> {
-    match backup::read(store, id).await {
-        Err(error) if error.is_lost() => {
-            tracing::warn!(%error, "a backup is lost, or has just expired");
-            Ok(None)
-        }
-        read => Ok(Some(read?)),
-    }
-}
-
-fn logs_of(image: &Image) -> Vec<(TopicPartition, RemoteLog)> {
-    let logs = image
-        .remote_logs()
-        .filter(|(_, log)| log.manifest.is_some());
-    logs.map(|(partition, log)| (partition, *log)).collect()
-}
-
-fn manifest_of(image: &Image, partition: TopicPartition) -> Option<ObjectId> {
-    image.remote_log(&partition)?.manifest_object()
-}
-
-fn report(check: &BackupCheck, scan: &Scan, has_news: bool) {
+fn report(check: &BackupCheck, scan: &Scan, verdict: Verdict, has_news: bool) {
     let (backup, damaged_backups) = (check.backup.to_string(), check.damaged.len());
-    if check.is_whole() {
+    if verdict == Verdict::Whole {
         tracing::info!(backup, damaged_backups, "checked a backup, which is whole");
-    } else {
+    } else if verdict == Verdict::Damaged {
         let (objects, first) = (scan.lost.len(), scan.first_reason.as_deref());
         tracing::error!(
             backup,

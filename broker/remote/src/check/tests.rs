@@ -2,13 +2,20 @@
 
 use std::time::Duration;
 
+use chronik_base::ids::LeaderEpoch;
+use chronik_base::io::rng::Rng;
 use chronik_base::record::TransactionResult;
-use chronik_core::metadata::MetadataPlane as _;
+use chronik_config::RestoreMode;
+use chronik_core::metadata::testing::{Cluster, ids};
+use chronik_core::metadata::{MetadataPlane as _, NewTopic, RestoreCommand, Timeline};
 use chronik_core::stream::Partition;
+use uuid::Uuid;
 
 use super::*;
-use crate::backup::BackupOptions;
+use crate::backup::testing::{OPTIONS, TestController};
+use crate::backup::{self, Backup, KeptBackup};
 use crate::keys;
+use crate::restore::{ReclaimRequest, RestoreRequest, first_image, reclaim};
 use crate::store::Operation;
 use crate::store::sim::Faults;
 use crate::test_cluster::{QUICK, TestCluster};
@@ -252,4 +259,213 @@ async fn rule_25_an_outage_is_no_loss() {
     cluster.leader.bucket.set_faults(Faults::default());
     assert!(cluster.next_check().await.is_whole());
     assert_eq!(cluster.checks.last_error(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_the_loss_of_an_object_that_only_the_last_backup_of_a_deleted_topic_needs_is_found()
+{
+    // A check may download one object. The sixth needs six checks.
+    let options = BackupOptions {
+        retention: Duration::from_hours(1),
+        check_bytes: 512 << 10,
+        ..QUICK
+    };
+    for (kind, minutes_before, checks) in [(Harm::Delete, 15, 1), (Harm::Flip, 0, 8)] {
+        let cluster = TestCluster::start(LeaderSetup::default(), options.clone()).await;
+        let (node, partition) = (
+            &cluster.leader.node,
+            cluster.leader.node.partition("orders"),
+        );
+        cluster.next_check().await;
+        append(&partition, records(1000), 70).await;
+        pass(Duration::from_secs(25)).await;
+        let objects = object_keys(&cluster, &partition).await;
+        let last = node.plane.image().last_backup().unwrap().id;
+        node.command(Command::DeleteTopic(partition.id().topic));
+        pass(Duration::from_mins(minutes_before)).await;
+        harm(&cluster, &objects[5], kind);
+        for _ in 1..checks {
+            cluster.next_check().await;
+        }
+        let check = cluster.next_check().await;
+        assert!(check.is_whole(), "{kind:?}");
+        assert!(check.damaged.contains(&last), "{kind:?}: {check:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_26_the_manifest_after_a_lost_one_names_no_object_that_the_lost_one_had_replaced() {
+    for is_local in [true, false] {
+        let (cluster, partition) = start(tiered(2), QUICK).await;
+        // The second is a small object across the border of two segments, and the third replaces it.
+        for batches in [9, 2, 1] {
+            append(&partition, records(1000), batches).await;
+            cluster.back_up().await;
+        }
+        let (whole, lost) = (
+            local(&partition).0,
+            cluster.leader.manifest(&partition).await,
+        );
+        if !is_local {
+            assert_eq!(cluster.offload(&partition), 160);
+        }
+        harm(
+            &cluster,
+            &keys::log_object(partition.id(), lost.id),
+            Harm::Delete,
+        );
+        assert_eq!(cluster.next_check().await.lost[0].start.get(), 162);
+        let backup = cluster.back_up().await;
+        assert_eq!(cluster.problems(&backup).await, [""; 0]);
+        assert_eq!(cluster.leader.uploaded(&partition).await, whole);
+        let mut older = cluster.leader.manifest(&partition).await.named();
+        older.retain(|id| *id < lost.id);
+        assert!(older.is_subset(&lost.named()), "{is_local}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_an_object_that_cannot_be_read_hides_no_loss_and_keeps_backups_unverified() {
+    for kind in [ErrorKind::Denied, ErrorKind::Transient] {
+        let (cluster, partition) = start(LeaderSetup::default(), QUICK).await;
+        let (bucket, objects) = (
+            &cluster.leader.bucket,
+            object_keys(&cluster, &partition).await,
+        );
+        bucket.set_unreadable(&objects[1..2], kind);
+        harm(&cluster, &objects[3], Harm::Delete);
+        assert_eq!(lost_keys(&cluster.next_check().await), objects[3..4]);
+
+        pass(Duration::from_mins(5)).await;
+        let check = cluster.next_check().await;
+        assert!(!check.is_whole() && check.lost.is_empty(), "{check:?}");
+        assert!(!check.damaged.contains(&check.backup));
+        assert!(cluster.checks.last_error().unwrap().contains(&objects[1]));
+
+        bucket.set_unreadable(&[], kind);
+        assert!(cluster.next_check().await.is_whole());
+        assert_eq!(cluster.checks.last_error(), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_a_lost_object_stays_recorded_while_it_cannot_be_read() {
+    let (cluster, partition) = start(tiered(10), QUICK).await;
+    cluster.offload(&partition);
+    let lost = &object_keys(&cluster, &partition).await[..1];
+    harm(&cluster, &lost[0], Harm::Flip);
+    assert_eq!(lost_keys(&cluster.next_check().await), lost);
+    cluster
+        .leader
+        .bucket
+        .set_unreadable(lost, ErrorKind::Denied);
+    assert_eq!(lost_keys(&cluster.next_check().await), lost);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_a_check_that_is_repeated_early_gets_no_slice_and_no_new_budget() {
+    let mut progress = Progress::default();
+    assert!(progress.begin(0, &QUICK, 0).is_some());
+    progress.budget = Budget::new(1);
+    assert!(progress.begin(0, &QUICK, 0).is_none());
+    assert_eq!(progress.budget, Budget::new(1));
+    pass(QUICK.deletion_interval).await;
+    assert!(progress.begin(0, &QUICK, 0).is_some());
+    assert_eq!(progress.budget, Budget::new(QUICK.check_bytes / 2));
+}
+
+/// Begins to restore the partition as the topic `again`.
+fn restore_topic(cluster: &TestCluster, origin: &Partition) {
+    let leader = &cluster.leader;
+    leader.node.command(Command::Restore(RestoreCommand::Topic {
+        topic: NewTopic {
+            name: "again".to_owned(),
+            id: Cluster::topic_id(9999),
+            assignment: vec![ids(&[0])],
+            configs: Vec::new(),
+        },
+        leader_epoch: LeaderEpoch::new(5),
+        logs: vec![(origin.id(), leader.record(origin))],
+    }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_a_backup_needs_the_origin_of_a_restored_topic_and_is_whole_after_a_skip() {
+    let (cluster, origin) = start(LeaderSetup::default(), QUICK).await;
+    let (node, lost) = (
+        &cluster.leader.node,
+        &object_keys(&cluster, &origin).await[2..4],
+    );
+    for key in lost {
+        harm(&cluster, key, Harm::Delete);
+    }
+    restore_topic(&cluster, &origin);
+    node.command(Command::DeleteTopic(origin.id().topic));
+    pass(Duration::from_mins(2)).await;
+    assert_eq!(lost_keys(&cluster.next_check().await), lost);
+    let incomplete = cluster.backups.now(None).await.unwrap();
+    assert_eq!(cluster.problems(&incomplete.backup).await, lost);
+
+    // One empty batch then stands for both objects.
+    let skip = RestoreCommand::SkipLost(Cluster::topic_id(9999));
+    node.command(Command::Restore(skip));
+    pass(Duration::from_mins(5)).await;
+    let check = cluster.next_check().await;
+    assert!(check.is_whole(), "{check:?}");
+    let again = node.partitions.by_name("again", 0).unwrap();
+    assert_eq!(cluster.leader.uploaded(&again).await, local(&again).0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_the_last_verified_backup_stays_if_all_backups_lack_an_object() {
+    let (cluster, partition) = start(tiered(10), QUICK).await;
+    cluster.offload(&partition);
+    pass(QUICK.retention * 2).await;
+    let verified = cluster.next_check().await.newest_whole().unwrap().id;
+    harm(
+        &cluster,
+        &object_keys(&cluster, &partition).await[0],
+        Harm::Delete,
+    );
+    pass(QUICK.retention * 3).await;
+    assert_eq!(cluster.next_check().await.newest_whole(), None);
+    let kept = backup::kept(&cluster.leader.bucket.store()).await.unwrap();
+    assert!(kept.contains(&verified));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_after_a_reclaim_the_backup_of_the_other_cluster_is_not_the_verified_one() {
+    let mut source = TestController::start(OPTIONS).await;
+    let id = source.leaders.create("t", &[0]);
+    source.leaders.append(id, 1);
+    let own = source.back_up().await.backup.header.id;
+    source.leaders.append(id, 1);
+    source.leaders.upload(id);
+
+    let request = RestoreRequest::of_latest(RestoreMode::TakeOver);
+    let image = first_image(&source.store, &request, &Rng::seeded(2)).await;
+    let mut other = Backup::new(Timeline::FIRST.next(), image.unwrap(), 0);
+    other.header.kept = vec![KeptBackup {
+        id: own,
+        time_ms: 0,
+    }];
+    let bytes = other.encode().unwrap().concat();
+    source
+        .sim
+        .insert(&keys::backup(other.header.id), bytes.into());
+    let request = ReclaimRequest {
+        force: true,
+        accept_loss: false,
+    };
+    let reclaimed = reclaim(source.backups.context(), request, Uuid::from_u128(7)).await;
+    assert_eq!(reclaimed.map(Timeline::get), Ok(3));
+
+    assert!(source.sim.remove(&source.sim.keys(keys::LOGS)[1]));
+    assert!(source.back_up().await.backup.header.keeps(other.header.id));
+    let checks = Checks::new(source.backups.clone());
+    source.tasks.spawn(async move { checks.run().await });
+    pass(Duration::from_secs(10)).await;
+    let image = source.leaders.plane.image();
+    let verified = image.backup_check().unwrap().verified;
+    assert_eq!(verified.map(|it| it.id), Some(own));
 }

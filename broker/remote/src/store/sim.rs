@@ -11,7 +11,7 @@ use chronik_base::io::rng::Rng;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::{Backend, Failure, ObjectInfo, Operation, Page, Store, StoreOptions};
+use super::{Backend, ErrorKind, Failure, ObjectInfo, Operation, Page, Store, StoreOptions};
 
 /// What goes wrong. A rate is a share of the requests, from 0 to 1.
 #[derive(Debug, Clone, Default)]
@@ -51,6 +51,7 @@ struct State {
     faults: Faults,
     is_down: bool,
     objects: BTreeMap<String, Bytes>,
+    unreadable: BTreeMap<String, ErrorKind>,
     /// Requests that are still under way, with the time of their arrival, the earliest first. No task
     /// carries them, so that they outlive the process that has sent them.
     late: Vec<(Instant, Write)>,
@@ -107,6 +108,9 @@ impl State {
     }
 
     fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes, Failure> {
+        if let Some(kind) = self.unreadable.get(key) {
+            return Err(Failure::new(*kind, "simulated refusal"));
+        }
         let object = self.objects.get(key).ok_or_else(Failure::not_found)?;
         if (object.len() as u64) < range.end {
             return Err(Failure::too_short(object.len() as u64, range.end));
@@ -129,6 +133,7 @@ impl SimStore {
             faults: Faults::default(),
             is_down: false,
             objects: BTreeMap::new(),
+            unreadable: BTreeMap::new(),
             late: Vec::new(),
             requests: [0; Operation::ALL.len()],
             changes: Vec::new(),
@@ -151,6 +156,11 @@ impl SimStore {
     /// While the store is down, requests fail, or hang until their time-out.
     pub fn set_down(&self, is_down: bool) {
         self.state().is_down = is_down;
+    }
+
+    /// Gets of these keys fail, and of no others.
+    pub fn set_unreadable(&self, keys: &[String], kind: ErrorKind) {
+        self.state().unreadable = keys.iter().map(|key| (key.clone(), kind)).collect();
     }
 
     /// Lets the late puts and deletes that are still under way take effect now.

@@ -122,7 +122,10 @@ fn describe(
         backup_retention_ms: config.map_or(0, |it| it.backup.retention.as_millis() as u64),
         last_backup: image.last_backup().map(backup),
         last_complete_backup: image.last_complete_backup().map(backup),
-        last_verified_backup: check.and_then(|it| it.verified.as_ref()).map(backup),
+        last_verified_backup: check
+            .and_then(BackupCheck::newest_whole)
+            .as_ref()
+            .map(backup),
         checked_time_ms: check.map(|it| it.time_ms),
         lost_objects: check.map_or(0, |it| it.lost.len() as u32),
         damaged_backups: damaged.map(ToString::to_string).collect(),
@@ -196,6 +199,9 @@ fn health(
 }
 
 fn damage(image: &Image, check: &BackupCheck) -> String {
+    if !check.damaged.contains(&check.backup) {
+        return format!("not all objects of backup {} could be read", check.backup);
+    }
     let Some(first) = check.lost.first() else {
         return format!("{} is missing or damaged", keys::backup(check.backup));
     };

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chronik_core::metadata::ClusterVersion;
+use chronik_core::metadata::{BackupCheck, ClusterVersion};
 use chronik_remote::ownership::NotOwner;
 use chronik_remote::store::{Operation, OperationStats, Store};
 use prometheus_client::collector::Collector;
@@ -67,7 +67,7 @@ impl ObjectStorageCollector {
         if context.ownership.state() != Err(NotOwner::ReadOnly)
             && image.cluster_version() >= ClusterVersion::INTEGRITY
         {
-            let age = match check.and_then(|it| it.verified) {
+            let age = match check.and_then(BackupCheck::newest_whole) {
                 Some(last) => context.clock.wall_ms().saturating_sub(last.time_ms) as f64 / 1e3,
                 None => context.clock.monotonic().as_secs_f64(),
             };
