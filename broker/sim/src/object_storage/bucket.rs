@@ -6,14 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::TopicPartition;
 use chronik_config::NodeConfig;
-use chronik_core::metadata::{BackupId, Image, ObjectId};
+use chronik_core::metadata::{BackupId, Image, ObjectId, Timeline};
 use chronik_remote::backup::{self, Backup};
 use chronik_remote::store::sim::{Change, SimStore};
-use chronik_remote::store::{Backend, Failure, Page, Store};
+use chronik_remote::store::{Backend, ErrorKind, Failure, Page, Store};
 use chronik_remote::{RemoteOptions, keys, manifest};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -41,6 +43,8 @@ struct BucketState {
     /// All backups that were kept at some time.
     backups: BTreeMap<BackupId, Arc<Backup>>,
     kept: Vec<BackupId>,
+    /// Those that an administrator has asked for.
+    requested: BTreeSet<BackupId>,
     /// The objects that faults have deleted or damaged, as they were before.
     harmed: BTreeMap<String, Bytes>,
     /// The keys that each manifest needs.
@@ -72,6 +76,22 @@ impl Bucket {
         self.state.lock().backups.range(first..last).count() as u64
     }
 
+    /// The shortest retention time that a backup of a timeline has noted.
+    pub(super) fn shortest_retention_ms(&self, timeline: Timeline) -> Option<i64> {
+        let state = self.state.lock();
+        let headers = state.backups.values().map(|it| &it.header);
+        let own = headers.filter(|it| it.id.timeline == timeline);
+        own.filter_map(|it| it.retention_ms).min()
+    }
+
+    pub(super) fn note_request(&self, id: BackupId) {
+        self.state.lock().requested.insert(id);
+    }
+
+    pub(super) fn is_requested(&self, id: BackupId) -> bool {
+        self.state.lock().requested.contains(&id)
+    }
+
     /// Replaces or deletes an object.
     pub(super) fn harm(&self, key: &str, bytes: Option<Bytes>) {
         let before = self.store.object(key).expect("it exists");
@@ -80,6 +100,27 @@ impl Bucket {
         if let Some(bytes) = bytes {
             self.store.insert(key, bytes);
         }
+    }
+
+    /// Undoes [`Self::harm`].
+    pub(super) fn put_back(&self, key: &str) {
+        let before = self.state.lock().harmed.remove(key);
+        self.store.insert(key, before.expect("it is harmed"));
+    }
+
+    /// The keys that a restore of this image reads, as far as its manifests still exist.
+    pub(super) async fn keys_in_use(&self, image: &Image) -> Vec<(TopicPartition, String)> {
+        let (store, mut in_use) = (self.unharmed().store(), Vec::new());
+        for (partition, log) in image.needed_logs() {
+            let at = log.manifest.expect("each has a manifest");
+            let Ok(mut manifest) = manifest::load(&store, partition, at).await else {
+                continue;
+            };
+            manifest.objects.retain(|it| it.end > log.log_start);
+            let named = manifest.named().into_iter();
+            in_use.extend(named.map(|id| (partition, keys::log_object(partition, id))));
+        }
+        in_use
     }
 
     pub(super) fn is_harmed(&self, key: &str) -> bool {
@@ -211,6 +252,8 @@ pub(crate) struct BucketAccess {
     pub(super) restores: Option<String>,
     /// The machines whose requests get no answer.
     pub(super) cut_off: Arc<Mutex<BTreeSet<i32>>>,
+    /// Whether puts in `logs/` fail. Backups and their checks go on.
+    pub(super) refuses_uploads: Arc<AtomicBool>,
     /// Wakes the checker while the records of an upload are still on the leader's disk.
     pub(super) put_began: Arc<Notify>,
     /// Gets the next put of a log's object.
@@ -230,6 +273,7 @@ impl BucketAccess {
             cluster_id: CLUSTER_ID,
             restores: None,
             cut_off: Arc::default(),
+            refuses_uploads: Arc::default(),
             put_began: Arc::default(),
             put_holder: Arc::default(),
         }
@@ -270,6 +314,11 @@ impl BucketAccess {
         let remote = config.remote.as_ref().expect("the settings have a URL");
         let mut options = RemoteOptions::new(remote, config.pool_sizes().remote_bytes);
         self.plan.shrink(&mut options);
+        if let Some(ms) = self.plan.short_retention_ms
+            && (machine % 2 == 1 || self.restores.is_some())
+        {
+            options.backup.retention = Duration::from_millis(ms);
+        }
         let link = StoreLink {
             access: self.clone(),
             machine,
@@ -332,6 +381,9 @@ impl Backend for StoreLink {
         let is_new = bucket.state.lock().attempted.insert(key.to_owned());
         if !is_new && key.starts_with(keys::LOGS) {
             bucket.report(format!("node {} writes {key} again", self.machine));
+        }
+        if key.starts_with(keys::LOGS) && self.access.refuses_uploads.load(Ordering::Relaxed) {
+            return Err(Failure::new(ErrorKind::Transient, "uploads are refused"));
         }
         self.access.put_began.notify_one();
         let result = self.reach().await.put(key, chunks).await;

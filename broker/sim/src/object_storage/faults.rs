@@ -48,6 +48,8 @@ pub(super) enum StoreFault {
     LoseObject,
     /// The controller's clock is wrong by up to 25 minutes.
     MoveClock,
+    /// `chronik backup now`.
+    RequestBackup,
 }
 
 impl StoreFault {
@@ -136,6 +138,7 @@ impl Workload {
             StoreFault::UncleanElection => return self.cause_unclean_election().await,
             StoreFault::SwitchTiering => return self.switch_tiering().await,
             StoreFault::LoseObject => return self.lose_object(),
+            StoreFault::RequestBackup => return self.request_backup().await.then_some(()),
             StoreFault::MoveClock => {
                 let controller = cluster.random_serving_node()?.raft.leader()?;
                 let machine = cluster

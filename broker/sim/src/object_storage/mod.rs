@@ -12,10 +12,12 @@
 //! - `backups`: what each backup must contain
 //! - `expiry`: which earlier ones it must keep
 //! - `restore`: the new cluster at the end of each run
+//! - `damaged_restore`: its first seconds, if the backup lacks objects
 
 mod backups;
 mod bucket;
 mod client;
+mod damaged_restore;
 mod expiry;
 mod faults;
 mod history;
@@ -118,6 +120,7 @@ impl Workload {
             self.check_logs().await?;
             step("no backup is complete", self.back_up()).await?;
             self.wait_for_healing().await?;
+            self.try_loss().await?;
             self.wait_for_deletion().await?;
             clients = self.start_clients();
             self.pause(1_000).await;
@@ -244,18 +247,26 @@ impl Workload {
 
     /// Asks for backups until one is complete.
     async fn back_up(&self) {
-        loop {
-            for node in self.cluster.serving_nodes() {
-                let storage = node.object_storage.as_ref().expect("it has a store");
-                let result = node
-                    .listener_closed
-                    .run_until_cancelled(storage.backups.now(None));
-                if matches!(result.await, Some(Ok(new)) if new.backup.behind.is_empty()) {
-                    return;
-                }
-            }
+        while !self.request_backup().await {
             self.pause(200).await;
         }
+    }
+
+    /// Asks each node for a backup, until one is complete. Returns whether one is.
+    async fn request_backup(&self) -> bool {
+        for node in self.cluster.serving_nodes() {
+            let storage = node.object_storage.as_ref().expect("it has a store");
+            let result = node
+                .listener_closed
+                .run_until_cancelled(storage.backups.now(None));
+            if let Some(Ok(new)) = result.await {
+                self.access.bucket.note_request(new.backup.header.id);
+                if new.backup.behind.is_empty() {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Waits until the bucket has only what the newest image needs. There must be no writes.

@@ -42,7 +42,7 @@ pub(super) enum Retention {
 pub(super) enum Losses {
     None,
     OfUntieredTopics,
-    /// The tiered topic keeps its records on the disks too.
+    /// The tiered topic keeps its records on the disks too, until the faults have ended.
     OfAllTopics,
 }
 
@@ -58,11 +58,14 @@ pub(super) enum Ending {
 }
 
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub(super) struct RestorePlan {
     pub(super) ending: Ending,
     /// Whether any kept backup is restored, and not the latest.
     pub(super) is_named: bool,
     pub(super) is_read_only: bool,
+    /// Whether objects of the backup are lost when the restore begins, and put back later.
+    pub(super) is_damaged: bool,
     /// How long the restored cluster has faults from its start on.
     pub(super) fault_period_ms: u64,
     /// Whether the run waits until the restored cluster has deleted what it does not need.
@@ -76,6 +79,8 @@ pub(crate) struct StorePlan {
     pub(super) is_backup_enabled: bool,
     pub(super) backup_interval_ms: u64,
     pub(super) backup_retention_ms: u64,
+    /// The retention of backups on every second node, and in the restored cluster.
+    pub(super) short_retention_ms: Option<u64>,
     object_bytes: usize,
     block_bytes: usize,
     small_object_bytes: usize,
@@ -127,6 +132,7 @@ impl StorePlan {
             is_backup_enabled,
             backup_interval_ms: one_of(rng, [400, 700, 1_200]),
             backup_retention_ms: one_of(rng, [500, 500, 1_500]),
+            short_retention_ms: None,
             object_bytes: one_of(rng, [400, 1_000, 4_000]),
             block_bytes: one_of(rng, [100, 400]),
             small_object_bytes: one_of(rng, [0, 300, 1_000]),
@@ -166,6 +172,14 @@ impl StorePlan {
         if self.restore.ending == Ending::DestroyedAmidFaults {
             self.restore.ending = Ending::DestroyedLater;
         }
+        self.restore.is_damaged = self.restore.ending != Ending::RunsOn && rng.random_bool(0.5);
+    }
+
+    /// Adds backups that must outlive the others, and nodes that would let them expire early.
+    fn add_pins(&mut self) {
+        self.faults.extend([StoreFault::RequestBackup; 3]);
+        self.faults.push(StoreFault::RecreateTopic);
+        (self.backup_retention_ms, self.short_retention_ms) = (4_000, Some(500));
     }
 
     pub(crate) fn has_unclean_elections(&self, topic: &str) -> bool {
@@ -293,6 +307,7 @@ impl RestorePlan {
             ending,
             is_named: stays && rng.random_ratio(1, 3),
             is_read_only: stays && rng.random_ratio(1, 10),
+            is_damaged: false,
             fault_period_ms: one_of(rng, [0, 0, 700, 2_000]),
             waits_for_deletion: rng.random_ratio(1, 5),
         }
@@ -311,6 +326,9 @@ impl Scenario {
         }
         if seed.is_multiple_of(4) {
             plan.add_losses(more);
+        }
+        if seed % 7 == 2 {
+            plan.add_pins();
         }
         let moves_clocks = seed % 7 == 1;
         if moves_clocks {

@@ -18,7 +18,7 @@ use kafka_wire::{FetchRequest, ListOffsetsRequest};
 
 use super::history::PartitionHistory;
 use super::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Workload};
-use crate::batches::{parse_batches, without_aborted};
+use crate::batches::{Batch, parse_batches, without_aborted};
 use crate::machine::ServingNode;
 use crate::scenario::{CleanupPolicy, TopicPlan};
 use crate::views::view_of;
@@ -45,6 +45,16 @@ impl ReplicaState {
         let leads = |it: Self| it.led_epoch.is_some() && it.led_epoch == partition.led_epoch;
         !partition.is_unclean || (leads(self) && leads(after))
     }
+}
+
+/// The response to a fetch of one partition.
+pub(super) struct Fetched {
+    error_code: i16,
+    pub(super) batches: Vec<Batch>,
+    /// The producer and the first offset of each aborted transaction.
+    pub(super) aborted: Vec<(i64, i64)>,
+    /// The offset after the batches.
+    pub(super) end: i64,
 }
 
 impl Workload {
@@ -126,18 +136,14 @@ impl Workload {
         Ok(())
     }
 
-    /// Fetches once, and returns the next position.
-    async fn fetch(
+    /// Fetches with `read_committed`. `None` if there is no response.
+    pub(super) async fn send_fetch(
         &self,
         node: &Arc<ServingNode>,
         id: TopicPartition,
         from: i64,
         max_bytes: i32,
-    ) -> i64 {
-        let Some(before) = ReplicaState::of(node, id) else {
-            return from;
-        };
-        let from = from.max(before.offsets.log_start.get());
+    ) -> Option<Fetched> {
         let partition = message!(FetchPartition {
             partition: id.partition.get(),
             fetch_offset: from,
@@ -152,18 +158,38 @@ impl Workload {
                 partitions: vec![partition],
             })],
         });
-        let response = self.cluster.send(node, 13, &request).await;
-        let (Some(mut response), Some(after)) = (response, ReplicaState::of(node, id)) else {
-            return from;
-        };
+        let mut response = self.cluster.send(node, 13, &request).await?;
         let data = response.responses.remove(0).partitions.remove(0);
         let batches = parse_batches(&data.records.unwrap_or_default());
-        let end = batches
-            .last()
-            .map_or(from, |batch| batch.header.end().get());
         let aborted = data.aborted_transactions.iter().flatten();
-        let aborted = aborted.map(|it| (it.producer_id, it.first_offset));
-        let delivered = without_aborted(&batches, aborted.collect());
+        Some(Fetched {
+            error_code: data.error_code,
+            end: batches.last().map_or(from, |it| it.header.end().get()),
+            batches,
+            aborted: aborted
+                .map(|it| (it.producer_id, it.first_offset))
+                .collect(),
+        })
+    }
+
+    /// Fetches once, and returns the next position.
+    async fn fetch(
+        &self,
+        node: &Arc<ServingNode>,
+        id: TopicPartition,
+        from: i64,
+        max_bytes: i32,
+    ) -> i64 {
+        let Some(before) = ReplicaState::of(node, id) else {
+            return from;
+        };
+        let from = from.max(before.offsets.log_start.get());
+        let fetched = self.send_fetch(node, id, from, max_bytes).await;
+        let (Some(data), Some(after)) = (fetched, ReplicaState::of(node, id)) else {
+            return from;
+        };
+        let (batches, end) = (&data.batches, data.end);
+        let delivered = without_aborted(batches, data.aborted.clone());
         let is_remote = from < before.offsets.local_start.get();
         let is_limited = self.limits_compaction();
         self.check_partition(id, |partition| {
@@ -185,7 +211,7 @@ impl Workload {
                 CleanupPolicy::Never | CleanupPolicy::Retention => 0,
             };
             let log = &partition.log;
-            let result = log.check_read(from..end, &batches, &delivered, compacted_end);
+            let result = log.check_read(from..end, batches, &delivered, compacted_end);
             result.map_err(|problem| format!("in {place}, {problem}"))
         });
         if end > from {

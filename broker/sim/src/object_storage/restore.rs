@@ -69,10 +69,16 @@ impl Workload {
 
     async fn run_restored(self: &Arc<Self>, source: &Self) -> Result<(), String> {
         let plan = self.plan().restore;
+        let harmed = self.damage_backup().await;
         for machine in &self.cluster.machines {
             machine.start();
         }
-        self.cause_faults(plan.fault_period_ms).await;
+        let ((), reads) = tokio::join!(
+            biased;
+            self.cause_faults(plan.fault_period_ms),
+            self.read_until_put_back(source, &harmed),
+        );
+        reads?;
         self.recover().await?;
         let image = self.cluster.newest_image().ok_or("no node serves")?;
         let id = image.timeline_claim().and_then(|it| it.restored_from);
