@@ -57,10 +57,14 @@ check-macos: ## type-check the broker and the kubectl plugin for macOS; needs `r
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
 	broker/fuzz/run $(FUZZ_SECONDS)
 
-bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; GOALS=1: beside both; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
+bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; GOALS=1: beside both; BACKUP=1: backups instead; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
 	$(if $(CHRONIK_BIN),,$(CARGO) build --profile bench -j$(JOBS) -p chronik-broker)
+ifdef BACKUP
+	tests/bench/backup.py
+else
 	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(ONLY),-only '$(ONLY)') \
 		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT)) $(if $(GOALS),-goals) $(if $(KAFKA),-kafka '$(KAFKA)')
+endif
 
 figures: ## measure the dist binary, and write the tables of the performance pages; resumes; STATUS=1, ONLY=regex, and more in tests/bench/README.md
 	JOBS=$(JOBS) PYTHONPATH=tests/bench exec python3 -m figures
