@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test-binary test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
+.PHONY: help run build test-binary test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test minio-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
@@ -77,6 +77,9 @@ wire-diff: test-binary ## send the same requests to Apache Kafka and Chronik, an
 
 mirror-test: test-binary ## mirror Apache Kafka 2.1 to 4.4, and move real clients; needs Go, a JDK, Maven and Python
 	tests/mirror/run
+
+minio-test: ## backup, expiry and restore on a bucket with Object Lock; needs minio and mc in PATH
+	JOBS=$(JOBS) tests/run process -- --ignored on_minio
 
 docs: ## regenerate the reference pages
 	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) --workspace --lib docs_

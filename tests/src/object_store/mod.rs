@@ -1,5 +1,9 @@
-//! Object stores for nodes: a directory, or a real S3 server behind a proxy that causes faults.
+//! Object stores for nodes: a directory, or a real S3 server behind a proxy that causes faults. And
+//! buckets with Object Lock.
 
+mod locked;
+mod minio;
+mod mock;
 mod proxy;
 mod seaweedfs;
 
@@ -7,6 +11,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
+pub use self::locked::{LockedBucket, Version};
 pub use self::proxy::StoreProxy;
 pub use self::seaweedfs::{BUCKET, MISSING, SeaweedFs};
 use crate::cluster::free_ports;

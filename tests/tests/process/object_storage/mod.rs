@@ -3,6 +3,7 @@
 mod backups;
 mod console;
 mod drills;
+mod object_lock;
 mod replicas;
 mod restore;
 mod store_faults;
