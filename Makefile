@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test-binary test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
+.PHONY: help run build test-binary test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff mirror-test minio-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
@@ -57,10 +57,14 @@ check-macos: ## type-check the broker and the kubectl plugin for macOS; needs `r
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
 	broker/fuzz/run $(FUZZ_SECONDS)
 
-bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; GOALS=1: beside both; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
+bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; GOALS=1: beside both; BACKUP=1: backups instead; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
 	$(if $(CHRONIK_BIN),,$(CARGO) build --profile bench -j$(JOBS) -p chronik-broker)
+ifdef BACKUP
+	tests/bench/backup.py
+else
 	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(ONLY),-only '$(ONLY)') \
 		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT)) $(if $(GOALS),-goals) $(if $(KAFKA),-kafka '$(KAFKA)')
+endif
 
 figures: ## measure the dist binary, and write the tables of the performance pages; resumes; STATUS=1, ONLY=regex, and more in tests/bench/README.md
 	JOBS=$(JOBS) PYTHONPATH=tests/bench exec python3 -m figures
@@ -73,6 +77,9 @@ wire-diff: test-binary ## send the same requests to Apache Kafka and Chronik, an
 
 mirror-test: test-binary ## mirror Apache Kafka 2.1 to 4.4, and move real clients; needs Go, a JDK, Maven and Python
 	tests/mirror/run
+
+minio-test: ## backup, expiry and restore on a bucket with Object Lock; needs minio and mc in PATH
+	JOBS=$(JOBS) tests/run process -- --ignored on_minio
 
 docs: ## regenerate the reference pages
 	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) --workspace --lib docs_
