@@ -107,6 +107,9 @@ fn a_record_without_an_intact_copy_is_named_everywhere_until_its_loss_is_accepte
         json!([["1", "1"]])
     );
     assert!(console.get("/replication").body.contains("no intact copy"));
+    for page in ["/replication", "/topic?topic=t"] {
+        assert!(console.get(page).body.contains("No intact copy"), "{page}");
+    }
     assert!(console.get("/").body.contains("1 partition is damaged"));
 
     let consumed = node.run(&["consume", "t", "--from-beginning", "--exit-at-end"]);

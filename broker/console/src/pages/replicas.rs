@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::components::table::{Column, amount, list};
 use crate::components::{Level, state, topic_link, topic_url};
-use crate::facts::{Follower, PartitionSelection};
+use crate::facts::{Damage, Follower, PartitionSelection};
 use crate::format::{self, Unit};
 use crate::listing::Listing;
 use crate::view::Context;
@@ -25,6 +25,8 @@ pub(super) struct PartitionRow {
     pub end_offset: Option<i64>,
     size_bytes: Option<u64>,
     followers: Vec<Follower>,
+    /// Whether it has records that no replica can read.
+    lacks_intact_copy: bool,
 }
 
 impl PartitionRow {
@@ -39,12 +41,14 @@ impl PartitionRow {
             end_offset: None,
             size_bytes: None,
             followers: Vec::new(),
+            lacks_intact_copy: false,
         }
     }
 
     pub(super) fn state(&self) -> (Level, &'static str) {
         match self.leader {
             None => (Level::Bad, "Offline"),
+            Some(_) if self.lacks_intact_copy => (Level::Bad, "No intact copy"),
             Some(_) if self.isr.len() < self.replicas.len() => (Level::Warning, "Under-replicated"),
             leader if leader != self.replicas.first().copied() => {
                 (Level::Info, "Leader not preferred")
@@ -94,8 +98,13 @@ impl PartitionRow {
     }
 }
 
-/// The unhealthy partitions first.
-pub(super) fn sort(rows: &mut [PartitionRow]) {
+/// Notes the damage, and puts the unhealthy partitions first.
+pub(super) fn sort(rows: &mut [PartitionRow], damage: &[Damage]) {
+    let lost = damage.iter().filter(|it| it.is_unrepairable);
+    let lost: BTreeSet<_> = lost.map(|it| (it.topic.as_str(), it.partition)).collect();
+    for row in rows.iter_mut() {
+        row.lacks_intact_copy = lost.contains(&(row.topic.as_str(), row.partition));
+    }
     rows.sort_by_key(|it| std::cmp::Reverse(it.state().0));
 }
 

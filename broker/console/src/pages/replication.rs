@@ -68,7 +68,7 @@ impl View for Replication {
         });
         // The brokers' own topics have many partitions, and would fill the first pages.
         rows.sort_by_key(|it| it.topic.starts_with("__"));
-        replicas::sort(&mut rows);
+        replicas::sort(&mut rows, &cluster.damage);
         let mut partitions = Listing::new(cx.params(), rows)?;
         let (_, timeline) = join!(
             replicas::add_statuses(cx, &mut partitions.rows),

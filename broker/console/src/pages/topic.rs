@@ -90,7 +90,9 @@ impl View for Topic {
             .iter()
             .map(|it| PartitionRow::new(name, it.clone()))
             .collect();
-        replicas::sort(&mut rows);
+        // Only those who may describe the cluster see its damage.
+        let cluster = cx.viewer.cluster().await;
+        replicas::sort(&mut rows, cluster.as_ref().map_or(&[], |it| &it.damage));
         let mut partitions = Listing::new(cx.params(), rows)?;
         let (statuses, history, offsets, producers, groups) = join!(
             cx.viewer.topics(Some(name)),
