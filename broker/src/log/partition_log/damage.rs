@@ -99,7 +99,7 @@ impl Log {
         self.suspect(|segment, _| segment.base() < offsets.end && offsets.start < segment.end());
     }
 
-    /// Takes the partition's leader epoch. If only the last batch has a higher one, that
+    /// Takes the epoch of the partition or of the next batch. If only the last batch has a higher one, that
     /// is damage which recovery could not see: the epoch is forgotten, and the batch becomes a hole.
     /// Blocks only then.
     pub fn check_last_epoch(&self, epoch: LeaderEpoch) -> Result<(), ReadError> {

@@ -5,6 +5,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
+use chronik_base::record::batch::BatchHeader;
 use parking_lot::MutexGuard;
 
 use super::Partition;
@@ -251,8 +252,17 @@ impl Partition {
             } else {
                 Ok(next)
             };
+            let epoch = BatchHeader::read(&batch.bytes)
+                .ok()
+                .and_then(|it| it.epoch());
             filled
                 .and_then(|end| self.log.append_as_follower(end, batch.bytes, admission))
+                .inspect_err(|error| {
+                    // Epochs never decrease in the leader's log, so that of the last batch here is damaged.
+                    if let (AppendError::Closed, Some(epoch)) = (error, epoch) {
+                        self.check_last_epoch(epoch);
+                    }
+                })
                 .map_err(|error| FollowerLogError::from(error).reject_reason())
         };
         if let Ok(end) = appended {

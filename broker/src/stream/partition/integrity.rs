@@ -42,11 +42,8 @@ impl Partition {
             state.integrity.is_end_verified = self.log.end_state() == EndState::Verified;
         }
         // A mirror has the epochs of another cluster.
-        if (is_elected || state.epoch.is_none())
-            && registration.mirror.is_none()
-            && let Err(error) = self.log.check_last_epoch(registration.leader_epoch)
-        {
-            tracing::warn!(topic = %self.topic, partition = %self.index(), %error, "cannot check the epoch of the last batch");
+        if (is_elected || state.epoch.is_none()) && registration.mirror.is_none() {
+            self.check_last_epoch(registration.leader_epoch);
         }
         let (integrity, epoch) = (&mut state.integrity, Some(registration.leader_epoch));
         integrity.unclean_epoch = registration.unclean_epoch;
@@ -72,6 +69,13 @@ impl Partition {
             self.set_conflict(state, None);
         }
         state.integrity.awaits_check
+    }
+
+    /// See [`crate::log::Log::check_last_epoch`].
+    pub(super) fn check_last_epoch(&self, epoch: LeaderEpoch) {
+        if let Err(error) = self.log.check_last_epoch(epoch) {
+            tracing::warn!(topic = %self.topic, partition = %self.index(), %error, "cannot check the epoch of the last batch");
+        }
     }
 
     /// The metadata remembers damage across restarts.

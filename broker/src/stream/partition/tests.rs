@@ -897,6 +897,45 @@ fn a_truncation_warns_only_if_it_removes_committed_records_that_were_not_deleted
 }
 
 #[test]
+fn a_last_batch_with_a_raised_epoch_does_not_keep_a_follower_from_catching_up() {
+    let node = TestNode::running();
+    let partition = node.partition("t");
+    follow_on(&partition, 0, placed(1, 0, 2)).expect("it continues");
+    let led_by_1 = PartitionRegistration {
+        leader: Some(NodeId::new(1)),
+        ..registration(7, &[0, 1], &[1])
+    };
+    follow(&partition, &led_by_1);
+    node.wal.sync_all().expect("synced");
+    let acks: Arc<dyn AckSink> = Arc::new(DiscardAcks);
+    let (epoch, end) = (LeaderEpoch::new(7), Offset::new(1));
+    let [first, second] = [0, 1].map(|number| SessionId { epoch, number });
+    let open = |session| partition.open_session(NodeId::new(1), session, Arc::downgrade(&acks));
+    assert_eq!(open(first).expect("opened").epochs.len(), 1);
+    let epochs = [(0, 0), (2, 5)].map(|(epoch, start): (i32, i64)| EpochEntry {
+        epoch: LeaderEpoch::new(epoch),
+        start: Offset::new(start),
+    });
+    let point = ResumePoint {
+        epochs: epochs.to_vec(),
+        truncate_to: end,
+        start_at: end,
+        remote_prefix: None,
+        leader_log: None,
+    };
+    partition.resume_session(first, &point).expect("resumed");
+    let batch = ReplicatedBatch {
+        previous: end,
+        base: end,
+        end: Offset::new(2),
+        bytes: placed(1, 1, 0),
+    };
+    let appended = partition.append_from_leader(first, batch, Admission::unbounded());
+    assert!(appended.is_err());
+    assert_eq!(open(second).expect("opened").epochs, []);
+}
+
+#[test]
 fn rule_4_a_cut_within_a_hole_takes_what_follows_in_older_epochs() {
     // With and without records before the offset to which the log is truncated.
     for first in [1, 9] {
