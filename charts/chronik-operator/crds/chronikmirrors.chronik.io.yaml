@@ -56,8 +56,11 @@ spec:
                   source. Removing a name undoes nothing.
                 nullable: true
                 properties:
+                  acceptLoss:
+                    description: Whether topics are adopted of which the source keeps less. They lose those records here.
+                    type: boolean
                   all:
-                    description: All topics. A failover of all also promotes the groups, and ends the mirror.
+                    description: Each topic that the mirror includes, and that has the same id at the source.
                     type: boolean
                   topics:
                     description: Names of the topics.
@@ -142,6 +145,11 @@ spec:
                   stopped. Removing a name undoes nothing.
                 nullable: true
                 properties:
+                  acceptLoss:
+                    description: |-
+                      Whether the topics may lack older records that the source still has, and promoted groups without
+                      members may lack offsets. Needs cluster version 5.
+                    type: boolean
                   all:
                     description: All topics and groups. This ends the mirror.
                     type: boolean

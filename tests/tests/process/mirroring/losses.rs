@@ -167,9 +167,9 @@ fn mirror_rule_21_a_log_that_starts_above_the_sources_is_promoted_only_with_a_fl
 
 #[test]
 fn mirror_rule_13_a_topic_gets_the_replicas_of_the_source_or_a_warning() {
-    let old = Site::start("old", 2);
+    let old = Site::start("old", 3);
     old.cluster[0].create_topic("t", 1, 2);
-    let new = Site::start_with("new", 2, |node| node.set("default.replication.factor", "1"));
+    let new = Site::start_with("new", 3, |node| node.set("default.replication.factor", "1"));
     new.copy(&old, "");
     let described = new.run("topic describe t --output json", "").json();
     let replicas = described["partitions"][0]["replicas"].as_array();
