@@ -14,9 +14,9 @@ use tokio::sync::Semaphore;
 
 use crate::backend::{About, Backend, Caller, QueryError};
 use crate::facts::{
-    Answer, Backups, Client, Cluster, Event, Forbidden, Gathered, GroupLag, History, Mirror,
-    MissingNode, NodeStatus, PartitionSelection, PartitionStatus, Position, Query, Refusal, Span,
-    Subject, TopicStatus, merge_events, merge_refusals,
+    Answer, Backups, Client, Cluster, Damage, Event, Forbidden, Gathered, GroupLag, History,
+    Mirror, MissingNode, NodeStatus, PartitionSelection, PartitionStatus, Position, Query, Refusal,
+    Span, Subject, TopicStatus, merge_events, merge_refusals,
 };
 
 /// A node that is silent for this long is named as missing, and the rest is shown.
@@ -88,6 +88,11 @@ impl Viewer {
             // This node has its metadata, so only the permission can be missing.
             _ => Err(Forbidden(AclOperation::Describe)),
         }
+    }
+
+    /// The damaged replicas; none for those who may not describe the cluster.
+    pub async fn damage(&self) -> Vec<Damage> {
+        self.cluster().await.map(|it| it.damage).unwrap_or_default()
     }
 
     /// The state of the cluster's backups. `None` without an object store.

@@ -107,7 +107,7 @@ fn a_record_without_an_intact_copy_is_named_everywhere_until_its_loss_is_accepte
         json!([["1", "1"]])
     );
     assert!(console.get("/replication").body.contains("no intact copy"));
-    for page in ["/replication", "/topic?topic=t"] {
+    for page in ["/replication", "/topics", "/topic?topic=t"] {
         assert!(console.get(page).body.contains("No intact copy"), "{page}");
     }
     assert!(console.get("/").body.contains("1 partition is damaged"));

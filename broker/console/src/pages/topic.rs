@@ -90,9 +90,8 @@ impl View for Topic {
             .iter()
             .map(|it| PartitionRow::new(name, it.clone()))
             .collect();
-        // Only those who may describe the cluster see its damage.
-        let cluster = cx.viewer.cluster().await;
-        replicas::sort(&mut rows, cluster.as_ref().map_or(&[], |it| &it.damage));
+        let damage = cx.viewer.damage().await;
+        replicas::sort(&mut rows, &damage);
         let mut partitions = Listing::new(cx.params(), rows)?;
         let (statuses, history, offsets, producers, groups) = join!(
             cx.viewer.topics(Some(name)),
@@ -103,7 +102,7 @@ impl View for Topic {
         );
         offsets?;
         Ok(Self {
-            summary: TopicRow::new(&metadata, cx.accept(statuses).get(name)),
+            summary: TopicRow::new(&metadata, cx.accept(statuses).get(name)).with_damage(&damage),
             history: history?,
             partitions,
             producers: producers.into(),

@@ -9,7 +9,7 @@ use crate::components::chart::sparkline;
 use crate::components::form::{self, Emphasis};
 use crate::components::table::{self, Column, amount, rate};
 use crate::components::{Icon, Level, command, empty, head, state, text, topic_url};
-use crate::facts::{History, Span, Subject, TopicStatus, Traffic};
+use crate::facts::{Damage, History, Span, Subject, TopicStatus, Traffic};
 use crate::failure::Failure;
 use crate::format::{self, Unit, count};
 use crate::listing::{self, Listing, SortKey, Words};
@@ -24,6 +24,8 @@ pub(super) struct TopicRow {
     pub replication_factor: u32,
     offline_partitions: u32,
     under_replicated_partitions: u32,
+    /// Whether it has records that no replica can read.
+    lacks_intact_copy: bool,
     /// `None` unless all leaders have answered, like the size.
     pub records: Option<u64>,
     pub size_bytes: Option<u64>,
@@ -51,6 +53,7 @@ impl TopicRow {
             offline_partitions: partitions - led.clone().count() as u32,
             under_replicated_partitions: led.filter(|it| it.isr.len() < it.replicas.len()).count()
                 as u32,
+            lacks_intact_copy: false,
             records: whole.map(|it| it.records),
             size_bytes: whole.and_then(|it| it.size_bytes),
             disk_bytes: whole.and_then(|it| it.disk_bytes),
@@ -59,8 +62,16 @@ impl TopicRow {
         }
     }
 
+    pub(super) fn with_damage(mut self, damage: &[Damage]) -> Self {
+        self.lacks_intact_copy = damage
+            .iter()
+            .any(|it| it.is_unrepairable && it.topic == self.name);
+        self
+    }
+
     pub(super) fn state(&self) -> Markup {
         match (self.offline_partitions, self.under_replicated_partitions) {
+            (0, _) if self.lacks_intact_copy => state(Level::Bad, "No intact copy"),
             (0, 0) => state(Level::Good, "Healthy"),
             (0, behind) => state(Level::Warning, format!("{behind} under-replicated")),
             (offline, _) => state(Level::Bad, format!("{offline} offline")),
@@ -69,7 +80,8 @@ impl TopicRow {
 
     /// Offline topics are first, then under-replicated ones.
     fn trouble(&self) -> u8 {
-        2 * u8::from(self.offline_partitions > 0) + u8::from(self.under_replicated_partitions > 0)
+        2 * u8::from(self.offline_partitions > 0 || self.lacks_intact_copy)
+            + u8::from(self.under_replicated_partitions > 0)
     }
 }
 
@@ -99,10 +111,11 @@ impl View for Topics {
         let (metadata, statuses) = join!(cx.viewer.client.topics(), cx.viewer.topics(None));
         let statuses = cx.accept(statuses);
         let (words, with_internal) = (Words::new(cx.params()), cx.params().flag("internal"));
+        let damage = cx.viewer.damage().await;
         let mut rows = Vec::new();
         for topic in metadata? {
             if (with_internal || !topic.internal) && words.are_in(&[&topic.name]) {
-                rows.push(TopicRow::new(&topic, statuses.get(&topic.name)));
+                rows.push(TopicRow::new(&topic, statuses.get(&topic.name)).with_damage(&damage));
             }
         }
         listing::sort(cx.params(), &mut rows, &SORT_KEYS)?;
