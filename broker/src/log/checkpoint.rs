@@ -53,6 +53,14 @@ pub struct TransactionIndexCheckpoint {
     pub checksum: u32,
 }
 
+impl TransactionIndexCheckpoint {
+    /// No file matches this, so recovery rebuilds the index.
+    pub const UNKNOWN: Self = Self {
+        entries: u32::MAX,
+        checksum: 0,
+    };
+}
+
 /// One log at the time of a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogCheckpoint {
@@ -356,8 +364,9 @@ impl CheckpointFile {
     }
 
     /// Writes a copy of the file from now on. Releases before cluster version 5 would let it get outdated.
-    pub fn keep_copy(&self) {
-        self.has_copy.store(true, Ordering::Release);
+    /// Returns whether that is new.
+    pub fn keep_copy(&self) -> bool {
+        !self.has_copy.swap(true, Ordering::AcqRel)
     }
 
     pub fn has_copy(&self) -> bool {

@@ -385,7 +385,7 @@ pub(super) fn replace_group(
     finish_replacement(log, context, &replaced, compacted, purged_end, end)
         .map_err(|error| context.fail_half_done(&error))?;
     if log.damage().needs_replay {
-        // Its aborted transactions are not known yet.
+        // Its aborted transactions are not known yet, which the next checkpoint notes.
         return Ok(());
     }
     context.checkpoints.add_segment(disk, &log.id(), new)

@@ -422,11 +422,20 @@ impl LogDirs {
         }
     }
 
-    /// See [`super::LogManager::write_format_5`].
-    pub fn write_format_5(&self) {
-        for logs in self.dirs.iter().filter_map(|dir| dir.logs()) {
-            logs.write_format_5();
+    /// See [`super::LogManager::write_format_5`]. The first call writes the copies, and blocks.
+    pub fn write_format_5(&self) -> Result<(), LogError> {
+        for dir in self.dirs.iter() {
+            if !dir.logs().is_some_and(|logs| logs.write_format_5()) {
+                continue;
+            }
+            match dir.run(super::LogManager::store_checkpoint) {
+                Err(error) if error.is_retriable() => {
+                    tracing::debug!(%error, "the next log checkpoint gets the copy");
+                }
+                stored => stored?,
+            }
         }
+        Ok(())
     }
 
     /// Makes running compactions end soon, because the node stops.

@@ -58,16 +58,14 @@ impl LogManager {
     }
 
     /// Keeps a copy of the checkpoint from now on, and adds compacted and truncated segments to it at once.
-    /// The first call writes the copy, and blocks.
-    pub fn write_format_5(&self) {
-        let checkpoints = &self.context.checkpoints;
-        if checkpoints.has_copy() {
-            return;
-        }
-        checkpoints.keep_copy();
-        if let Err(error) = checkpoints.store(&*self.context.disk) {
-            tracing::warn!(%error, "the log checkpoint has no copy until it is written again");
-        }
+    /// Returns whether that is new.
+    pub fn write_format_5(&self) -> bool {
+        self.context.checkpoints.keep_copy()
+    }
+
+    /// Writes the checkpoint as it is, and its copy. Blocks.
+    pub fn store_checkpoint(&self) -> Result<(), LogError> {
+        self.context.checkpoints.store(&*self.context.disk)
     }
 
     pub(super) fn options(&self) -> LogManagerOptions {
@@ -80,7 +78,7 @@ impl LogManager {
     }
 
     /// Writes a checkpoint with everything, after the WAL has synced. The next start need not read
-    /// any log. Blocks.
+    /// any intact log. Blocks.
     pub fn close(&self) -> Result<(), LogError> {
         for log in self.logs() {
             // The next start removes those that are left.

@@ -1,6 +1,6 @@
 //! The seal tells the checkpoint of a clean shutdown from an older copy. With such a copy, recovery
 //! would take the work of retention and compaction for damage. The logs' files can't tell, because a
-//! damaged log keeps an old checkpoint on purpose.
+//! damaged log may keep its old start on purpose.
 
 use std::io;
 use std::path::Path;

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use chronik_base::ids::Offset;
 
 use super::Log;
-use crate::log::checkpoint::LogCheckpoint;
+use crate::log::checkpoint::{LogCheckpoint, TransactionIndexCheckpoint};
 use crate::log::checkpoint_policy::{SnapshotLag, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::files;
@@ -56,34 +56,42 @@ impl Log {
         policy: Option<&mut SnapshotPolicy>,
     ) -> Option<CheckpointCapture> {
         let maintenance = self.maintenance.try_lock()?;
+        let checkpoints = &self.context.checkpoints;
+        let old_starts =
+            (checkpoints.current().get(&self.id)).map(|it| (it.log_start, it.local_start));
         let state = self.state.lock();
+        let hole = state.unreplayed_from();
+        // Earlier releases can't replay across a hole. With the old checkpoint, the next start finds it again.
+        if hole.is_some() && old_starts.is_some() && !checkpoints.has_copy() {
+            return None;
+        }
+        let hole = hole.filter(|_| checkpoints.has_copy());
         let records_purged_end = self.context.writes_format_4.load(Ordering::Acquire);
         let producers_version = state.producers_version();
-        let is_saved = producers_version == maintenance.snapshots.latest_version();
-        let (producer_snapshot, replay_from) = if let Some(hole) = state.unreplayed_from() {
-            // The next start begins before the hole, and so notices again that its batches are missing.
-            let first_kept = state.segments_from(state.local_start())[0].base();
-            let before = maintenance.snapshots.offsets_until(hole).last();
-            let snapshot = before.copied().filter(|at| *at >= first_kept);
-            (snapshot, Some(snapshot.unwrap_or(first_kept)))
-        } else {
-            let postponed = policy
-                .filter(|_| !is_saved)
-                .and_then(|policy| self.postpone_snapshot(&state, &maintenance.snapshots, policy));
-            (maintenance.snapshots.latest(), postponed)
-        };
-        let checkpoint = LogCheckpoint {
+        let is_saved =
+            hole.is_some() || producers_version == maintenance.snapshots.latest_version();
+        let replay_from = policy
+            .filter(|_| !is_saved)
+            .and_then(|policy| self.postpone_snapshot(&state, &maintenance.snapshots, policy));
+        let mut checkpoint = LogCheckpoint {
             log_start: state.log_start(),
             local_start: state.local_start(),
             high_watermark: state.high_watermark(),
             recovery_point: state.log_end(),
             cleaned_end: maintenance.cleaned_end,
             purged_end: records_purged_end.then(|| state.purge().end()),
-            producer_snapshot,
+            producer_snapshot: maintenance.snapshots.latest(),
             replay_from: replay_from.unwrap_or(state.log_end()),
             epochs: state.epochs().below(state.log_end()),
             segments: state.segments().iter().map(Segment::checkpoint).collect(),
         };
+        if let Some(hole) = hole {
+            // Retention must not remove batches that the replay needs.
+            if let Some(starts) = old_starts {
+                (checkpoint.log_start, checkpoint.local_start) = starts;
+            }
+            distrust_from(hole, &mut checkpoint, &maintenance.snapshots);
+        }
         let unsaved_producers = (!is_saved && replay_from.is_none())
             .then(|| (producers_version, state.producers().clone()));
         let capture = CheckpointCapture {
@@ -246,6 +254,22 @@ impl Log {
             }
         }
         Ok(())
+    }
+}
+
+/// Makes the next start compute the producer state and the aborted transactions again, because they
+/// lack the batches of a hole.
+fn distrust_from(hole: Offset, checkpoint: &mut LogCheckpoint, snapshots: &ProducerSnapshots) {
+    let bases = checkpoint.segments.iter().map(|it| it.base);
+    let first_kept = bases
+        .take_while(|base| *base <= checkpoint.local_start)
+        .last();
+    let first_kept = first_kept.unwrap_or(checkpoint.local_start);
+    let before = snapshots.offsets_until(hole).last().copied();
+    checkpoint.producer_snapshot = before.filter(|at| *at >= first_kept);
+    checkpoint.replay_from = checkpoint.producer_snapshot.unwrap_or(first_kept);
+    for segment in checkpoint.segments.iter_mut().filter(|it| it.end > hole) {
+        segment.aborted = TransactionIndexCheckpoint::UNKNOWN;
     }
 }
 

@@ -101,21 +101,23 @@ impl Log {
 
     /// Takes the epoch of the partition or of the next batch. If only the last batch has a higher one, that
     /// is damage which recovery could not see: the epoch is forgotten, and the batch becomes a hole.
-    /// Blocks only then.
-    pub fn check_last_epoch(&self, epoch: LeaderEpoch) -> Result<(), ReadError> {
+    /// Blocks only then, and returns whether it was so.
+    pub fn check_last_epoch(&self, epoch: LeaderEpoch) -> Result<bool, ReadError> {
         let offsets = {
             let state = self.state.lock();
             let entries = state.epochs().entries();
             match entries[entries.partition_point(|it| it.epoch <= epoch)..] {
                 [only] => only.start.max(state.local_start())..state.log_end(),
-                _ => return Ok(()),
+                _ => return Ok(false),
             }
         };
-        if !offsets.is_empty() && self.read_piece(offsets.start, 1)?.end == offsets.end {
+        let is_raised =
+            !offsets.is_empty() && self.read_piece(offsets.start, 1)?.end == offsets.end;
+        if is_raised {
             self.state.lock().forget_epochs_from(offsets.start);
             self.suspect_offsets(&offsets);
         }
-        Ok(())
+        Ok(is_raised)
     }
 
     fn suspect(&self, selects: impl Fn(&Segment, &SegmentDamage) -> bool) {

@@ -52,33 +52,30 @@ impl Recovery<'_> {
     }
 
     /// If the producer snapshot is behind the checkpoint, applies all batches after it. The indexes
-    /// get the transactions that were aborted after the recovery point. One that lacks an earlier
-    /// one was written while the log had a hole, and is rebuilt.
+    /// have the transactions that were aborted below the recovery point, and get the others.
     pub(super) fn replay_after_snapshot(&mut self, end: Offset) -> Result<(), LogError> {
         let is_needed = self.is_snapshot_behind() && !self.has_lost_producers;
         let Some(checkpoint) = self.checkpoint.filter(|_| is_needed) else {
             return Ok(());
         };
-        let mut found = Vec::new();
+        let mut new = Vec::new();
         replay_batches(
             self.context,
             &self.segments,
             checkpoint.replay_from..end,
             &mut self.producers,
-            |aborted| found.push(aborted),
+            |aborted| {
+                if aborted.last >= checkpoint.recovery_point {
+                    new.push(aborted);
+                }
+            },
         )?;
         self.note_replay(checkpoint.replay_from..end);
-        for aborted in found {
+        for aborted in new {
             let after = self
                 .segments
                 .partition_point(|it| it.base() <= aborted.last);
-            let segment = &mut self.segments[after - 1];
-            if aborted.last >= checkpoint.recovery_point {
-                segment.aborted_mut().push(aborted);
-            } else if segment.aborted().find(aborted.last).map(|it| it.first) != Some(aborted.first)
-            {
-                self.lost_transaction_indexes.insert(segment.base());
-            }
+            self.segments[after - 1].aborted_mut().push(aborted);
         }
         Ok(())
     }

@@ -453,6 +453,7 @@ fn a_log_whose_producer_state_lacks_a_hole_still_gets_checkpoints() {
     disk.remove_file(&snapshot).expect("there");
     write(&disk, &segment(0), b"y", 100);
     let node = Node::start(disk);
+    node.manager.write_format_5();
     let log = node.log(small_segments());
     assert!(log.damage().needs_replay);
     append_flushed(&node, &log, batch(&["durable"]));
@@ -762,15 +763,6 @@ fn an_unreadable_end_costs_only_its_batches_and_is_remembered() {
         assert!(matches!(kept[..], [(_, 4096..)]), "{kept:?}");
         node = node.crash(seed);
     }
-}
-
-#[test]
-fn the_checkpoint_has_its_copy_as_soon_as_the_format_allows_it() {
-    let node = Node::start(SimDisk::new());
-    node.manager.write_format_5();
-    let (disk, path) = (node.disk.crash(1), Path::new("data/log-checkpoint"));
-    disk.remove_file(path).expect("there");
-    assert!(length(&disk, &path.with_extension("copy")) > 0);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The rules for transactions, one by one.
 
+use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::sim::{Damage, Operation};
-use chronik_base::io::disk::{Disk, remove_if_there};
 use chronik_base::record::TransactionResult::{Abort, Commit};
 use chronik_base::record::TransactionVersion::{V1, V2};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
@@ -38,6 +38,23 @@ impl Fixture {
 
     fn restart(self) -> Self {
         Self::on(self.node.restart(), self.version)
+    }
+
+    /// Restarts with a bit flipped in this byte of the first segment, and in format 5.
+    fn flip_while_stopped(self, byte: u64, loses_checkpoint: bool) -> Self {
+        self.node.manager.close().expect("closed");
+        self.node.wal.shutdown().expect("shut down");
+        let disk = self.node.disk.kill();
+        if loses_checkpoint {
+            disk.remove_file(Path::new("data/log-checkpoint"))
+                .expect("there");
+        }
+        let segment = files::segment_path(folder(), offset(0));
+        disk.damage(&segment, &Damage::FlipBit(8 * byte))
+            .expect("there");
+        let node = Node::try_start(disk, true).expect("starts");
+        node.manager.write_format_5();
+        Self::on(node, self.version)
     }
 
     fn verify(&self, epoch: i16, sequence: i32) -> Verification {
@@ -299,28 +316,30 @@ fn a_first_checkpoint_does_not_hide_that_the_producer_state_lacks_a_hole() {
     it.write(0, 1);
     it.end(1, Abort);
     append_flushed(&it.node, &it.log, batch(&["later"]));
-    let flip_while_stopped = |it: Fixture, removed: &[&str]| {
-        it.node.manager.close().expect("closed");
-        it.node.wal.shutdown().expect("shut down");
-        let disk = it.node.disk.kill();
-        for path in removed {
-            remove_if_there(&disk, Path::new(path)).expect("removed");
-        }
-        let segment = files::segment_path(folder(), offset(0));
-        disk.damage(&segment, &Damage::FlipBit(8 * 62))
-            .expect("there");
-        Fixture::on(Node::try_start(disk, true).expect("starts"), V1)
-    };
-    let it = flip_while_stopped(it, &["data/log-checkpoint", "data/log-checkpoint.copy"]);
+    let it = it.flip_while_stopped(62, true);
     assert!(it.log.damage().needs_replay);
     let it = it.restart();
     assert!(it.log.damage().needs_replay);
 
     // As if the node had stopped between the repair and the replay.
-    let it = flip_while_stopped(it, &[]);
+    let it = it.flip_while_stopped(62, false);
     assert!(!it.log.is_damaged());
     let aborted = it.log.state().aborted_transactions(offset(0), offset(4));
     assert_eq!(aborted, [(PRODUCER, offset(0))]);
+}
+
+#[test]
+fn a_transaction_whose_commit_marker_was_in_a_hole_does_not_stay_aborted() {
+    let it = Fixture::new(V1);
+    it.write(0, 0);
+    it.end(0, Commit);
+    it.end(1, Abort);
+    append_flushed(&it.node, &it.log, batch(&["later"]));
+    let in_marker = transactional(0, 0).len() as u64 + 62;
+    let it = it.flip_while_stopped(in_marker, true);
+    let aborted = |it: &Fixture| it.log.state().aborted_transactions(offset(0), offset(4));
+    assert_eq!(aborted(&it), [(PRODUCER, offset(0))]);
+    assert_eq!(aborted(&it.flip_while_stopped(in_marker, false)), []);
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
-use chronik_base::record::batch::BatchHeader;
 use parking_lot::MutexGuard;
 
 use super::Partition;
@@ -98,6 +97,14 @@ impl Partition {
                 at: offsets.log_end,
                 got: resume_point.start_at,
             });
+        }
+        // Epochs never decrease in the leader's log. The next session compares the corrected history.
+        let mut epochs = resume_point.epochs.iter();
+        if let Some(next) = epochs.rfind(|it| it.start <= resume_point.start_at)
+            && !self.state.lock().is_mirror()
+            && self.check_last_epoch(next.epoch)
+        {
+            return Err(RejectReason::NotYetKnown);
         }
         session.begin_streaming(id, resume_point.start_at);
         let (streaming, flushed_end) = {
@@ -252,17 +259,8 @@ impl Partition {
             } else {
                 Ok(next)
             };
-            let epoch = BatchHeader::read(&batch.bytes)
-                .ok()
-                .and_then(|it| it.epoch());
             filled
                 .and_then(|end| self.log.append_as_follower(end, batch.bytes, admission))
-                .inspect_err(|error| {
-                    // Epochs never decrease in the leader's log, so that of the last batch here is damaged.
-                    if let (AppendError::Closed, Some(epoch)) = (error, epoch) {
-                        self.check_last_epoch(epoch);
-                    }
-                })
                 .map_err(|error| FollowerLogError::from(error).reject_reason())
         };
         if let Ok(end) = appended {

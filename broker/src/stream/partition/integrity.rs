@@ -72,10 +72,11 @@ impl Partition {
     }
 
     /// See [`crate::log::Log::check_last_epoch`].
-    pub(super) fn check_last_epoch(&self, epoch: LeaderEpoch) {
-        if let Err(error) = self.log.check_last_epoch(epoch) {
+    pub(super) fn check_last_epoch(&self, epoch: LeaderEpoch) -> bool {
+        self.log.check_last_epoch(epoch).unwrap_or_else(|error| {
             tracing::warn!(topic = %self.topic, partition = %self.index(), %error, "cannot check the epoch of the last batch");
-        }
+            false
+        })
     }
 
     /// The metadata remembers damage across restarts.

@@ -923,15 +923,7 @@ fn a_last_batch_with_a_raised_epoch_does_not_keep_a_follower_from_catching_up() 
         remote_prefix: None,
         leader_log: None,
     };
-    partition.resume_session(first, &point).expect("resumed");
-    let batch = ReplicatedBatch {
-        previous: end,
-        base: end,
-        end: Offset::new(2),
-        bytes: placed(1, 1, 0),
-    };
-    let appended = partition.append_from_leader(first, batch, Admission::unbounded());
-    assert!(appended.is_err());
+    assert!(partition.resume_session(first, &point).is_err());
     assert_eq!(open(second).expect("opened").epochs, []);
 }
 

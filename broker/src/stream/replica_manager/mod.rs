@@ -160,7 +160,7 @@ impl ReplicaManager {
         let before = self.image.swap(Some(Arc::clone(image)));
         if image.cluster_version() >= ClusterVersion::INTEGRITY {
             self.signals.enable_damage_reports();
-            self.logs.write_format_5();
+            self.logs.write_format_5()?;
         }
         let mut changes = ImageChanges::new(self, image);
         match &before {

@@ -450,3 +450,10 @@ async fn rule_22_a_segment_that_is_lost_right_after_its_compaction_is_noticed() 
     cluster.until("repair", Cluster::is_intact).await;
     assert_eq!(cluster.consume(0, 0).0, cluster.consume(1, 0).0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_checkpoint_has_its_copy_as_soon_as_the_cluster_version_allows_it() {
+    let cluster = Cluster::start(1, plain()).await;
+    let files = cluster.disks[0].files(Path::new("data"));
+    assert!(files.iter().any(|it| it.0.ends_with("log-checkpoint.copy")));
+}
