@@ -43,12 +43,12 @@ impl Site {
 
     /// Two nodes of this release, in a cluster that an earlier one has formed and that is not upgraded.
     pub(super) fn formed_by(cluster_id: &str, earlier: &Path) -> Self {
-        let mut site = Self::build(cluster_id, 2, |node| node);
-        for id in 0..2 {
+        let mut site = Self::build(cluster_id, 3, |node| node);
+        for id in 0..3 {
             site.cluster[id].change_binary(Some(earlier.to_owned()));
         }
         site.cluster.start_all();
-        for id in 0..2 {
+        for id in 0..3 {
             site.cluster[id].change_binary(None);
             site.cluster.restart(id);
         }
