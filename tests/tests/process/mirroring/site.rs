@@ -41,7 +41,7 @@ impl Site {
         site
     }
 
-    /// Two nodes of this release, in a cluster that an earlier one has formed and that is not upgraded.
+    /// Three nodes of this release, in a cluster that an earlier one has formed and that is not upgraded.
     pub(super) fn formed_by(cluster_id: &str, earlier: &Path) -> Self {
         let mut site = Self::build(cluster_id, 3, |node| node);
         for id in 0..3 {
