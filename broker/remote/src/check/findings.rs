@@ -84,6 +84,10 @@ impl Findings<'_> {
             if newest.lost.contains_key(&key) || known.contains_key(&key) {
                 return true;
             }
+            if newest.unread.contains(&key) {
+                verdict = verdict.max(Verdict::Unread);
+                return false;
+            }
             let oldest = newest.oldest_objects.get(&partition);
             let is_own = oldest.is_none_or(|oldest| object.id < *oldest)
                 || Some(object.id) == manifest_of(&backup.image, partition);
@@ -97,7 +101,8 @@ impl Findings<'_> {
             }
             has_room
         };
-        let own = scan::run(self.store, logs, &mut downloads).await?;
+        let mut own = Scan::default();
+        scan::run(&mut own, self.store, logs, &mut downloads).await?;
         *place = next;
         self.note(&backup.header, verdict.max(own.verdict()));
         self.offer_manifests(&backup, &own);

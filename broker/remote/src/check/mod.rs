@@ -206,7 +206,13 @@ impl Checks {
                 || slice.is_some_and(|it| it.has(partition, object.id))
                 || (Some(object.id) > checked && budget.take(object))
         };
-        let mut scan = scan::run(store, new.backup.image.needed_logs(), &mut downloads).await?;
+        let (mut scan, logs) = (Scan::default(), new.backup.image.needed_logs());
+        let scanned = scan::run(&mut scan, store, logs, &mut downloads).await;
+        // If this check ends without a result, the next one has no slice, and would not come upon these.
+        for &(partition, object) in scan.lost.keys().chain(&scan.unread) {
+            progress.unread.entry(partition).or_insert(object);
+        }
+        scanned?;
         let is_stored = findings::read(store, header.id).await?.is_some();
         let verdict = if is_stored {
             scan.verdict()

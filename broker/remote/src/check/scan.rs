@@ -118,14 +118,15 @@ impl Scan {
 }
 
 /// `logs` are in the order of the partitions. `downloads` chooses the objects whose records are checked.
+/// After an error, `scan` has what was found until then.
 pub(super) async fn run(
+    scan: &mut Scan,
     store: &Store,
     logs: Vec<(TopicPartition, RemoteLog)>,
     downloads: &mut (impl FnMut(TopicPartition, &ObjectEntry) -> bool + Send),
-) -> Result<Scan, ObjectError> {
-    let mut scan = Scan::default();
+) -> Result<(), ObjectError> {
     if logs.is_empty() {
-        return Ok(scan);
+        return Ok(());
     }
     let mut listing = Listing::begin(store).await?;
     for logs in logs.chunks(MANIFESTS_AT_ONCE) {
@@ -172,7 +173,7 @@ pub(super) async fn run(
             }
         }
     }
-    Ok(scan)
+    Ok(())
 }
 
 async fn read(

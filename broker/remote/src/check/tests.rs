@@ -349,6 +349,49 @@ async fn rule_25_an_object_that_cannot_be_read_hides_no_loss_and_keeps_backups_u
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_25_an_earlier_backup_that_needs_an_unreadable_object_is_not_verified() {
+    let (cluster, partition) = start(LeaderSetup::default(), QUICK).await;
+    let (bucket, objects) = (
+        &cluster.leader.bucket,
+        object_keys(&cluster, &partition).await,
+    );
+    bucket.set_unreadable(&objects[..1], ErrorKind::Denied);
+    let verified = cluster.next_check().await.verified.unwrap().id;
+    let verified = backup::read(&bucket.store(), verified).await.unwrap();
+    assert_eq!(verified.header.bytes, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_no_backup_is_verified_while_too_many_objects_of_a_slice_cannot_be_read() {
+    let options = BackupOptions {
+        check_slices: 2,
+        ..QUICK
+    };
+    let (cluster, partition) = start(LeaderSetup::default(), options).await;
+    for _ in 0..4 {
+        append(&partition, records(1000), 100).await;
+        cluster.back_up().await;
+    }
+    // After these, only the slices download the objects.
+    cluster.next_check().await;
+    assert!(cluster.next_check().await.is_whole());
+    let mut objects = object_keys(&cluster, &partition).await;
+    objects.pop().expect("the last has the manifest");
+    let leader = &cluster.leader;
+    leader.bucket.set_unreadable(&objects, ErrorKind::Transient);
+    let verified = || leader.node.plane.image().backup_check().unwrap().verified;
+    pass(Duration::from_mins(3)).await;
+    let before = verified();
+    pass(Duration::from_mins(5)).await;
+    assert_eq!(verified(), before);
+    assert!(cluster.checks.last_error().is_some());
+
+    leader.bucket.set_unreadable(&[], ErrorKind::Transient);
+    pass(Duration::from_mins(3)).await;
+    assert!(cluster.next_check().await.is_whole());
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_25_a_lost_object_stays_recorded_while_it_cannot_be_read() {
     let (cluster, partition) = start(tiered(10), QUICK).await;
     cluster.offload(&partition);
