@@ -95,7 +95,7 @@ impl Findings<'_> {
             if !is_own || at < from || next != Place::End {
                 return false;
             }
-            let has_room = budget.take(object);
+            let has_room = budget.take(object, 0);
             if !has_room {
                 next = at;
             }

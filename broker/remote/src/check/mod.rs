@@ -198,13 +198,15 @@ impl Checks {
 
         let slice = progress.begin(header.bytes, &context.options, context.clock.wall_ms());
         let checked = progress.checked.as_ref().map(|it| &it.backup.image);
+        // A quarter of the budget is for the earlier backups.
+        let reserve = context.options.check_bytes / 8;
         let (budget, unread) = (&mut progress.budget, &progress.unread);
         let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
             let checked = checked.and_then(|image| manifest_of(image, partition));
             known.contains_key(&(partition, object.id))
                 || unread.get(&partition) == Some(&object.id)
                 || slice.is_some_and(|it| it.has(partition, object.id))
-                || (Some(object.id) > checked && budget.take(object))
+                || (Some(object.id) > checked && budget.take(object, reserve))
         };
         let (mut scan, logs) = (Scan::default(), new.backup.image.needed_logs());
         let scanned = scan::run(&mut scan, store, logs, &mut downloads).await;
@@ -237,7 +239,7 @@ impl Checks {
         findings.note(header, verdict);
         let stored = backup_ids(store).await?;
         let kept = header.kept.iter().map(|it| it.id);
-        let (earlier, missing): (Vec<_>, Vec<_>) =
+        let (mut earlier, missing): (Vec<_>, Vec<_>) =
             kept.partition(|id| stored.binary_search(id).is_ok());
         findings.damaged.extend(missing);
         // The earlier backups take turns, unless a loss may concern all of them.
@@ -246,6 +248,8 @@ impl Checks {
         if verdict != Verdict::Whole {
             in_turn.extend(before.and_then(BackupCheck::newest_whole).map(|it| it.id));
         }
+        // The pinned ones get the budget first.
+        earlier.sort_by_key(|id| header.pinned.contains(id));
         for &id in earlier.iter().rev() {
             if checks_all || in_turn.contains(&id) {
                 let place = progress.places.entry(id).or_default();

@@ -25,12 +25,13 @@ impl Budget {
         Self(bytes)
     }
 
-    /// Whether anything was left. The last object may exceed that, or a large one would never be read.
-    pub(super) fn take(&mut self, object: &ObjectEntry) -> bool {
+    /// Whether more than `reserve` was left, which stays. The last object may exceed that, or a large one
+    /// would never be read.
+    pub(super) fn take(&mut self, object: &ObjectEntry, reserve: u64) -> bool {
         let min = object.id.slot.map_or(MIN_BYTES, |_| MIN_PACKED_BYTES);
-        let has_room = self.0 > 0;
-        self.0 = self.0.saturating_sub(object.bytes().max(min));
-        has_room
+        let room = self.0.saturating_sub(reserve);
+        self.0 -= object.bytes().max(min).min(room);
+        room > 0
     }
 }
 

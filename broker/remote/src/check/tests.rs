@@ -294,6 +294,31 @@ async fn rule_25_the_loss_of_an_object_that_only_the_last_backup_of_a_deleted_to
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_25_the_records_of_a_deleted_topic_are_checked_although_new_ones_exceed_the_budget() {
+    let options = BackupOptions {
+        check_bytes: 512 << 10,
+        ..QUICK
+    };
+    let cluster = TestCluster::start(LeaderSetup::default(), options).await;
+    let node = &cluster.leader.node;
+    let (deleted, busy) = (node.partition("orders"), node.partition("busy"));
+    cluster.next_check().await;
+    append(&deleted, records(1000), 20).await;
+    pass(Duration::from_secs(25)).await;
+    let objects = object_keys(&cluster, &deleted).await;
+    let last = node.plane.image().last_backup().unwrap().id;
+    node.command(Command::DeleteTopic(deleted.id().topic));
+    harm(&cluster, &objects[0], Harm::Flip);
+    // So each later backup has an object of its own too.
+    for _ in 0..6 {
+        append(&busy, records(1000), 10).await;
+        pass(Duration::from_secs(5)).await;
+    }
+    let check = cluster.next_check().await;
+    assert!(check.damaged.contains(&last), "{check:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_26_the_manifest_after_a_lost_one_names_no_object_that_the_lost_one_had_replaced() {
     for is_local in [true, false] {
         let (cluster, partition) = start(tiered(2), QUICK).await;
