@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use chronik_base::ids::LeaderEpoch;
+use chronik_base::ids::{LeaderEpoch, Offset, PartitionIndex};
 use chronik_base::io::rng::Rng;
 use chronik_base::record::TransactionResult;
 use chronik_config::RestoreMode;
 use chronik_core::metadata::testing::{Cluster, ids};
-use chronik_core::metadata::{MetadataPlane as _, NewTopic, RestoreCommand, Timeline};
+use chronik_core::metadata::{
+    MAX_REMOTE_COMMITS, MetadataPlane as _, NewTopic, RestoreCommand, Timeline,
+};
 use chronik_core::stream::Partition;
 use uuid::Uuid;
 
@@ -145,6 +147,29 @@ async fn rule_26_a_tiered_log_keeps_its_segments_until_it_has_replaced_a_lost_ob
     assert!(cluster.next_check().await.is_whole());
     assert_eq!(cluster.offload(&partition), 120);
     assert_eq!(cluster.leader.uploaded(&partition).await, whole);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_26_a_tiered_log_keeps_its_segments_while_a_check_cannot_name_all_partitions() {
+    let (cluster, partition) = start(tiered(10), QUICK).await;
+    let mut check = cluster.next_check().await;
+    let object = cluster.leader.manifest(&partition).await.id;
+    for (partitions, local_start) in [(MAX_REMOTE_COMMITS, 0), (MAX_REMOTE_COMMITS - 1, 120)] {
+        let lost = (0..MAX_REMOTE_COMMITS).map(|number| LostObject {
+            partition: TopicPartition {
+                topic: Cluster::topic_id(9999),
+                partition: PartitionIndex::new(number.min(partitions - 1) as i32),
+            },
+            object,
+            start: Offset::FIRST,
+            earlier: None,
+        });
+        check.lost = lost.collect();
+        let command = Command::RecordBackupCheck(check.clone());
+        cluster.leader.node.command(command);
+        pass(Duration::from_secs(2)).await;
+        assert_eq!(cluster.offload(&partition), local_start);
+    }
 }
 
 #[tokio::test(start_paused = true)]

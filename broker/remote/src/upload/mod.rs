@@ -32,7 +32,7 @@ use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::log::LogConfig;
-use chronik_core::metadata::{BackupId, Image};
+use chronik_core::metadata::{BackupId, Image, MAX_REMOTE_COMMITS};
 use chronik_core::stream::Partition;
 use error::UploadError;
 use job::{Job, JobOutcome, Resources};
@@ -137,6 +137,12 @@ fn replaceable_loss(image: &Image, partition: &Partition) -> Option<BackupId> {
     let mut lost = check.lost_in(partition.id()).iter();
     let is_local = lost.any(|it| heal::is_local(&partition.log().offsets(), it.start));
     is_local.then_some(check.backup)
+}
+
+/// Whether so many partitions have lost objects that the last check may not name all of them.
+fn has_unnamed_losses(image: &Image) -> bool {
+    let lost = image.backup_check().map_or(&[][..], |it| &it.lost[..]);
+    lost.chunk_by(|a, b| a.partition == b.partition).count() >= MAX_REMOTE_COMMITS
 }
 
 type Jobs = JoinSet<(TopicPartition, LeaderEpoch, JobOutcome)>;
@@ -280,15 +286,20 @@ impl Uploader {
         let mut state = self.state.lock();
         let is_current = |it: &Leadership| it.partition.led_epoch() == Some(it.epoch);
         state.leaderships.retain(|_, it| is_current(it));
+        let has_unnamed = has_unnamed_losses(&image);
         for partition in context.partitions.all() {
             let is_lost = replaceable_loss(&image, &partition).is_some();
+            let may_be_lost =
+                is_lost || (has_unnamed && image.lost_objects(partition.id()).is_empty());
             let Some(epoch) = partition.led_epoch() else {
-                partition.log().set_last_copy(is_lost);
+                partition.log().set_last_copy(may_be_lost);
                 continue;
             };
             let leadership = state.leadership(&partition, epoch);
             let has_lost_manifest = leadership.schedule.has_lost_manifest();
-            partition.log().set_last_copy(is_lost || has_lost_manifest);
+            partition
+                .log()
+                .set_last_copy(may_be_lost || has_lost_manifest);
             if is_lost || !leadership.is_idle() {
                 self.check(leadership, &image, jobs);
             }
