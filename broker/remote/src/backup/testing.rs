@@ -109,6 +109,11 @@ impl TestLeaders {
         self.with_log(id, |log| log.log_start = Offset::new(offset));
     }
 
+    /// Lets the next upload continue this manifest. Returns the one that it would have continued.
+    pub(crate) fn replace_manifest(&self, id: TopicPartition, manifest: Manifest) -> Manifest {
+        self.with_log(id, |log| std::mem::replace(&mut log.manifest, manifest))
+    }
+
     /// Applies a command that must not be refused.
     pub(crate) fn apply(&self, command: Command) {
         let outcome = futures::FutureExt::now_or_never(self.plane.propose(command));

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
-use chronik_core::metadata::{ManifestLocation, MembershipError, ObjectId};
+use chronik_core::metadata::{Image, ManifestLocation, MembershipError, ObjectId};
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -168,6 +168,7 @@ impl Deletion {
         }
         let mut sweep = Sweep {
             deletion: self,
+            present: &new.image,
             known_counts: std::mem::take(named_counts),
             named_counts,
             candidates: Vec::new(),
@@ -227,9 +228,29 @@ struct GarbageCandidates {
     objects: Vec<ObjectId>,
 }
 
+impl GarbageCandidates {
+    /// Leaves only the garbage. Also returns the number of older objects that the manifest names.
+    async fn sift(mut self, store: &Store, present: &Image) -> Result<(Self, usize), ObjectError> {
+        let (partition, oldest) = (self.partition, self.manifest);
+        let named = manifest::load(store, partition, oldest).await?.named();
+        let older = named.range(..oldest.object);
+        let older = older.filter(|id| id.slot.is_none()).count();
+        self.objects.retain(|id| !named.contains(id));
+        // The manifest may have been lost and put back. Those after it then continue an earlier one
+        // (rule 26), and may name what it has dropped.
+        let newest = present.remote_log(&partition).and_then(|it| it.manifest);
+        if let Some(at) = newest.filter(|at| *at != oldest && !self.objects.is_empty()) {
+            let named = manifest::load(store, partition, at).await?.named();
+            self.objects.retain(|id| !named.contains(id));
+        }
+        Ok((self, older))
+    }
+}
+
 /// One pass over `logs/`, in bounded memory.
 struct Sweep<'a> {
     deletion: &'a Deletion,
+    present: &'a Image,
     /// Those of the last round, and of this one.
     known_counts: NamedCounts,
     named_counts: &'a mut NamedCounts,
@@ -328,26 +349,23 @@ impl Sweep<'_> {
             }
             !is_unchanged
         });
-        let loads = candidates.iter();
-        let loads = loads.map(|it| manifest::load(store, it.partition, it.manifest));
-        let manifests = join_all(loads.collect::<Vec<_>>()).await;
-        for (it, manifest) in candidates.into_iter().zip(manifests) {
-            let named = match manifest {
-                Ok(manifest) => manifest.named(),
+        let mut loads = Vec::new();
+        for it in candidates {
+            loads.push(it.sift(store, self.present));
+        }
+        for sifted in join_all(loads).await {
+            let (it, older) = match sifted {
+                Ok(sifted) => sifted,
                 Err(error) if error.is_lost() => {
                     self.first_error.get_or_insert(error.into());
                     continue;
                 }
                 Err(error) => return Err(error.into()),
             };
-            let older = named.range(..it.manifest.object);
-            let older = older.filter(|id| id.slot.is_none()).count();
             self.named_counts
                 .insert(it.partition, (it.manifest.object, older));
             for object in it.objects {
-                if !named.contains(&object) {
-                    self.discard(keys::log_object(it.partition, object)).await?;
-                }
+                self.discard(keys::log_object(it.partition, object)).await?;
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::ids::LeaderEpoch;
+use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_core::metadata::testing::{Cluster, ids};
 use chronik_core::metadata::topic_names::OFFSETS_TOPIC;
 use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic, RestoreCommand, Timeline};
@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use super::*;
 use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{Backup, BackupOptions};
+use crate::manifest::Manifest;
 use crate::store::Operation;
 use crate::store::sim::{Change, Faults};
 
@@ -121,6 +122,23 @@ async fn a_lost_manifest_is_reported_and_protects_only_its_partition() {
     assert_eq!(controller.sim.keys(keys::LOGS), objects);
     let error = deletion.last_error().expect("it is reported");
     assert!(error.contains(&manifest), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_26_a_lost_manifest_that_is_put_back_costs_no_object_of_the_present_one() {
+    let (controller, deletion) = start(OPTIONS).await;
+    let (leaders, id) = (&controller.leaders, topic(&controller, "orders", 3));
+    controller.back_up().await;
+    // The whole log is uploaded anew. The upload after that continues the manifest before it.
+    let earlier = leaders.replace_manifest(id, Manifest::empty(id, Offset::FIRST, 0));
+    leaders.upload(id);
+    sleep(Duration::from_hours(2)).await;
+    leaders.replace_manifest(id, earlier);
+    leaders.append(id, 1);
+    sleep(EXPIRY).await;
+    let named = controller.named_keys(&leaders.plane.image()).await;
+    assert_eq!(log_keys(&controller), named);
+    assert_eq!(deletion.last_error(), None);
 }
 
 #[tokio::test(start_paused = true)]
