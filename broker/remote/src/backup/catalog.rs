@@ -3,6 +3,8 @@
 //! Not every object in `backups/` counts: a deposed controller's put may arrive after the objects that it
 //! names were deleted. The newest backup is always whole, and its header lists the others that are.
 
+use std::collections::BTreeSet;
+
 use chronik_base::io::blocking;
 use chronik_core::metadata::BackupId;
 
@@ -24,6 +26,16 @@ pub async fn kept(store: &Store) -> Result<Vec<BackupId>, BackupError> {
         ids.retain(|id| *id >= newest.id || newest.keeps(*id));
     }
     Ok(ids)
+}
+
+/// Like [`kept`], and also those that the store should have, but has lost.
+pub(crate) async fn expected(store: &Store) -> Result<BTreeSet<BackupId>, BackupError> {
+    let (mut ids, newest) = list(store).await?;
+    if let Some(newest) = newest {
+        ids.retain(|id| *id >= newest.id);
+        ids.extend(newest.kept.iter().map(|it| it.id));
+    }
+    Ok(ids.into_iter().collect())
 }
 
 /// The ids of all objects in `backups/`, and the newest header that is not damaged.

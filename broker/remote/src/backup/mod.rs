@@ -23,6 +23,7 @@ mod tests;
 mod verification;
 
 pub use attempt::{BackupContext, BackupFailure, BackupOptions, NewBackup};
+pub(crate) use catalog::expected;
 pub use catalog::{kept, read, read_header};
 pub use format::{Backup, BackupError, BackupHeader, KeptBackup, PartitionBehind, is_backup};
 pub use schedule::Backups;

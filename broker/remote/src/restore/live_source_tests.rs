@@ -624,6 +624,22 @@ async fn rule_23_only_a_damaged_backup_that_may_have_newer_records_stops_the_sea
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_23_the_search_takes_no_older_backup_by_itself_if_the_last_one_of_a_topic_is_missing()
+{
+    let (source, id) = live().await;
+    let back_up = async || source.back_up().await.backup.header.id;
+    let (readable, last) = (back_up().await, back_up().await);
+    source.leaders.apply(Command::DeleteTopic(id.topic));
+    back_up().await;
+    assert!(source.sim.remove(&keys::backup(last)));
+    let error = find(&source, "t").await.unwrap_err();
+    assert!(
+        matches!(error, FindTopicError::NewerIsDamaged { readable: id, .. } if id == readable),
+        "{error}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_23_a_drill_does_not_wait_for_a_topic_whose_objects_it_cannot_copy() {
     let (source, _) = live().await;
     restore_as(&source, &find(&source, "t").await.unwrap(), "again");

@@ -74,7 +74,7 @@ impl BackedUpTopic {
         name: &str,
         wanted: Option<BackupId>,
     ) -> Result<Self, FindTopicError> {
-        let kept = backup::kept(store).await?;
+        let kept = backup::expected(store).await?;
         let found = match wanted {
             Some(id) if !kept.contains(&id) => return Err(FindTopicError::NoSuchBackup(id)),
             Some(id) => Self::of(backup::read(store, id).await?, name)
@@ -92,7 +92,7 @@ impl BackedUpTopic {
         store: &Store,
         present: &Image,
         name: &str,
-        kept: &[BackupId],
+        kept: &BTreeSet<BackupId>,
     ) -> Result<Self, FindTopicError> {
         let restored_from = present.timeline_claim().and_then(|it| it.restored_from);
         let (mut seen, mut deleted) = (BTreeSet::new(), Vec::new());
@@ -101,9 +101,11 @@ impl BackedUpTopic {
         let mut damage = None;
         for &id in kept.iter().rev() {
             let backup = match backup::read(store, id).await {
-                // It has expired since the listing.
-                Err(error) if error.is_missing() => continue,
                 Err(error) if error.is_lost() => {
+                    // It may have expired since the listing.
+                    if error.is_missing() && !backup::expected(store).await?.contains(&id) {
+                        continue;
+                    }
                     tracing::warn!(%error, "the search for a topic leaves out a backup");
                     why_none = why_none.or(Some(FindTopicError::Backup(error.clone())));
                     damage = Some(error);
