@@ -17,7 +17,7 @@ pub(crate) const WITH_MEMBERS_HERE: &str =
     "it has members here from before the mirror began; it is mirrored once they have left";
 
 /// What [`is_left_behind`] means for users.
-pub(crate) const LEFT_BEHIND: &str = "it is promoted, so its offsets are not copied, but it has no members here and has got further at the source; to have them copied again, delete the group here";
+pub(crate) const LEFT_BEHIND: &str = "it is promoted, so its offsets are not copied, but it has no members here and has got further at the source; to have them copied again, delete the group here; that also drops its progress here and its offsets in other topics, so first save them with: chronik group reset GROUP --to-current --export";
 
 /// Whether a group may have been promoted by accident, or have gone back without being noticed.
 pub(crate) fn is_left_behind(group: &proto::MirrorGroup) -> bool {

@@ -172,7 +172,7 @@ pub(super) fn judge_groups(
         }),
         note(ahead, |groups| {
             format!(
-                "these groups have read further here than at the source, and continue from there: {groups}; to undo a trial run, delete its group here before the promotion"
+                "these groups have read further here than at the source, and continue from there: {groups}; to undo a trial run, delete its group here before the promotion, which drops its offsets in all topics"
             )
         }),
     ];

@@ -216,6 +216,16 @@ fn mirror_rule_21_a_promoted_group_that_is_empty_and_behind_needs_a_flag() {
 }
 
 #[test]
+fn mirror_rule_21_the_advice_to_delete_a_group_says_what_that_drops() {
+    let obstacle = &listed(&judge_promoted_group(true, false, false).obstacles)[0];
+    for part in ["offsets in other topics", "--export", "--accept-loss"] {
+        assert!(obstacle.contains(part), "{obstacle}");
+    }
+    let note = &judge_promoted_group(false, false, false).notes[0];
+    assert!(note.contains("offsets in all topics"), "{note}");
+}
+
+#[test]
 fn mirror_rule_21_a_group_that_reads_on_here_is_not_taken_for_a_trial_run() {
     let notes = |has_members| judge_promoted_group(false, has_members, false).notes;
     assert!(notes(false)[0].contains("trial run"));
