@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use chronik_core::metadata::ClusterVersion;
+
 use super::check::PromotionCheck;
 use super::obstacle::{MAX_LISTED, Obstacle};
 use super::verifier::Observation;
@@ -108,7 +110,14 @@ impl PromotionCheck<'_> {
             }
         }
         groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        let mut gaps = judge_groups(&groups, &self.names(), self.ends_mirror, self.accepts_loss);
+        let (topics, version) = (self.names(), self.image.cluster_version());
+        let mut gaps = judge_groups(
+            &groups,
+            &topics,
+            self.ends_mirror,
+            self.accepts_loss,
+            version,
+        );
         gaps.notes.extend(note(unknown, |why| {
             format!("not all groups are checked: {why}")
         }));
@@ -130,6 +139,7 @@ pub(super) fn judge_groups(
     topics: &BTreeSet<String>,
     ends_mirror: bool,
     accepts_loss: bool,
+    version: ClusterVersion,
 ) -> Gaps {
     let concerns = |names: &[String]| names.iter().any(|it| topics.contains(it));
     let (mut gaps, mut concerned) = (Gaps::default(), Vec::new());
@@ -146,7 +156,8 @@ pub(super) fn judge_groups(
         if !concerns(&group.behind_topics) {
             continue;
         }
-        if is_left_behind(group) && !accepts_loss {
+        // In earlier versions no flag could lift the obstacle.
+        if is_left_behind(group) && !accepts_loss && version >= ClusterVersion::INTEGRITY {
             let obstacle = format!("group {name}: {LEFT_BEHIND}; {ACCEPT_LOSS}");
             gaps.obstacles.push(Obstacle::Group(obstacle));
         } else if group.state() == GroupState::Promoted {

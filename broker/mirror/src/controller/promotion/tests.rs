@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, Offset, ProducerId};
-use chronik_core::metadata::Image;
 use chronik_core::metadata::mirror::{MirrorChange, TopicFailure};
 use chronik_core::metadata::testing::Cluster;
+use chronik_core::metadata::{ClusterVersion, Image};
 use tokio::time::Instant;
 
 use super::gaps::{Gaps, judge_groups};
@@ -186,6 +186,20 @@ fn obstacles_name_their_producer_and_are_limited() {
 
 /// What a promoted group means for a promotion of `t`, if it is behind there or else ahead.
 fn judge_promoted_group(is_behind: bool, has_members: bool, accepts_loss: bool) -> Gaps {
+    judge_in(
+        ClusterVersion::INTEGRITY,
+        is_behind,
+        has_members,
+        accepts_loss,
+    )
+}
+
+fn judge_in(
+    version: ClusterVersion,
+    is_behind: bool,
+    has_members: bool,
+    accepts_loss: bool,
+) -> Gaps {
     let topics_if = |applies: bool| Vec::from_iter(applies.then(|| "t".to_owned()));
     let group = MirrorGroup {
         name: "g".to_owned(),
@@ -200,7 +214,15 @@ fn judge_promoted_group(is_behind: bool, has_members: bool, accepts_loss: bool) 
         &BTreeSet::from(["t".to_owned()]),
         true,
         accepts_loss,
+        version,
     )
+}
+
+#[test]
+fn mirror_rule_21_a_promoted_group_is_only_a_note_while_no_loss_can_be_accepted() {
+    let gaps = judge_in(ClusterVersion::OPERATIONS, true, false, false);
+    assert!(gaps.obstacles.is_empty(), "{gaps:?}");
+    assert!(gaps.notes[0].contains("lack offsets"), "{gaps:?}");
 }
 
 #[test]
