@@ -108,7 +108,8 @@ pub async fn reverse<T: Transport, U: Transport>(
         Ok(promoted) => promoted,
         Err(error) => return Err(steps.roll_back(error, &fenced).await),
     };
-    let deleted = steps.mirror_back(spec).await.map_err(|why| {
+    let deleted = steps.mirror_back(spec, &promoted.topics).await;
+    let deleted = deleted.map_err(|why| {
         let message = format!(
             "the topics are promoted, and stay fenced at the old source, but are not mirrored back yet: {}; repeat the command to continue",
             why.message()
@@ -364,9 +365,14 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
         }
     }
 
-    /// Returns notes about the records that the source deletes for this.
-    async fn mirror_back(&self, spec: MirrorSpec) -> Result<Vec<String>, Status> {
+    /// Returns notes about the records that the source deletes for this. This run has just `promoted` these.
+    async fn mirror_back(
+        &self,
+        spec: MirrorSpec,
+        promoted: &[String],
+    ) -> Result<Vec<String>, Status> {
         (self.progress)(Progress::MirroringBack);
+        let verified = opposite::included(&spec, promoted).map_err(Status::invalid_argument)?;
         let Reversal { name, topics, .. } = self.reversal;
         // The broker that the old source asks may not have applied the promotion yet.
         let should_repeat =
@@ -393,17 +399,30 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
             }
             Err(why) => return Err(why),
         }
-        let adopt = proto::AdoptTopicsRequest {
-            operator_epoch,
-            name: name.clone(),
-            topics: Some(topics.clone()),
-            dry_run: false,
-            accept_loss: self.reversal.accepts_loss,
-        };
-        self.source
-            .call_while(should_repeat, method!(adopt_topics), adopt)
-            .await
-            .map(|adopted| adopted.notes)
+        // The promotion has compared the starts and copied the settings. An adoption can't show that records
+        // have expired by size or in the object store, so it would refuse what the promotion has passed.
+        let mut notes = Vec::new();
+        for (topics, accept_loss) in [
+            (verified, true),
+            (topics.clone(), self.reversal.accepts_loss),
+        ] {
+            if !topics.all && topics.names.is_empty() {
+                continue;
+            }
+            let adopt = proto::AdoptTopicsRequest {
+                operator_epoch,
+                name: name.clone(),
+                topics: Some(topics),
+                dry_run: false,
+                accept_loss,
+            };
+            let adopted = self
+                .source
+                .call_while(should_repeat, method!(adopt_topics), adopt)
+                .await?;
+            notes.extend(adopted.notes);
+        }
+        Ok(notes)
     }
 }
 

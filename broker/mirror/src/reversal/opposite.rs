@@ -1,5 +1,8 @@
 //! Decides what the mirror in the other direction copies (mirroring rule 24). No I/O.
 
+use chronik_coordinator::name_pattern::NameMatcher;
+
+use crate::findings::line;
 use crate::proto::{Mirror, MirrorPhase, MirrorSpec, TopicSelection};
 
 /// So that a pattern stays within the size that nodes compile.
@@ -47,6 +50,15 @@ pub(super) fn spec(
     spec
 }
 
+/// Those of the topics that a spec includes. The forward mirror may have some that it has excluded since.
+pub(super) fn included(spec: &MirrorSpec, topics: &[String]) -> Result<TopicSelection, String> {
+    let filter = crate::spec::decode(spec.clone())?.topics;
+    let matcher = NameMatcher::new(&filter).map_err(line)?;
+    let mut names = topics.to_vec();
+    names.retain(|name| matcher.matches(name));
+    Ok(TopicSelection { all: false, names })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -89,6 +101,8 @@ mod tests {
             }
         );
         assert_eq!(spec(&forward, Some(&mirror(&partial)), &some), partial);
+        let promoted = ["a.b", "other", "c"].map(str::to_owned);
+        assert_eq!(included(&partial, &promoted), Ok(some));
         let all = TopicSelection {
             all: true,
             names: vec![],

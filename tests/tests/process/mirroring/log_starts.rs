@@ -99,6 +99,22 @@ fn mirror_rules_21_and_24_records_that_are_past_the_retention_need_no_flag() {
 }
 
 #[test]
+fn mirror_rule_24_a_reversal_ends_without_a_flag_if_records_are_past_the_retention_by_size() {
+    let (east, west) = (Site::start("east", 1), Site::start("west", 1));
+    // The only segment stays, because less than this would be left without it.
+    east.done("topic create t --config retention.bytes=1");
+    east.cluster[0].produce("t", "a\nb\nc\n");
+    west.take_over(&east);
+    east.done("topic delete-records t --before-offset 2");
+    east.copy(&west, "--fail-back");
+
+    let reversed = east.reverse(&west, "").expect_success();
+    expect_line(&reversed, &["older records of t", "past its retention"]);
+    expect_line(&reversed, &["former source", FIRST_TWO]);
+    west.wait_for_records("c\n");
+}
+
+#[test]
 fn mirror_rule_21_a_known_loss_is_refused_before_writers_are_stopped_or_waited_for() {
     let (east, west) = after_failover();
     east.done("topic delete-records t --before-offset 2");
