@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use chronik_base::ids::TopicPartition;
+use chronik_base::ids::{Offset, TopicPartition};
+use chronik_client::ClientError;
 use chronik_core::metadata::Topic;
 use chronik_core::metadata::mirror::MirrorTopic;
 #[cfg(any(test, feature = "testing"))]
@@ -14,7 +15,7 @@ use super::retention::Retention;
 use super::topics::original;
 use crate::findings::{explained, some_of};
 use crate::proto::LeaderReport;
-use crate::source_admin::{Bound, PartitionKey, SourceAdmin, SourceCluster};
+use crate::source_admin::{Bound, PartitionKey, PartitionResults, SourceAdmin, SourceCluster};
 
 pub(super) const COPY_AGAIN: &str = "to copy the topic again, pause it and delete it here, which drops divergent records and rules out reverse";
 pub(crate) const NO_LEADER: &str =
@@ -153,11 +154,23 @@ impl LogStarts {
                 self.lacking.add(key, gap.offsets.clone());
             }
         }
-        for (key, answer) in source_admin.offsets_of_each(source, searches).await {
+        let keys: Vec<PartitionKey> = searches.iter().map(|it| it.0.clone()).collect();
+        let kept = source_admin.offsets_of_each(source, searches).await;
+        // That search also passes the records without timestamps. If the gap has none with one, the
+        // source may just have deleted it, so its start is asked for again.
+        let timed = source_admin.offsets(source, &keys, Bound::Time(0)).await;
+        let starts = source_admin.offsets(source, &keys, Bound::LogStart).await;
+        for key in keys {
             let offsets = gaps[&key].offsets.clone();
-            match answer {
-                Ok(kept) if kept.get() < offsets.end => self.lacking.add(&key, offsets),
-                Ok(_) => {
+            let is_in_gap = |found: &PartitionResults<Offset>| {
+                found[&key].clone().map(|it| it.get() < offsets.end)
+            };
+            let is_lacking = || -> Result<bool, ClientError> {
+                Ok(is_in_gap(&kept)? || (!is_in_gap(&timed)? && is_in_gap(&starts)?))
+            };
+            match is_lacking() {
+                Ok(true) => self.lacking.add(&key, offsets),
+                Ok(false) => {
                     self.expired.insert(key.0);
                 }
                 Err(why) => {

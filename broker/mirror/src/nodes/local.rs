@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::blocking;
+use chronik_core::log::{Log, LogError};
 use chronik_core::metadata::mirror::{WriteFence, check_mirror_name};
 use chronik_core::stream::Partition;
 use tonic::{Request, Response, Status};
@@ -70,12 +71,13 @@ impl MirrorPeerService {
     async fn retention_report(&self, partition: &Partition) -> RetentionReport {
         let (context, offsets) = (&self.context, partition.offsets());
         let config = (context.settings).topic(&context.metadata.image(), partition.topic());
-        let oldest_ms = Retention::of(&config).oldest_ms(context.clock.wall_ms());
+        let now_ms = context.clock.wall_ms();
+        let oldest_ms = Retention::of(&config).oldest_ms(now_ms);
         let mut expired_end = offsets.log_start;
         if let Some(oldest_ms) = oldest_ms.filter(|_| offsets.local_start <= offsets.log_start) {
-            let (log, upto) = (Arc::clone(partition.log()), offsets.flushed_end);
-            match blocking(move || log.offset_for_timestamp(oldest_ms, upto)).await {
-                Ok(kept) => expired_end = kept.map_or(upto, |it| it.offset),
+            let log = Arc::clone(partition.log());
+            match blocking(move || end_of_expired(&log, oldest_ms, now_ms)).await {
+                Ok(end) => expired_end = end,
                 Err(error) => {
                     let (topic, partition) = (partition.topic(), partition.index());
                     tracing::warn!(%topic, %partition, %error, "could not find the oldest record that the retention keeps");
@@ -90,6 +92,22 @@ impl MirrorPeerService {
             log_end: offsets.log_end.get(),
         }
     }
+}
+
+/// The end of the records that are known to be from before `oldest_ms`. Blocks.
+fn end_of_expired(log: &Log, oldest_ms: i64, now_ms: i64) -> Result<Offset, LogError> {
+    let offsets = log.offsets();
+    let kept = log.offset_for_timestamp(oldest_ms, offsets.flushed_end)?;
+    let kept = kept.map_or(offsets.flushed_end, |it| it.offset);
+    // That search also passes the records without timestamps.
+    if log.offset_for_timestamp(0, kept)?.is_none() {
+        return Ok(offsets.log_start);
+    }
+    // A segment that has only such records is as old as its last append.
+    let max_age_ms = now_ms.abs_diff(oldest_ms);
+    let mut segments = log.segment_summaries().into_iter();
+    let recent = segments.find(|it| it.end <= kept && it.newest_age_ms <= max_age_ms);
+    Ok(recent.map_or(kept, |it| it.base.max(offsets.log_start)))
 }
 
 fn topic_id_of(partition: &Partition) -> Bytes {
@@ -243,5 +261,42 @@ impl MirrorPeers for MirrorPeerService {
         Ok(Response::new(ReachSourceResponse {
             cluster_id: source.cluster_id().to_owned(),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::io::clock::{Clock as _, SystemClock};
+    use chronik_base::record::batch::NO_TIMESTAMP;
+    use chronik_core::log::LogConfig;
+    use chronik_core::stream::Acks;
+    use chronik_core::stream::testing::{TestNode, append, timed_batch};
+
+    use super::*;
+
+    #[test]
+    fn mirror_rule_24_records_without_timestamps_do_not_count_as_expired() {
+        let (old, now) = (1000, SystemClock::start().wall_ms());
+        for (batches, expected) in [
+            (vec![vec![old], vec![now]], 1),
+            (vec![vec![old], vec![old]], 2),
+            (vec![vec![NO_TIMESTAMP]], 0),
+            (vec![vec![NO_TIMESTAMP, now]], 0),
+            (vec![vec![old], vec![NO_TIMESTAMP], vec![now]], 1),
+        ] {
+            let node = TestNode::stepped();
+            // Each batch gets a segment.
+            *node.settings.log.lock() = Arc::new(LogConfig {
+                segment_bytes: 120,
+                ..LogConfig::default()
+            });
+            let partition = node.partition("t");
+            for times in &batches {
+                append(&partition, timed_batch(times), Acks::Leader).unwrap();
+                node.flush();
+            }
+            let end = end_of_expired(partition.log(), now - 3_600_000, now).unwrap();
+            assert_eq!(end.get(), expected, "{batches:?}");
+        }
     }
 }
