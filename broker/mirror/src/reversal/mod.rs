@@ -365,7 +365,7 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
         }
     }
 
-    /// Returns notes about the records that the source deletes for this. This run has just `promoted` these.
+    /// Returns notes about the records that the source deletes for this. `promoted` are this run's topics.
     async fn mirror_back(
         &self,
         spec: MirrorSpec,

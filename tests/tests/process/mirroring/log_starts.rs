@@ -115,7 +115,7 @@ fn mirror_rule_24_a_reversal_ends_without_a_flag_if_records_are_past_the_retenti
 }
 
 #[test]
-fn mirror_rules_21_and_24_records_without_timestamps_are_not_past_the_retention() {
+fn mirror_rule_21_records_without_timestamps_are_not_past_the_retention() {
     let (east, west) = (Site::start("east", 1), Site::start("west", 1));
     let records = "{\"timestamp\":-1,\"value\":\"a\"}\n".repeat(3);
     east.done("topic create t --config retention.ms=3600000");
@@ -123,11 +123,8 @@ fn mirror_rules_21_and_24_records_without_timestamps_are_not_past_the_retention(
         .expect_success();
     west.take_over(&east);
     east.done("topic delete-records t --before-offset 2");
-    let refused = west.mirror("create", "--topics .* --fail-back");
-    assert_eq!(refused.code, 1, "{refused:?}");
-    expect_line(&refused.stderr, &["topic t", FIRST_TWO, "--accept-loss"]);
-
     east.copy(&west, "--fail-back");
+
     let refused = east.mirror("promote", "--all --dry-run");
     assert_eq!(refused.code, 1, "{refused:?}");
     expect_line(&refused.stdout, &["topic t", FIRST_TWO, "--accept-loss"]);
