@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use chronik_base::ids::LeaderEpoch;
+use chronik_base::ids::{LeaderEpoch, Offset, PartitionIndex};
 use chronik_base::io::rng::Rng;
 use chronik_base::record::TransactionResult;
 use chronik_config::RestoreMode;
 use chronik_core::metadata::testing::{Cluster, ids};
-use chronik_core::metadata::{MetadataPlane as _, NewTopic, RestoreCommand, Timeline};
+use chronik_core::metadata::{
+    MAX_REMOTE_COMMITS, MetadataPlane as _, NewTopic, RestoreCommand, Timeline,
+};
 use chronik_core::stream::Partition;
 use uuid::Uuid;
 
@@ -145,6 +147,29 @@ async fn rule_26_a_tiered_log_keeps_its_segments_until_it_has_replaced_a_lost_ob
     assert!(cluster.next_check().await.is_whole());
     assert_eq!(cluster.offload(&partition), 120);
     assert_eq!(cluster.leader.uploaded(&partition).await, whole);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_26_a_tiered_log_keeps_its_segments_while_a_check_cannot_name_all_partitions() {
+    let (cluster, partition) = start(tiered(10), QUICK).await;
+    let mut check = cluster.next_check().await;
+    let object = cluster.leader.manifest(&partition).await.id;
+    for (partitions, local_start) in [(MAX_REMOTE_COMMITS, 0), (MAX_REMOTE_COMMITS - 1, 120)] {
+        let lost = (0..MAX_REMOTE_COMMITS).map(|number| LostObject {
+            partition: TopicPartition {
+                topic: Cluster::topic_id(9999),
+                partition: PartitionIndex::new(number.min(partitions - 1) as i32),
+            },
+            object,
+            start: Offset::FIRST,
+            earlier: None,
+        });
+        check.lost = lost.collect();
+        let command = Command::RecordBackupCheck(check.clone());
+        cluster.leader.node.command(command);
+        pass(Duration::from_secs(2)).await;
+        assert_eq!(cluster.offload(&partition), local_start);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -294,6 +319,31 @@ async fn rule_25_the_loss_of_an_object_that_only_the_last_backup_of_a_deleted_to
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_25_the_records_of_a_deleted_topic_are_checked_although_new_ones_exceed_the_budget() {
+    let options = BackupOptions {
+        check_bytes: 512 << 10,
+        ..QUICK
+    };
+    let cluster = TestCluster::start(LeaderSetup::default(), options).await;
+    let node = &cluster.leader.node;
+    let (deleted, busy) = (node.partition("orders"), node.partition("busy"));
+    cluster.next_check().await;
+    append(&deleted, records(1000), 20).await;
+    pass(Duration::from_secs(25)).await;
+    let objects = object_keys(&cluster, &deleted).await;
+    let last = node.plane.image().last_backup().unwrap().id;
+    node.command(Command::DeleteTopic(deleted.id().topic));
+    harm(&cluster, &objects[0], Harm::Flip);
+    // So each later backup has an object of its own too.
+    for _ in 0..6 {
+        append(&busy, records(1000), 10).await;
+        pass(Duration::from_secs(5)).await;
+    }
+    let check = cluster.next_check().await;
+    assert!(check.damaged.contains(&last), "{check:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_26_the_manifest_after_a_lost_one_names_no_object_that_the_lost_one_had_replaced() {
     for is_local in [true, false] {
         let (cluster, partition) = start(tiered(2), QUICK).await;
@@ -346,6 +396,49 @@ async fn rule_25_an_object_that_cannot_be_read_hides_no_loss_and_keeps_backups_u
         assert!(cluster.next_check().await.is_whole());
         assert_eq!(cluster.checks.last_error(), None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_an_earlier_backup_that_needs_an_unreadable_object_is_not_verified() {
+    let (cluster, partition) = start(LeaderSetup::default(), QUICK).await;
+    let (bucket, objects) = (
+        &cluster.leader.bucket,
+        object_keys(&cluster, &partition).await,
+    );
+    bucket.set_unreadable(&objects[..1], ErrorKind::Denied);
+    let verified = cluster.next_check().await.verified.unwrap().id;
+    let verified = backup::read(&bucket.store(), verified).await.unwrap();
+    assert_eq!(verified.header.bytes, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_no_backup_is_verified_while_too_many_objects_of_a_slice_cannot_be_read() {
+    let options = BackupOptions {
+        check_slices: 2,
+        ..QUICK
+    };
+    let (cluster, partition) = start(LeaderSetup::default(), options).await;
+    for _ in 0..4 {
+        append(&partition, records(1000), 100).await;
+        cluster.back_up().await;
+    }
+    // After these, only the slices download the objects.
+    cluster.next_check().await;
+    assert!(cluster.next_check().await.is_whole());
+    let mut objects = object_keys(&cluster, &partition).await;
+    objects.pop().expect("the last has the manifest");
+    let leader = &cluster.leader;
+    leader.bucket.set_unreadable(&objects, ErrorKind::Transient);
+    let verified = || leader.node.plane.image().backup_check().unwrap().verified;
+    pass(Duration::from_mins(3)).await;
+    let before = verified();
+    pass(Duration::from_mins(5)).await;
+    assert_eq!(verified(), before);
+    assert!(cluster.checks.last_error().is_some());
+
+    leader.bucket.set_unreadable(&[], ErrorKind::Transient);
+    pass(Duration::from_mins(3)).await;
+    assert!(cluster.next_check().await.is_whole());
 }
 
 #[tokio::test(start_paused = true)]
