@@ -291,7 +291,21 @@ async fn rule_21_an_owner_without_signs_of_life_is_known_by_its_backups() {
     source.tasks.shutdown().await;
     pass(11 * MINUTE).await;
     let began = Instant::now();
-    restore(&source.sim, &now(&source, 60)).await.unwrap();
+    let request = now(&source, 60);
+    restore(&source.sim.snapshot(), &request).await.unwrap();
+    assert_eq!(began.elapsed().as_secs(), 30, "a sign of life may be due");
+
+    // As cluster version 4 writes it.
+    let store = source.sim.store();
+    let id = crate::backup::kept(&store).await.unwrap().pop().unwrap();
+    let mut newest = crate::backup::read(&store, id).await.unwrap();
+    newest.header.retention_ms = None;
+    newest.header.pinned.clear();
+    let key = keys::backup(id);
+    store.delete(std::slice::from_ref(&key)).await.unwrap();
+    store.put(&key, newest.encode().unwrap()).await.unwrap();
+    let began = Instant::now();
+    restore(&source.sim, &request).await.unwrap();
     assert!(began.elapsed().is_zero(), "the next backup is overdue");
 
     let young = TestController::start(OPTIONS).await;

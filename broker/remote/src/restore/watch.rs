@@ -94,7 +94,10 @@ impl Watcher<'_> {
         };
         let interval = usual_gap(&header).unwrap_or(self.backup_interval);
         let age = elapsed(header.time_ms, self.now_ms);
-        Ok(longest_silence(interval).saturating_sub(age))
+        // From cluster version 5 on its first sign of life may be due, whatever the clock says.
+        let shows_life = header.retention_ms.is_some();
+        let least = shows_life.then(|| longest_silence(MAX_PERIOD));
+        Ok((longest_silence(interval).saturating_sub(age)).max(least.unwrap_or_default()))
     }
 }
 
