@@ -163,6 +163,10 @@ impl Bucket {
                 new.push(read.clone());
                 read
             };
+            // A backup whose own object is gone keeps nothing.
+            if self.is_harmed(&key) && self.store.object(&key).is_none() {
+                continue;
+            }
             let needed = self.needed(&copy, &backup.image).await;
             needed.map_err(|problem| format!("the kept backup {id} is not whole: {problem}"))?;
         }
