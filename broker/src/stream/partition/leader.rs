@@ -61,10 +61,14 @@ impl Partition {
             .with_purge_state(|purge| advance_purge_hold(purge, leader, follower));
         leader.isr.reset(follower);
         let offsets = self.log.offsets();
-        let batch_at_log_start = leader
-            .batch_at_log_start
-            .take()
+        let split_batch = leader.split_batch.take();
+        let batch_at_log_start = split_batch
+            .map(|(_, base)| base)
             .filter(|base| *base < offsets.log_start && offsets.log_start == offsets.local_start);
+        // Its log ends with a hole, whose records were of another epoch than it assumes.
+        let batch_limit = split_batch
+            .filter(|(node, base)| *node == follower && *base >= offsets.local_start)
+            .map(|(_, base)| base);
         // A remote end at the log start may be within a batch.
         let remote_end = self.tiered_end().filter(|end| *end > offsets.log_start);
         let purged_end = self.log.with_purge_state(|purge| purge.end());
@@ -81,6 +85,9 @@ impl Partition {
         };
         let is_eligible = leader.isr.is_member(follower) || leader.elr.contains(&follower);
         let limited = mirror_limit
+            .into_iter()
+            .chain(batch_limit)
+            .min()
             .filter(|_| !is_eligible)
             .map(|limit| FollowerState {
                 flushed_end: follower_state.flushed_end.min(limit),
@@ -193,7 +200,7 @@ impl Partition {
                 let Some(batch) = trim_to_follower(batch) else {
                     tracing::debug!(topic = %self.topic, partition = %self.index(), %from, %base, "a follower's log ends within a batch of this log; its next session starts with that batch");
                     if let Ok(leader) = self.state.lock().leader_in(epoch) {
-                        leader.batch_at_log_start = Some(base);
+                        leader.split_batch = Some((follower, base));
                     }
                     return Err(NotLeading);
                 };

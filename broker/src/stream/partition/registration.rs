@@ -148,7 +148,7 @@ impl Partition {
             elr: registration.elr.clone(),
             isr_planner,
             subscribers: self.stream_appends(registration),
-            batch_at_log_start: None,
+            split_batch: None,
             resumed_followers,
         }));
     }

@@ -63,9 +63,9 @@ pub(super) struct LeaderRole {
     pub(super) isr_planner: IsrPlanner,
     /// `None` until the partition has another replica.
     pub(super) subscribers: Option<Arc<AppendSubscribers>>,
-    /// Base offset of the batch that contains the log start. The next session starts here, because
-    /// a follower needs whole batches. Set when a session failed for this reason.
-    pub(super) batch_at_log_start: Option<Offset>,
+    /// A follower whose session would have begun within a batch, and the base offset of that batch. The next
+    /// session starts there, because a follower needs whole batches.
+    pub(super) split_batch: Option<(NodeId, Offset)>,
     /// The followers that have truncated their logs for this leader, and so have only its batches.
     /// Empty unless the registration has the marks of mirroring.
     pub(super) resumed_followers: Vec<NodeId>,

@@ -1054,6 +1054,24 @@ fn resume_with(leader: &Partition, follower: &Partition) -> Result<SessionId, Re
 }
 
 #[test]
+fn a_follower_whose_log_ends_within_a_batch_of_its_leader_resumes_before_that_batch() {
+    let node = TestNode::running();
+    let (leader, follower) = (node.partition("t"), node.partition("other"));
+    for (partition, records) in [(&leader, 4), (&follower, 2)] {
+        follow_on(partition, 0, placed(1, 0, 1)).expect("it continues");
+        follow_on(partition, 1, placed(records, 1, 1)).expect("it continues");
+    }
+    node.wal.sync_all().expect("synced");
+    lead(&leader, &registration(7, &[0, 1], &[0]));
+    resume_with(&leader, &follower).expect("the epochs agree");
+    let end = follower.log().offsets().log_end;
+    let read = leader.read_records(LeaderEpoch::new(7), NodeId::new(1), end, 1);
+    assert!(read.is_err());
+    resume_with(&leader, &follower).expect("it resumes");
+    assert_eq!(follower.log().offsets().log_end.get(), 1);
+}
+
+#[test]
 fn rule_24_a_gap_that_compaction_has_left_in_the_leaders_log_is_no_conflict() {
     let node = TestNode::running();
     node.partitions.expect_repairs();
