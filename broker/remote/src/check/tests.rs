@@ -499,13 +499,38 @@ async fn rule_25_a_backup_needs_the_origin_of_a_restored_topic_and_is_whole_afte
     let incomplete = cluster.backups.now(None).await.unwrap();
     assert_eq!(cluster.problems(&incomplete.backup).await, lost);
 
-    // One empty batch then stands for both objects.
     let skip = RestoreCommand::SkipLost(Cluster::topic_id(9999));
     node.command(Command::Restore(skip));
     pass(Duration::from_mins(5)).await;
     let check = cluster.next_check().await;
     assert!(check.is_whole(), "{check:?}");
     let again = node.partitions.by_name("again", 0).unwrap();
+    assert_eq!(cluster.leader.uploaded(&again).await, local(&again).0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_26_objects_that_a_download_has_skipped_are_replaced() {
+    let (cluster, origin) = start(LeaderSetup::default(), QUICK).await;
+    let (node, bucket) = (&cluster.leader.node, &cluster.leader.bucket);
+    // So the download has read nothing when the copy is committed.
+    bucket.set_faults(Faults {
+        min_delay: Duration::from_millis(100),
+        max_delay: Duration::from_millis(200),
+        ..Faults::default()
+    });
+    restore_topic(&cluster, &origin);
+    let mut images = node.plane.subscribe();
+    drop(images.wait_for(|it| !it.has_origins()).await);
+    let again = node.partitions.by_name("again", 0).unwrap();
+    // One empty batch then stands for both objects.
+    for key in &object_keys(&cluster, &again).await[2..4] {
+        harm(&cluster, key, Harm::Delete);
+    }
+    bucket.set_faults(Faults::default());
+    node.command(Command::Restore(RestoreCommand::SkipLost(again.id().topic)));
+    pass(Duration::from_mins(5)).await;
+    let check = cluster.next_check().await;
+    assert!(check.is_whole(), "{check:?}");
     assert_eq!(cluster.leader.uploaded(&again).await, local(&again).0);
 }
 

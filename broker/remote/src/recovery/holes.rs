@@ -3,11 +3,16 @@
 
 use std::ops::Range;
 
-use chronik_base::ids::{Offset, ProducerEpoch, TopicPartition};
+use bytes::Bytes;
+use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
+use chronik_base::record::batch::{self, BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
+use chronik_base::record::{BatchBuilder, EndTransactionMarker, TransactionResult};
 use chronik_core::metadata::{ManifestLocation, RemoteLog};
 use chronik_core::stream::Partition;
 
-use crate::format::{FormatError, ObjectIndex, OpenTransaction};
+use crate::format::{
+    FormatError, Object, ObjectBuilder, ObjectIndex, OpenTransaction, TransactionTracker,
+};
 use crate::keys;
 use crate::manifest::{self, Manifest, ObjectEntry, ObjectError};
 use crate::store::Store;
@@ -76,6 +81,56 @@ pub(super) fn aborted_across(index: &ObjectIndex, offset: Offset) -> Vec<OpenTra
         is_aborted: true,
     });
     open.collect()
+}
+
+/// An object for the lost offsets from the end of `before` up to `end`: a marker for each open transaction,
+/// whose own may be lost, and an empty batch. `None` if the offsets are too few for the markers.
+pub(super) fn filler(before: &Manifest, end: Offset) -> Option<Object> {
+    let (start, last) = (before.end, Offset::new(end.get() - 1));
+    if before.open.len() as u64 > end.since(start) {
+        return None;
+    }
+    let epoch = before.epochs.epoch_at(last).unwrap_or(LeaderEpoch::FIRST);
+    let mut batches = Vec::new();
+    for (offset, open) in (start.get()..).zip(&before.open) {
+        let marker = EndTransactionMarker {
+            result: TransactionResult::from_is_commit(!open.is_aborted),
+            coordinator_epoch: 0,
+        };
+        let (producer, producer_epoch) = (open.producer_id, open.producer_epoch);
+        let builder =
+            BatchBuilder::transaction_marker(NO_TIMESTAMP, producer, producer_epoch, marker);
+        let mut bytes = builder.build_vec();
+        batch::set_offset_and_epoch(&mut bytes, Offset::new(offset), epoch);
+        batches.push(Bytes::from(bytes));
+    }
+    // Offsets that one batch can't span stay a gap, as after compaction.
+    let span = (end.since(start) - batches.len() as u64).min(i32::MAX as u64) as i32;
+    if span > 0 {
+        let header = BatchHeader {
+            base_offset: end.get() - i64::from(span),
+            length: 0,
+            leader_epoch: epoch.get(),
+            crc: 0,
+            attributes: 0,
+            last_offset_delta: span - 1,
+            base_timestamp: NO_TIMESTAMP,
+            max_timestamp: NO_TIMESTAMP,
+            producer_id: -1,
+            producer_epoch: -1,
+            base_sequence: -1,
+            count: 0,
+        };
+        let mut bytes = vec![0; HEADER_BYTES];
+        header.write(&mut bytes);
+        batches.push(Bytes::from(bytes));
+    }
+    let mut open = TransactionTracker::new(before.open.iter().copied());
+    let mut builder = ObjectBuilder::new(before.partition, start, start, usize::MAX, &mut open);
+    builder
+        .add(&batches, &[])
+        .expect("the batches are whole, and in order");
+    builder.finish()
 }
 
 /// Never limited by rate: these lines are the list of what is lost.

@@ -12,12 +12,21 @@ use chronik_core::stream::LogRecovery;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{Attempt, Recovery, RecoveryError, holes};
-use crate::format::Object;
+use crate::format::{Object, OpenTransaction};
 use crate::keys;
 use crate::manifest::{self, Manifest, ObjectEntry, ObjectError};
 
 /// The number of objects of one partition that are copied at once, if there is memory for them.
 const COPIES_AT_ONCE: usize = 4;
+
+/// An object of the copy, and the transactions that are open at its end.
+type Copied = (ObjectEntry, Vec<OpenTransaction>);
+
+enum Outcome {
+    Copied(Copied),
+    /// The entry is that of the origin.
+    Skipped(ObjectEntry),
+}
 
 impl Recovery {
     /// Copies the objects, and commits the new remote log, which ends the leader epoch. `attempt.manifest`
@@ -71,16 +80,22 @@ impl Recovery {
         let start = objects.first().map_or(original.end, |object| object.start);
         let copy = attempt.manifest.get_or_insert_with(|| Manifest {
             epochs: original.epochs.clone(),
-            open: original.open.clone(),
             ..Manifest::empty(id, start, now_ms)
         });
         objects.retain(|object| object.end > copy.end);
+        // Copies that stood still while a hole is filled could hold all requests to the store.
+        let at_once = if skips { 1 } else { COPIES_AT_ONCE };
         let mut copies = stream::iter(objects)
             .map(|object| self.copy_object(recovery, origin.partition, object, skips))
-            .buffered(COPIES_AT_ONCE)
+            .buffered(at_once)
             .boxed();
-        while let Some(entry) = copies.try_next().await? {
+        while let Some(outcome) = copies.try_next().await? {
+            let (entry, open) = match outcome {
+                Outcome::Copied(copied) => copied,
+                Outcome::Skipped(lost) => self.fill_hole(recovery, copy, lost).await?,
+            };
             copy.push(entry);
+            copy.open = open;
             attempt.next = Some(copy.end);
         }
         while let Some(objects) = copy.next_page(self.options.manifest_entries) {
@@ -98,15 +113,31 @@ impl Recovery {
         })
     }
 
-    /// An object that is skipped gets an entry all the same, whose key is never written. So the copy has
-    /// the same hole, and no reader passes over it unnoticed.
+    /// Writes an object without records in the place of a lost one, which follows those of `copy`. So the
+    /// cluster's backups name no object that is missing.
+    async fn fill_hole(
+        &self,
+        recovery: &LogRecovery,
+        copy: &Manifest,
+        lost: ObjectEntry,
+    ) -> Result<Copied, RecoveryError> {
+        let id = self.next_id(recovery)?;
+        let Some(object) = holes::filler(copy, lost.end) else {
+            // This key is never written, so no reader passes over the hole with a transaction open.
+            return Ok((ObjectEntry { id, ..lost }, copy.open.clone()));
+        };
+        let (chunks, entry) = manifest::data_object(id, &object, lost.uploaded_ms);
+        self.put(copy.partition, id, chunks).await?;
+        Ok((entry, object.index.open))
+    }
+
     async fn copy_object(
         &self,
         recovery: &LogRecovery,
         origin: TopicPartition,
         entry: ObjectEntry,
         skips: bool,
-    ) -> Result<ObjectEntry, RecoveryError> {
+    ) -> Result<Outcome, RecoveryError> {
         let (store, partition) = (&self.context.store, recovery.partition());
         let _memory = self.memory.reserve(entry.bytes() as usize).await;
         let id = self.next_id(recovery)?;
@@ -119,7 +150,7 @@ impl Recovery {
         let object = match load.await {
             Err(error) if skips && error.is_lost() => {
                 holes::report(partition, entry.start..entry.end, &error);
-                return Ok(ObjectEntry { id, ..entry });
+                return Ok(Outcome::Skipped(entry));
             }
             loaded => loaded?,
         };
@@ -127,7 +158,7 @@ impl Recovery {
             .fetch_add(entry.bytes(), Ordering::Relaxed);
         let (chunks, copy) = manifest::data_object(id, &object, entry.uploaded_ms);
         self.put(partition.id(), id, chunks).await?;
-        Ok(copy)
+        Ok(Outcome::Copied((copy, object.index.open)))
     }
 
     /// No upload has a key of this epoch, because the replica does not lead in it.

@@ -185,6 +185,35 @@ async fn rule_24_a_skipped_object_leaves_a_gap_and_no_aborted_record_becomes_vis
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_24_the_copy_of_a_topic_has_an_intact_object_in_the_place_of_a_skipped_one() {
+    for setup in [LeaderSetup::default(), LeaderSetup::tiered()] {
+        let (leader, origin, marker) = start(setup).await;
+        let lost = object_with(&leader, &origin, marker).await;
+        let key = keys::log_object(origin.id(), lost.id);
+        let mut bytes = leader.bucket.object(&key).unwrap().to_vec();
+        bytes[70] ^= 1;
+        leader.bucket.insert(&key, bytes.into());
+        restore(&leader, &origin);
+        let partition = skip(&leader, &key).await;
+
+        // This reads each object that a backup would need.
+        let uploaded = leader.uploaded(&partition).await;
+        let headers = format::batches(&uploaded).map(|it| it.unwrap().0);
+        let mut in_hole = headers.filter(|it| (lost.start..lost.end).contains(&it.base()));
+        assert!(in_hole.all(|it| it.count == 0 || it.is_control()));
+        let filler = object_with(&leader, &partition, marker).await;
+        assert_eq!((filler.start, filler.end), (lost.start, lost.end));
+        let store = leader.bucket.snapshot().store();
+        let index = manifest::load_index(&store, partition.id(), &filler)
+            .await
+            .unwrap();
+        let aborted = index.aborted_between(lost.start, lost.end);
+        assert_eq!(aborted, [(ProducerId::new(7), Offset::FIRST)]);
+        assert!(index.open.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_24_a_download_skips_only_the_damaged_block() {
     let (leader, origin, marker) = start(LeaderSetup::default()).await;
     restore(&leader, &origin);
