@@ -9,7 +9,8 @@ use std::time::Duration;
 use chronik_base::io::printable::escape;
 use chronik_client::units::parse_duration;
 use chronik_server::admin::proto::{
-    DescribeTopicRestoreRequest, RestoreTopicRequest, RestoreTopicResponse, SkipLostObjectsRequest,
+    DescribeTopicRestoreRequest, RestoreLosses, RestoreTopicRequest, RestoreTopicResponse,
+    SkipLostObjectsRequest,
 };
 use clap::Args;
 use serde::Serialize;
@@ -65,6 +66,9 @@ pub(super) struct SkipLostArgs {
     /// intact; an earlier backup usually loses less
     #[arg(long)]
     whole_partitions: bool,
+    /// How long to read the topic's objects first, to count the lost offsets; 0s does not count
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_duration)]
+    timeout: Duration,
     /// Do not ask for confirmation; required if standard input is not a terminal
     #[arg(short, long)]
     yes: bool,
@@ -180,8 +184,15 @@ pub(super) async fn run(
         file.write_all(offsets_csv(&response).as_bytes())
             .map_err(of_file)?;
     }
+    let is_damaged = response.is_backup_damaged;
     let restored = Restored::from(response);
     global.stdout().print(&restored, Restored::to_text)?;
+    if is_damaged {
+        note(&format!(
+            "backup {0} is damaged, perhaps in another topic; see: chronik backup verify {0} --records",
+            restored.backup
+        ));
+    }
     if let Some(warning) = path.and_then(|_| restored.offsets_warning()) {
         note(&warning);
     }
@@ -210,6 +221,7 @@ async fn wait_until_loaded(
     while began.elapsed() < timeout {
         let request = DescribeTopicRestoreRequest {
             topic: topic.to_owned(),
+            count_losses_ms: 0,
         };
         let problems = match connection
             .client
@@ -240,24 +252,50 @@ async fn wait_until_loaded(
     )))
 }
 
+/// Such as "200 offsets".
+fn given_up(losses: Option<&RestoreLosses>, whole_partitions: bool) -> String {
+    let count = losses.map_or(0, |it| {
+        let more = u64::from(whole_partitions) * it.offsets_without_manifest;
+        it.offsets.saturating_add(more)
+    });
+    match (losses.is_some_and(|it| it.unfinished.is_none()), count) {
+        (true, _) => count_of(count, "offset"),
+        (false, 0) => "an unknown number of offsets".to_owned(),
+        (false, _) => format!("at least {}", count_of(count, "offset")),
+    }
+}
+
 pub(super) async fn skip_lost(
     args: SkipLostArgs,
     source: AdminSource,
     global: &GlobalArgs,
 ) -> Result<(), Failure> {
-    let mut client = source.connect(&args.admin, global).await?.client;
+    let count_losses_ms = u32::try_from(args.timeout.as_millis()).unwrap_or(u32::MAX);
+    let limit = Duration::from_millis(count_losses_ms.into()) + Duration::from_mins(1);
+    let admin = args.admin.with_request_timeout(limit);
+    let mut client = source.connect(&admin, global).await?.client;
     let (topic, whole_partitions) = (args.topic, args.whole_partitions);
+    if count_losses_ms > 0 {
+        note("counting the lost offsets");
+    }
+    let request = DescribeTopicRestoreRequest {
+        topic: topic.clone(),
+        count_losses_ms,
+    };
+    let state = client.describe_topic_restore(request).await?.into_inner();
+    let lost = given_up(state.losses.as_ref(), whole_partitions);
+    if let Some(why) = state.losses.and_then(|it| it.unfinished) {
+        note(&format!(
+            "not all objects were read, so more may be lost: {why}"
+        ));
+    }
     if !args.yes {
-        let request = DescribeTopicRestoreRequest {
-            topic: topic.clone(),
-        };
-        let state = send_command(client.describe_topic_restore(request)).await?;
         let details: String = state.problems.into_iter().map(|it| it + "\n").collect();
         let mut action = format!("restore {topic} without the records of all its lost objects");
         if whole_partitions {
             action += ", and without any record of each partition whose manifest is lost";
         }
-        if !confirm(&details, &action)? {
+        if !confirm(&details, &format!("{action}, which gives up {lost}"))? {
             return Err(Failure::Failed("nothing was given up".to_owned()));
         }
     }
@@ -266,7 +304,7 @@ pub(super) async fn skip_lost(
         whole_partitions,
     };
     send_command(client.skip_lost_objects(request)).await?;
-    let mut detail = "the leaders' logs name the offsets that are left out".to_owned();
+    let mut detail = format!("it gives up {lost}, which the leaders' logs name");
     if !whole_partitions {
         detail += "; a partition whose manifest is lost still waits";
     }
@@ -279,6 +317,19 @@ mod tests {
     use chronik_server::admin::proto::Backup;
 
     use super::*;
+
+    #[test]
+    fn a_count_of_lost_offsets_is_exact_only_if_all_objects_were_read() {
+        let mut losses = RestoreLosses {
+            offsets: 200,
+            offsets_without_manifest: 5,
+            unfinished: None,
+        };
+        assert_eq!(given_up(Some(&losses), false), "200 offsets");
+        losses.unfinished = Some("the time is up".to_owned());
+        assert_eq!(given_up(Some(&losses), true), "at least 205 offsets");
+        assert_eq!(given_up(None, false), "an unknown number of offsets");
+    }
 
     #[test]
     fn offsets_that_are_older_than_their_backup_or_missing_get_a_warning() {

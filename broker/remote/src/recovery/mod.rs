@@ -7,6 +7,7 @@
 
 mod download;
 mod holes;
+mod losses;
 #[cfg(test)]
 mod mirror_tests;
 mod origin;
@@ -28,6 +29,7 @@ use chronik_core::stream::{LogRecovery, Partition, PartitionError};
 use download::FailedPiece;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+pub use losses::Losses;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;

@@ -10,7 +10,7 @@ use chronik_core::metadata::testing::{Cluster, ids};
 use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic, RestoreCommand};
 use chronik_core::stream::Partition;
 
-use super::{LOST_IN_RESTORE, MANIFEST_LOST_IN_RESTORE};
+use super::{LOST_IN_RESTORE, Losses, MANIFEST_LOST_IN_RESTORE};
 use crate::manifest::{self, ObjectEntry};
 use crate::store::sim::Faults;
 use crate::test_leader::{
@@ -211,6 +211,38 @@ async fn rule_24_the_copy_of_a_topic_has_an_intact_object_in_the_place_of_a_skip
         assert_eq!(aborted, [(ProducerId::new(7), Offset::FIRST)]);
         assert!(index.open.is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_24_the_count_of_lost_offsets_has_each_object_once_and_says_if_it_is_unfinished() {
+    let (leader, origin, _) = start(LeaderSetup::default()).await;
+    let objects = leader.manifest(&origin).await.objects;
+    let [missing, damaged] = [objects[1], objects[3]];
+    leader
+        .bucket
+        .remove(&keys::log_object(origin.id(), missing.id));
+    let key = keys::log_object(origin.id(), damaged.id);
+    let mut bytes = leader.bucket.object(&key).unwrap().to_vec();
+    // In two blocks.
+    bytes[70] ^= 1;
+    bytes[5000] ^= 1;
+    leader.bucket.insert(&key, bytes.into());
+    restore(&leader, &origin);
+    pass(MINUTE).await;
+
+    let image = leader.node.plane.image();
+    let topic = image.topic("again").unwrap();
+    let expected = Losses {
+        offsets: missing.end.since(missing.start) + damaged.end.since(damaged.start),
+        ..Losses::default()
+    };
+    assert_eq!(
+        leader.recovery.count_losses(&image, topic, MINUTE).await,
+        expected
+    );
+    leader.bucket.set_down(true);
+    let losses = leader.recovery.count_losses(&image, topic, MINUTE).await;
+    assert!(losses.unfinished.is_some(), "{losses:?}");
 }
 
 #[tokio::test(start_paused = true)]

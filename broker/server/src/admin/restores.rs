@@ -1,6 +1,7 @@
 //! Restores in a cluster that runs: of a single topic, past lost objects, and of the right to the prefix.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_base::ids::TopicPartition;
 use chronik_base::io::printable::escape;
@@ -103,6 +104,7 @@ impl AdminService {
         let mut backup = describe_backup(&found.backup);
         backup.behind.retain(|it| it.topic == request.topic);
         backup.topics_not_copied.retain(|it| *it == request.topic);
+        let (id, check) = (found.backup.header.id, image.backup_check());
         let mut response = proto::RestoreTopicResponse {
             topic: name.clone(),
             backup: Some(backup),
@@ -110,6 +112,7 @@ impl AdminService {
             bytes: logs.iter().map(|(_, log)| log.bytes).sum(),
             configs: topic.configs.clone(),
             group_offsets: Vec::new(),
+            is_backup_damaged: check.is_some_and(|it| it.damaged.contains(&id)),
         };
         if request.group_offsets {
             let offsets = group_offsets(&remote.recovery, &found).await;
@@ -118,7 +121,6 @@ impl AdminService {
             })?;
         }
         let topic = self.plan_new_topic(attempt, self.image(), topic).await?;
-        let id = found.backup.header.id;
         audit(
             requester,
             &format!("requested topic {name} from backup {id}"),
@@ -128,7 +130,11 @@ impl AdminService {
         Ok(response)
     }
 
-    pub(super) async fn topic_restore(&self, name: &str) -> Result<proto::TopicRestore, Status> {
+    pub(super) async fn topic_restore(
+        &self,
+        request: proto::DescribeTopicRestoreRequest,
+    ) -> Result<proto::TopicRestore, Status> {
+        let name = request.topic.as_str();
         let attempt = &format!("describe the restore of topic {}", escape(name));
         let image = self.latest_image(attempt, None).await?;
         let topic = image.topic(name);
@@ -158,10 +164,22 @@ impl AdminService {
         };
         let has_lost_objects = waits_at(LOST_IN_RESTORE, Image::skips_lost_objects)
             || waits_at(MANIFEST_LOST_IN_RESTORE, Image::skips_lost_manifest);
+        let mut losses = None;
+        if request.count_losses_ms > 0 {
+            let recovery = &self.storage(attempt)?.remote.recovery;
+            let limit = Duration::from_millis(request.count_losses_ms.into());
+            let found = Box::pin(recovery.count_losses(&image, topic, limit)).await;
+            losses = Some(proto::RestoreLosses {
+                offsets: found.offsets,
+                offsets_without_manifest: found.offsets_without_manifest,
+                unfinished: found.unfinished,
+            });
+        }
         Ok(proto::TopicRestore {
             partitions_left,
             problems,
             has_lost_objects,
+            losses,
         })
     }
 

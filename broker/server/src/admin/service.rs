@@ -362,7 +362,7 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::DescribeTopicRestoreRequest>,
     ) -> RpcResult<proto::TopicRestore> {
-        answer(self.topic_restore(&request.into_inner().topic).await?)
+        answer(self.topic_restore(request.into_inner()).await?)
     }
 
     async fn skip_lost_objects(

@@ -288,6 +288,45 @@ fn a_restore_waits_at_a_lost_object_until_it_may_skip_it() {
     let expected: Vec<String> = all.into_iter().filter(is_kept).collect();
     assert!((200..300).contains(&expected.len()), "{lost:?}");
     assert!(records(&restored, "t") == expected);
+    let count = format!("gives up {} offsets", 300 - expected.len());
+    assert!(refused.stderr.contains(&count), "{refused:?}");
+}
+
+#[test]
+fn a_topic_from_a_damaged_backup_gets_a_warning_and_leaves_the_next_backup_whole() {
+    let store = TestStore::directory();
+    let settings = [
+        ("chronik.backup.interval.ms", "500"),
+        ("chronik.backup.deletion.interval.ms", "1000"),
+    ];
+    let node = builder(&store, &settings).start();
+    node.create_topic("t", 1, 1);
+    node.produce("t", "a\nb\n");
+    let backup = as_operator(&node, "backup now --output json", "").json();
+    let name = backup["name"].as_str().expect("a name");
+    for key in store.keys("logs/") {
+        let mut bytes = store.read(&key);
+        bytes[30] ^= 1;
+        store.write(&key, &bytes);
+    }
+    wait_until("a check to find the damage", || {
+        let status = as_operator(&node, "cluster status --output json", "");
+        let status: Value = serde_json::from_str(&status.stdout).expect("JSON");
+        let damaged = status["object_storage"]["damaged_backups"].as_array();
+        damaged.is_some_and(|all| all.iter().any(|it| it == name))
+    });
+
+    let command = format!("backup restore t --as again --backup {name}");
+    let stuck = as_operator(&node, &command, "");
+    assert!(
+        stuck.stderr.contains(&format!("backup {name} is damaged")),
+        "{stuck:?}"
+    );
+    let answer = as_operator(&node, "backup skip-lost again --yes", "").expect_success();
+    assert!(answer.contains("gives up 2 offsets"), "{answer}");
+    wait_for_log_line(&node, "the log continues the one in the object store");
+    back_up(&node);
+    verify_latest(&store);
 }
 
 #[test]
@@ -312,7 +351,7 @@ fn a_lost_pack_costs_whole_partitions_only_with_a_further_flag() {
     let report = "leaves out lost records";
     assert!(restored.log_lines_containing(report).is_empty());
 
-    as_operator(&restored, &format!("{command} --yes"), "").expect_success();
+    let answer = as_operator(&restored, &format!("{command} --yes"), "").expect_success();
     wait_until("all partitions to load", || {
         let status = as_operator(&restored, "cluster status --output json", "");
         let status: Value = serde_json::from_str(&status.stdout).expect("JSON");
@@ -320,6 +359,8 @@ fn a_lost_pack_costs_whole_partitions_only_with_a_further_flag() {
     });
     let found = records(&restored, "t");
     assert!(found.len() < all.len());
+    let count = format!("gives up {} offset", all.len() - found.len());
+    assert!(answer.contains(&count), "{answer}");
     assert!(found.iter().all(|it| all.binary_search(it).is_ok()));
     wait_until("the log to name each lost record", || {
         let lines = restored.log_lines_containing(report);
