@@ -48,6 +48,10 @@ impl BackupReport {
             0 => "complete".to_owned(),
             count => format!("{} behind", count_of(count.into(), "partition")),
         };
+        self.to_text_with(&state)
+    }
+
+    pub(super) fn to_text_with(&self, state: &str) -> String {
         let time = format_time(self.time_ms);
         let mut lines = vec![format!("backup {} of {time}: {state}\n", self.name)];
         match self.group_offsets_time_ms {

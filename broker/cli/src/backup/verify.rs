@@ -1,5 +1,7 @@
 //! `chronik backup verify`: checks the objects of a backup.
 
+use std::collections::BTreeSet;
+
 use chronik_base::io::printable::escape;
 use chronik_core::metadata::BackupId;
 use chronik_remote::backup::{self, Backup, Problem, VerifyDepth};
@@ -13,6 +15,8 @@ use crate::cluster::format_bytes;
 use crate::output::{Output, count_of};
 use crate::progress::byte_progress;
 use chronik_server::admin::describe_backup;
+
+const WHAT_FOLLOWS: &str = "if its cluster runs, the hourly checks find this loss in their newest backup: the next one, or for damaged records in a large backup a later one; leaders then upload again what they still have, for the backups after that; see: chronik cluster status";
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
@@ -69,6 +73,8 @@ impl VerifyReport {
             let (topic, reason) = (escape(&it.topic), escape(&it.reason));
             format!("{}: {topic}:{}: {reason}\n", it.problem, it.partition)
         });
+        // Many partitions may share an object.
+        let lost: BTreeSet<_> = self.problems.iter().map(|it| &it.key).collect();
         let summary = format!(
             "checked the {} of {} with {}: {}\n",
             if self.records_checked {
@@ -78,12 +84,17 @@ impl VerifyReport {
             },
             count_of(self.objects, "object"),
             format_bytes(self.bytes),
-            match self.problems.len() {
+            match lost.len() {
                 0 => "no problems".to_owned(),
-                count => count_of(count as u64, "problem"),
+                count => format!("{count} missing or damaged"),
             }
         );
-        let lines = std::iter::once(self.backup.to_text()).chain(problems);
+        let heading = if lost.is_empty() {
+            self.backup.to_text()
+        } else {
+            self.backup.to_text_with("damaged")
+        };
+        let lines = std::iter::once(heading).chain(problems);
         lines.chain([summary]).collect()
     }
 }
@@ -122,7 +133,7 @@ pub(super) async fn run(args: &VerifyArgs, out: Output) -> Result<(), Failure> {
         return printed;
     }
     Err(Failure::Failed(format!(
-        "backup {id} has missing or damaged objects"
+        "backup {id} has missing or damaged objects; {WHAT_FOLLOWS}"
     )))
 }
 
@@ -149,5 +160,33 @@ async fn find(store: &Store, wanted: Option<BackupId>) -> Result<BackupId, Failu
         (Some(id), _) => Err(Failure::Failed(format!(
             "{url} has no backup {id}; it may have expired (see: chronik backup list)"
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_server::admin::proto;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_that_lacks_a_shared_object_is_damaged_and_lacks_one() {
+        let problem = |partition| ProblemRow {
+            topic: "t".to_owned(),
+            partition,
+            key: "logs/packs/1".to_owned(),
+            problem: "missing",
+            reason: String::new(),
+        };
+        let report = VerifyReport {
+            backup: proto::Backup::default().into(),
+            records_checked: false,
+            objects: 3,
+            bytes: 0,
+            problems: vec![problem(0), problem(1)],
+        };
+        let text = report.to_text();
+        assert!(text.contains("Z: damaged\n"), "{text}");
+        assert!(text.ends_with(": 1 missing or damaged\n"), "{text}");
     }
 }

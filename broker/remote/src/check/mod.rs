@@ -200,12 +200,17 @@ impl Checks {
         let checked = progress.checked.as_ref().map(|it| &it.backup.image);
         // A quarter of the budget is for the earlier backups.
         let reserve = context.options.check_bytes / 8;
+        // A backup that fits the half for the slice is read whole, unless that takes too many requests.
+        let half = context.options.check_bytes / 2;
+        let fits = slice.is_some() && header.bytes <= half;
+        let mut whole = Budget::new(if fits { half } else { 0 });
         let (budget, unread) = (&mut progress.budget, &progress.unread);
         let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
             let checked = checked.and_then(|image| manifest_of(image, partition));
             known.contains_key(&(partition, object.id))
                 || unread.get(&partition) == Some(&object.id)
                 || slice.is_some_and(|it| it.has(partition, object.id))
+                || whole.take(object, 0)
                 || (Some(object.id) > checked && budget.take(object, reserve))
         };
         let (mut scan, logs) = (Scan::default(), new.backup.image.needed_logs());

@@ -216,8 +216,24 @@ async fn rule_25_a_loss_that_no_disk_can_repair_stays_reported_and_the_last_good
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_25_a_flipped_bit_in_an_old_object_is_found_within_24_checks() {
+async fn rule_25_a_flipped_bit_in_an_old_object_of_a_small_backup_is_found_by_the_next_check() {
     let (cluster, partition) = start(tiered(10), QUICK).await;
+    assert!(cluster.next_check().await.is_whole());
+    let old = &object_keys(&cluster, &partition).await[..6];
+    for key in old {
+        harm(&cluster, key, Harm::Flip);
+    }
+    assert_eq!(lost_keys(&cluster.next_check().await), old);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_25_a_flipped_bit_in_an_old_object_is_found_within_24_checks() {
+    // Too little to read the backup whole.
+    let options = BackupOptions {
+        check_bytes: 100_000,
+        ..QUICK
+    };
+    let (cluster, partition) = start(tiered(10), options).await;
     assert!(cluster.next_check().await.is_whole());
     cluster.offload(&partition);
     let old = &object_keys(&cluster, &partition).await[..6];
@@ -415,6 +431,8 @@ async fn rule_25_an_earlier_backup_that_needs_an_unreadable_object_is_not_verifi
 async fn rule_25_no_backup_is_verified_while_too_many_objects_of_a_slice_cannot_be_read() {
     let options = BackupOptions {
         check_slices: 2,
+        // Too little to read the backup whole.
+        check_bytes: 600_000,
         ..QUICK
     };
     let (cluster, partition) = start(LeaderSetup::default(), options).await;

@@ -181,6 +181,7 @@ fn verification_names_the_damage(store: &TestStore, name: &str, objects: &[Strin
     let problems = |flags: &[&str]| {
         let output = on_store(store, &[&["verify", "--output", "json"], flags].concat());
         assert_fails(&output, 1, "has missing or damaged objects");
+        assert!(output.stderr.contains("upload again"), "{output:?}");
         let report: Value = serde_json::from_str(&output.stdout).expect("it is JSON");
         let problems = items(&report["problems"]).iter();
         problems
