@@ -39,7 +39,9 @@ pub(super) async fn run(
     let admin = args.admin.with_request_timeout(timeout);
     let mut client = source.connect(&admin, global).await?.client;
     if !args.force {
-        exit::note("watching whether the other cluster still runs, which takes up to 30 s");
+        exit::note(
+            "if another cluster has the prefix, it takes up to 30 s to see whether it still runs",
+        );
     }
     let request = ReclaimPrefixRequest {
         force: args.force,
@@ -51,7 +53,6 @@ pub(super) async fn run(
         backup: response.backup.unwrap_or_default().into(),
     };
     global.stdout().print(&reclaimed, |it| {
-        let (timeline, backup) = (it.timeline, it.backup.to_text());
-        format!("the cluster owns its prefix, with timeline {timeline}\n{backup}")
+        format!("the cluster owns its prefix\n{}", it.backup.to_text())
     })
 }

@@ -157,7 +157,8 @@ pub(super) async fn run(
     let admin = args.admin.with_request_timeout(SEARCH_TIMEOUT);
     let connection = source.connect(&admin, global).await?;
     let path = args.group_offsets.as_deref();
-    let of_file = |why| Failure::Failed(format!("cannot write the file of --group-offsets: {why}"));
+    let shown = path.map(|it| it.display().to_string()).unwrap_or_default();
+    let of_file = |why| Failure::Failed(format!("cannot write --group-offsets {shown}: {why}"));
     // First, because the restore can't be repeated to get the offsets.
     let file = path
         .map(std::fs::File::create_new)

@@ -41,10 +41,18 @@ enum DeletionError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Barrier(#[from] MembershipError),
-    #[error("cannot tell which objects a backup needs: {0}")]
+    #[error("cannot tell which objects a backup needs: {0}{}", remedy(.0))]
     Backup(#[from] BackupError),
     #[error("cannot tell which objects a partition needs: {0}")]
     Manifest(#[from] ObjectError),
+}
+
+fn remedy(error: &BackupError) -> &'static str {
+    if matches!(error, BackupError::Damaged { .. }) {
+        "; no records are deleted from the store until that backup expires, or you put its object back or delete it"
+    } else {
+        ""
+    }
 }
 
 impl DeletionError {

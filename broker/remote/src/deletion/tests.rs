@@ -161,6 +161,19 @@ async fn no_records_are_deleted_while_a_kept_backup_is_damaged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_error_about_a_damaged_backup_has_advice_that_works() {
+    let (controller, deletion) = start(OPTIONS).await;
+    let first = keys::backup(backup_ids(&controller.store).await.expect("listed")[0]);
+    controller.damage(&first, 30);
+    sleep(OPTIONS.deletion_interval * 2).await;
+    let error = deletion.last_error().expect("it is reported");
+    assert!(error.ends_with("or delete it"), "{error}");
+    assert!(controller.sim.remove(&first));
+    sleep(OPTIONS.deletion_interval * 2).await;
+    assert_eq!(deletion.last_error(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_21_nothing_is_deleted_after_another_cluster_has_taken_over() {
     let (controller, _deletion) = start(OPTIONS).await;
     let deleted = topic(&controller, "deleted", 1);

@@ -1,6 +1,7 @@
 //! Describes the object store and the backups. The backups are in the metadata; what keeps a node from
 //! uploading is known only to that node, so all are asked.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_config::RemoteConfig;
@@ -207,10 +208,15 @@ fn damage(image: &Image, check: &BackupCheck) -> String {
     };
     let id = first.partition;
     let topic = image.topic_by_id(id.topic);
+    // Many partitions may share an object.
+    let lost = check.lost.iter();
+    let objects: BTreeSet<_> = lost
+        .map(|it| keys::log_object(it.partition, it.object))
+        .collect();
     format!(
         "missing or damaged objects in backup {}: {}, such as {} of {}-{}; leaders upload again what they still have",
         check.backup,
-        check.lost.len(),
+        objects.len(),
         keys::log_object(id, first.object),
         topic.map_or_else(|| id.topic.to_string(), |it| it.name.to_string()),
         id.partition
@@ -219,8 +225,9 @@ fn damage(image: &Image, check: &BackupCheck) -> String {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
     use chronik_core::metadata::testing::Cluster;
-    use chronik_core::metadata::{BackupId, Command};
+    use chronik_core::metadata::{BackupId, Command, LostObject, ObjectId, PackId, PackSlot};
 
     use super::*;
 
@@ -255,6 +262,45 @@ mod tests {
             cluster.done(command);
             assert_eq!(health(&cluster.image(), &[], INTERVALS, now_ms).0, expected);
         }
+    }
+
+    #[test]
+    fn a_lost_pack_counts_as_one_object() {
+        let timeline = Timeline::FIRST;
+        let slot = PackSlot {
+            pack: PackId {
+                index: 1,
+                node: NodeId::FIRST,
+                number: 0,
+            },
+            pack_bytes: 100,
+            position: 0,
+            oldest_index: 1,
+        };
+        let lost = |index| LostObject {
+            partition: TopicPartition {
+                topic: Cluster::topic_id(1),
+                partition: PartitionIndex::new(index),
+            },
+            object: ObjectId {
+                timeline,
+                leader_epoch: LeaderEpoch::FIRST,
+                sequence: 0,
+                slot: Some(slot),
+            },
+            start: Offset::FIRST,
+            earlier: None,
+        };
+        let backup = BackupId { timeline, index: 2 };
+        let check = BackupCheck {
+            backup,
+            time_ms: 0,
+            verified: None,
+            damaged: vec![backup],
+            lost: vec![lost(0), lost(1)],
+        };
+        let text = damage(&Cluster::of(1).image(), &check);
+        assert!(text.contains(": 1, such as logs/packs/"), "{text}");
     }
 
     fn report(node: i32, health: BackupHealth) -> proto::NodeUploads {

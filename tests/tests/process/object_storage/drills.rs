@@ -207,7 +207,11 @@ fn a_cluster_takes_its_prefix_back_from_a_drill() {
 
     let refused = as_operator(&live, "backup reclaim", "");
     assert!(refused.stderr.contains("still writes"), "{refused:?}");
-    as_operator(&live, "backup reclaim --force", "").expect_success();
+    let answer = as_operator(&live, "backup reclaim --force", "").expect_success();
+    assert!(
+        answer.starts_with("the cluster owns its prefix\n"),
+        "{answer}"
+    );
     wait_for_log_line(&drill, "has taken it over with timeline 3");
     let restored = builder(&store, &[LATEST, READ_ONLY, DRILL]).start();
     assert_eq!(restored.consume_all("t"), "before\nafter\n");
@@ -238,6 +242,8 @@ fn one_command_brings_a_deleted_topic_back_with_its_offsets() {
     let command = format!("backup restore orders --as again --group-offsets {file}");
     as_operator(node, &command, "").expect_success();
     assert_eq!(records(node, "again"), orders);
+    let refused = as_operator(node, &command, "");
+    assert!(refused.stderr.contains(&file), "{refused:?}");
     run(node, &format!("group reset billing --from-file {file}"));
     assert_eq!(group_offsets(node, "billing"), committed);
     cluster.wait_until_in_sync(0, "again");
