@@ -80,6 +80,12 @@ pub(super) async fn run(args: CreateArgs, session: &mut Session<'_>) -> Result<(
         let request = catch_up::request_for(&name);
         let (mirror, outcome) = catch_up::wait(&request, timeout, session).await?;
         outcome?;
+        // No failure, because the source may get its topics later.
+        if mirror.topics.is_empty() {
+            let purpose = "warning: the mirror has no topics, so it copies no records; see";
+            session.suggest(purpose, &format!("check {name}"));
+            return Ok(());
+        }
         if let Some(promoted) = promoted_topics(&mirror) {
             let mut states = mirror.topics.iter().map(MirrorTopic::state);
             if states.all(|it| it == TopicState::Stopped) {

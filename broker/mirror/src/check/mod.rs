@@ -30,6 +30,18 @@ pub(crate) struct Check<'a> {
     pub(crate) spec: &'a MirrorSpec,
 }
 
+/// The warning about patterns that match no topic. `matcher` is that of the spec's topics.
+pub(crate) fn no_topic_matches(
+    spec: &MirrorSpec,
+    matcher: &NameMatcher,
+    source: &SourceCluster,
+) -> Option<Finding> {
+    let mut topics = source.topics.iter();
+    let has_match = topics.any(|(name, it)| includes(matcher, name, it));
+    let message = "none of the source's is included; a pattern must match a whole name (a|b, not a,b), and the mirror's user sees only topics that it may describe";
+    (!has_match && !spec.topics.include.is_empty()).then(|| warning("topics", message))
+}
+
 impl Check<'_> {
     pub(crate) async fn run(&self) -> Result<CheckMirrorResponse, SyncError> {
         let source = self.source_admin.cluster(None).await?;
@@ -122,14 +134,7 @@ impl Check<'_> {
             let message = format!("the source can't describe it now (error code {code})");
             findings.push(error(format!("topic {name}"), message));
         }
-        let has_match = source
-            .topics
-            .iter()
-            .any(|(name, it)| includes(&matcher, name, it));
-        if !has_match && !self.spec.topics.include.is_empty() {
-            let message = "none of the source's is included; a pattern must match a whole name, and the mirror's user sees only topics that it may describe";
-            findings.push(warning("topics", message));
-        }
+        findings.extend(no_topic_matches(self.spec, &matcher, source));
         Ok((names, findings))
     }
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{MirrorService, ids_of, names_of};
-use crate::check::Check;
+use crate::check::{Check, no_topic_matches};
 use crate::controller::SyncError;
 use crate::controller::replicas::fewer_replicas;
 use crate::controller::topics::{includes, read_only_topics};
@@ -107,9 +107,9 @@ impl MirrorService {
             .await
             .map_err(|why| unreadable(&attempt, why))?;
         let source_cluster_id = source_admin.source().cluster_id().to_owned();
-        let replicas = self.check_replicas(&source_admin, &image, &spec).await;
+        let finding = self.check_topics(&source_admin, &image, &spec).await;
         let unchecked = |why| Some(warning("replicas", format!("they are not checked: {why}")));
-        let findings = Vec::from_iter(replicas.unwrap_or_else(unchecked));
+        let findings = Vec::from_iter(finding.unwrap_or_else(unchecked));
         let command = MirrorCommand::Create {
             name: name.clone(),
             source_cluster_id: source_cluster_id.clone(),
@@ -128,7 +128,8 @@ impl MirrorService {
         })
     }
 
-    async fn check_replicas(
+    /// Whether the spec includes no topic, or gives some fewer replicas than they have.
+    async fn check_topics(
         &self,
         source_admin: &SourceAdmin,
         image: &Image,
@@ -136,6 +137,9 @@ impl MirrorService {
     ) -> Result<Option<proto::Finding>, SyncError> {
         let matcher = NameMatcher::new(&spec.topics)?;
         let source = source_admin.cluster(None).await?;
+        if let Some(finding) = no_topic_matches(spec, &matcher, &source) {
+            return Ok(Some(finding));
+        }
         let included = (source.topics.iter()).filter(|(name, it)| includes(&matcher, name, it));
         let names = included.map(|(name, _)| name.as_str());
         Ok(fewer_replicas(

@@ -326,3 +326,21 @@ fn mirror_rule_9_the_description_lists_missed_offsets() {
     let plan = new.mirror("promote", "--all --dry-run").expect_success();
     expect_line(&plan, &["before they were copied: 1 of t"]);
 }
+
+#[test]
+fn a_mirror_whose_pattern_matches_no_topic_gets_warnings() {
+    let (old, new) = (Site::start("old", 1), Site::start("new", 1));
+    old.cluster[0].produce("a", "record\n");
+    new.point_at(&old, "");
+    let created = new.mirror("create", "--topics a,b --wait --timeout 1m");
+    expect_line(&created.stderr, &["topics: none", "a|b"]);
+    expect_line(&created.stderr, &["warning", "no topics"]);
+    assert!(
+        created.code == 0 && !created.stderr.contains("caught up"),
+        "{created:?}"
+    );
+    for flags in ["--all --dry-run", "--all"] {
+        let promoted = new.mirror("promote", flags).expect_success();
+        expect_line(&promoted, &["note", "no topics"]);
+    }
+}

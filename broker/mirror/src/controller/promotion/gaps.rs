@@ -10,6 +10,7 @@ use super::obstacle::{MAX_LISTED, Obstacle};
 use super::verifier::Observation;
 use crate::controller::log_starts::{COPY_AGAIN, compare_log_starts};
 use crate::controller::replicas::fewer_replicas;
+use crate::controller::topics::topics_of;
 use crate::findings::{ACCEPT_LOSS, line, some_of};
 use crate::groups::{
     GroupSyncError, LEFT_BEHIND, WITH_MEMBERS_HERE, is_left_behind, settings_findings,
@@ -33,6 +34,10 @@ impl PromotionCheck<'_> {
         );
         gaps.obstacles.extend(groups.obstacles);
         gaps.notes.extend(groups.notes);
+        if topics_of(self.image, &self.mirror.name).is_empty() {
+            let note = "the mirror has no topics, so this cluster has none of the source's records from it; see: chronik mirror check";
+            gaps.notes.push(format!("{note} {}", self.mirror.name));
+        }
         let replicas = fewer_replicas(
             self.image,
             &self.nodes.local.context.settings,
