@@ -19,6 +19,9 @@ pub const NOT_COPIED: &str = "it is not copied";
 pub(crate) const ACCEPT_LOSS: &str =
     "to accept the loss, pass --accept-loss (acceptLoss in a ChronikMirror)";
 
+/// Stands between the obstacles in the error that refuses a promotion.
+pub(crate) const OBSTACLE_SEPARATOR: &str = " | ";
+
 const MAX_FINDINGS: usize = 1000;
 /// How many names a message lists.
 const MAX_NAMES: usize = 5;
@@ -35,9 +38,16 @@ pub(crate) fn explained(error: &ClientError) -> String {
 
 /// Such as "a, b, c, d, e and 2 more".
 pub(crate) fn some_of(names: impl IntoIterator<Item = impl Display>) -> String {
+    some_joined(names, ", ")
+}
+
+pub(crate) fn some_joined(
+    names: impl IntoIterator<Item = impl Display>,
+    separator: &str,
+) -> String {
     let mut names = names.into_iter();
     let first = names.by_ref().take(MAX_NAMES).map(|it| it.to_string());
-    let first = first.collect::<Vec<_>>().join(", ");
+    let first = first.collect::<Vec<_>>().join(separator);
     match names.count() {
         0 => first,
         more => format!("{first} and {more} more"),

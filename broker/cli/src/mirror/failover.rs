@@ -1,6 +1,6 @@
 //! `chronik mirror failover`: takes over without the source, and shows what that loses.
 
-use chronik_mirror::proto::{FailOverTopicsRequest, FailOverTopicsResponse};
+use chronik_mirror::proto::{FailOverTopicsRequest, FailOverTopicsResponse, TopicState};
 use clap::Args;
 use serde::Serialize;
 
@@ -36,7 +36,13 @@ struct Report {
 }
 
 impl Report {
-    fn new(response: FailOverTopicsResponse, dry_run: bool) -> Self {
+    fn new(mut response: FailOverTopicsResponse, dry_run: bool) -> Self {
+        // Their leaders no longer ask the source, so they see no new records there.
+        for topic in &mut response.topics {
+            if matches!(topic.state(), TopicState::Paused | TopicState::Failed) {
+                topic.lag_records = topic.lag_records.filter(|it| *it > 0);
+            }
+        }
         Self {
             outcome: if dry_run {
                 "would fail over"
@@ -53,6 +59,13 @@ impl Report {
         count_of(self.topics.len() as u64, "topic")
     }
 
+    fn lag_text(&self) -> String {
+        match (self.lag.records, self.lag.unknown_topics) {
+            (0, unknown @ 1..) => format!("unknown in {}", count_of(unknown, "topic")),
+            _ => self.lag.to_string(),
+        }
+    }
+
     /// The topics, and what they lack.
     fn loss(&self) -> String {
         let notes = lines("note: ", &self.notes);
@@ -62,7 +75,7 @@ impl Report {
         format!(
             "{}\nnot copied: {}; and what the source has accepted since its last answer\n{notes}",
             topic_table(&self.topics),
-            self.lag
+            self.lag_text()
         )
     }
 
@@ -87,7 +100,7 @@ pub(super) async fn run(args: FailoverArgs, session: &Session<'_>) -> Result<(),
         let action = format!(
             "fail over {}, and lose the lag ({})",
             plan.topic_count(),
-            plan.lag
+            plan.lag_text()
         );
         session.confirm(&plan.loss(), &action)?;
     }

@@ -287,7 +287,7 @@ async fn list_obstacles(
         obstacles: promotion.obstacles,
         notes: promotion.notes,
     };
-    report.finish("a promotion would have to wait", session)
+    report.finish("a promotion would not succeed now", session)
 }
 
 async fn cancel(name: String, session: &Session<'_>) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use chronik_client::admin::{self, DeletionBound, PartitionSelection};
 use chronik_client::units::Time;
+use chronik_protocol::ErrorCode;
 use clap::Args;
 
 use crate::args::{GlobalArgs, parse_file};
@@ -76,7 +77,12 @@ pub(super) async fn run(args: DeleteRecordsArgs, global: &GlobalArgs) -> Result<
     if !args.dry_run {
         admin::delete_records(&client, &deletions)
             .await
-            .inspect_err(|_| exit::note("some of the records may be deleted already"))?;
+            .inspect_err(|why| {
+                // A policy holds for all partitions of a topic.
+                if args.topic.is_none() || !why.is(ErrorCode::PolicyViolation) {
+                    exit::note("some of the records may be deleted already");
+                }
+            })?;
     }
     let to = if args.dry_run {
         "WOULD START AT"

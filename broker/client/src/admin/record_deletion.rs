@@ -24,6 +24,8 @@ const TIMEOUT_MS: i32 = 20_000;
 pub(super) const END_OFFSET: i64 = -1;
 const COMPACTED: &str =
     "the topic is compacted; records can be deleted only if its cleanup.policy includes delete";
+/// Leaders refuse both with the same code, and without a message.
+const MIRRORED_OR_COMPACTED: &str = "the topic is a read-only mirror topic, whose records are deleted at its source; or its cleanup.policy lacks delete";
 
 /// Which records to delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -177,11 +179,11 @@ async fn delete_in_topic(
         });
         let response = client.broker(leader).await?.send(&request).await?;
         for result in response.topics.iter().flat_map(|it| &it.partitions) {
-            let is_compacted = result.error_code == ErrorCode::PolicyViolation.code();
+            let is_forbidden = result.error_code == ErrorCode::PolicyViolation.code();
             check(
                 || attempt(topic, result.partition_index),
                 result.error_code,
-                is_compacted.then_some(COMPACTED),
+                is_forbidden.then_some(MIRRORED_OR_COMPACTED),
             )?;
         }
     }

@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 
 use super::calls::{Cluster, PollOptions, Transport, method};
 use super::{OnProgress, Progress, PromotionResult, ReversalError};
-use crate::findings::FENCE_SUBJECT;
+use crate::findings::{FENCE_SUBJECT, OBSTACLE_SEPARATOR};
 use crate::proto::mirrors_client::MirrorsClient;
 use crate::proto::{Mirror, PromoteTopicsRequest, PromotionState, TopicState};
 
@@ -66,7 +66,11 @@ async fn remaining_fence<T: Transport>(cluster: &Cluster<T>, mut mirror: Mirror)
 pub(super) fn promotion_error(why: Status) -> ReversalError {
     match why.code() {
         Code::FailedPrecondition => ReversalError::Refused {
-            obstacles: vec![why.message().to_owned()],
+            obstacles: why
+                .message()
+                .split(OBSTACLE_SEPARATOR)
+                .map(str::to_owned)
+                .collect(),
         },
         _ => ReversalError::Call(why),
     }

@@ -16,7 +16,7 @@ use crate::controller::promotion::{
 use crate::controller::retention::Retention;
 use crate::controller::topics::read_only_topics;
 use crate::controller::{acl_fence, connect};
-use crate::findings::{line, some_of};
+use crate::findings::{OBSTACLE_SEPARATOR, line, some_joined, some_of};
 use crate::{description, proto};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -113,7 +113,9 @@ impl MirrorService {
             })));
         }
         if !obstacles.is_empty() {
-            return Err(current.refused(some_of(obstacles.iter().map(line))));
+            return Err(
+                current.refused(some_joined(obstacles.iter().map(line), OBSTACLE_SEPARATOR))
+            );
         }
         current
             .change(MirrorChange::BeginPromotion {
@@ -250,7 +252,8 @@ impl MirrorService {
         let limited = some_of(names.filter(|name| {
             Retention::of(&self.context().settings.topic(&current.image, name)).is_limited()
         }));
-        let advice = retention_advice(dry_run, current.image.cluster_version());
+        let are_paused = topics.iter().all(|(_, it)| it.state == MirrorState::Paused);
+        let advice = retention_advice(dry_run, are_paused, current.image.cluster_version());
         (!limited.is_empty()).then(|| {
             format!(
                 "a failover starts the retention of {limited} again, with the settings that were last copied; to keep older records, {advice}"
@@ -302,13 +305,15 @@ impl MirrorService {
     }
 }
 
-fn retention_advice(dry_run: bool, version: ClusterVersion) -> String {
+fn retention_advice(dry_run: bool, are_paused: bool, version: ClusterVersion) -> String {
     let raise = "raise retention.ms or retention.bytes here";
     if !dry_run {
         format!("{raise} now")
     } else if version < ClusterVersion::INTEGRITY {
         let needed = ClusterVersion::INTEGRITY;
         format!("{raise} right afterwards; doing that first needs cluster version {needed}")
+    } else if are_paused {
+        format!("first {raise}")
     } else {
         format!("first pause the topic, and {raise}")
     }
@@ -321,10 +326,11 @@ mod tests {
     #[test]
     fn mirror_rule_9_the_advice_of_a_failover_can_be_followed_when_it_is_given() {
         let (old, new) = (ClusterVersion::OPERATIONS, ClusterVersion::INTEGRITY);
-        assert!(retention_advice(true, new).starts_with("first pause"));
-        assert!(retention_advice(true, old).ends_with("needs cluster version 5"));
+        assert!(retention_advice(true, false, new).starts_with("first pause"));
+        assert!(retention_advice(true, true, new).starts_with("first raise"));
+        assert!(retention_advice(true, false, old).ends_with("needs cluster version 5"));
         for version in [old, new] {
-            assert!(retention_advice(false, version).ends_with("here now"));
+            assert!(retention_advice(false, false, version).ends_with("here now"));
         }
     }
 }

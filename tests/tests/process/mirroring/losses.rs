@@ -344,3 +344,26 @@ fn a_mirror_whose_pattern_matches_no_topic_gets_warnings() {
         expect_line(&promoted, &["note", "no topics"]);
     }
 }
+
+#[test]
+fn commands_tell_the_truth_about_a_paused_topic_and_one_that_the_source_has_deleted() {
+    let (old, new) = (Site::start("old", 1), Site::start("new", 1));
+    for topic in ["held", "gone"] {
+        old.cluster[0].produce(topic, "a\nb\n");
+    }
+    new.copy(&old, "");
+    let refused = new.run("topic delete-records held --before-offset 1", "");
+    expect_line(&refused.stderr, &["mirror topic"]);
+    assert!(!refused.stderr.contains("deleted already"), "{refused:?}");
+
+    new.mirror("pause", "--topic held").expect_success();
+    let plan = new.mirror("failover", "--topic held --dry-run");
+    expect_line(&plan.expect_success(), &["not copied: unknown in 1 topic"]);
+
+    old.done("topic delete gone");
+    new.wait_for_item("topics", "gone", |it| it["state"] == "failed");
+    for flags in ["--all --dry-run", "--all"] {
+        let refused = new.mirror("promote", flags);
+        expect_line(&refused.stderr, &["2 obstacles"]);
+    }
+}

@@ -56,12 +56,15 @@ pub(crate) fn known_obstacles(topic: &Topic, state: &MirrorTopic) -> Vec<Obstacl
         .collect()
 }
 
-/// Why the topic is not what this broker of the source has.
+/// Why the topic is not what this broker of the source has, unless [`known_obstacles`] has its failure.
 pub(crate) fn difference(
     source: &SourceCluster,
     topic: &Topic,
     state: &MirrorTopic,
 ) -> Option<Obstacle> {
+    if state.failure.is_some() {
+        return None;
+    }
     let (name, count) = (&topic.name, topic.partitions.len());
     let why = match original(source, topic, state).map(|it| it.partitions.len()) {
         Some(partitions) if partitions == count => return None,
