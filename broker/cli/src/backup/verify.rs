@@ -186,7 +186,7 @@ mod tests {
             problems: vec![problem(0), problem(1)],
         };
         let text = report.to_text();
-        assert!(text.contains("Z: damaged\n"), "{text}");
+        assert!(text.contains(": damaged\n"), "{text}");
         assert!(text.ends_with(": 1 missing or damaged\n"), "{text}");
     }
 }

@@ -200,10 +200,10 @@ impl Checks {
         let checked = progress.checked.as_ref().map(|it| &it.backup.image);
         // A quarter of the budget is for the earlier backups.
         let reserve = context.options.check_bytes / 8;
-        // A backup that fits the half for the slice is read whole, unless that takes too many requests.
-        let half = context.options.check_bytes / 2;
-        let fits = slice.is_some() && header.bytes <= half;
-        let mut whole = Budget::new(if fits { half } else { 0 });
+        // A backup that fits the half for the slice is read whole. This budget limits only the requests.
+        let check_bytes = context.options.check_bytes;
+        let fits = slice.is_some() && header.bytes <= check_bytes / 2;
+        let mut whole = Budget::new(if fits { check_bytes } else { 0 });
         let (budget, unread) = (&mut progress.budget, &progress.unread);
         let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
             let checked = checked.and_then(|image| manifest_of(image, partition));

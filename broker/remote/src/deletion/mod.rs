@@ -41,7 +41,7 @@ enum DeletionError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Barrier(#[from] MembershipError),
-    #[error("cannot tell which objects a backup needs: {0}{}", remedy(.0))]
+    #[error("cannot tell which objects a backup needs: {0}{advice}", advice = remedy(.0))]
     Backup(#[from] BackupError),
     #[error("cannot tell which objects a partition needs: {0}")]
     Manifest(#[from] ObjectError),

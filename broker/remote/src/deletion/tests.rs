@@ -165,11 +165,12 @@ async fn the_error_about_a_damaged_backup_has_advice_that_works() {
     let (controller, deletion) = start(OPTIONS).await;
     let first = keys::backup(backup_ids(&controller.store).await.expect("listed")[0]);
     controller.damage(&first, 30);
-    sleep(OPTIONS.deletion_interval * 2).await;
+    sleep(Duration::from_mins(80)).await;
     let error = deletion.last_error().expect("it is reported");
     assert!(error.ends_with("or delete it"), "{error}");
     assert!(controller.sim.remove(&first));
-    sleep(OPTIONS.deletion_interval * 2).await;
+    // One more round, before the backup would expire.
+    sleep(Duration::from_mins(70)).await;
     assert_eq!(deletion.last_error(), None);
 }
 

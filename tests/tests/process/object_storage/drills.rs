@@ -37,8 +37,12 @@ fn produce_old_records(node: &Node, topic: &str, text: &str) {
 }
 
 fn verify_latest(store: &TestStore) {
+    verify(store, "latest");
+}
+
+fn verify(store: &TestStore, name: &str) {
     let flags = store.flags();
-    let command = ["backup", "verify", "latest", "--records"].into_iter();
+    let command = ["backup", "verify", name, "--records"].into_iter();
     let command: Vec<&str> = command.chain(flags.iter().map(String::as_str)).collect();
     run_chronik(&command).expect_success();
 }
@@ -331,8 +335,8 @@ fn a_topic_from_a_damaged_backup_gets_a_warning_and_leaves_the_next_backup_whole
     let answer = as_operator(&node, "backup skip-lost again --yes", "").expect_success();
     assert!(answer.contains("gives up 2 offsets"), "{answer}");
     wait_for_log_line(&node, "the log continues the one in the object store");
-    back_up(&node);
-    verify_latest(&store);
+    let next = as_operator(&node, "backup now --output json", "").json();
+    verify(&store, next["name"].as_str().expect("a name"));
 }
 
 #[test]
