@@ -24,8 +24,8 @@ use crate::machine::ServingNode;
 use crate::scenario::{CleanupPolicy, Fault, TopicPlan};
 use crate::trace::note;
 
-/// Retention by size also counts records that are not committed. There are at most so many bytes.
-const MAX_UNCOMMITTED_BYTES: u64 = 1_200;
+/// Retention by size also counts records that are not committed. So many bytes may go unseen.
+const UNSEEN_UNCOMMITTED_BYTES: u64 = 1_200;
 
 #[derive(Clone)]
 pub(super) struct PartitionHistory {
@@ -49,6 +49,8 @@ pub(super) struct PartitionHistory {
     pub(super) log_start: i64,
     /// The log end that each machine had when it was seen last.
     replica_ends: BTreeMap<i32, Offset>,
+    /// The most that a leader was seen to have above its high watermark.
+    uncommitted_bytes: u64,
     /// The last epoch in which a leader was seen to wait for its recovery.
     recovery_epoch: Option<LeaderEpoch>,
 }
@@ -113,6 +115,7 @@ impl PartitionHistory {
             remote_end: 0,
             log_start: 0,
             replica_ends: BTreeMap::new(),
+            uncommitted_bytes: UNSEEN_UNCOMMITTED_BYTES,
             recovery_epoch: None,
         }
     }
@@ -181,6 +184,8 @@ impl Observer<'_> {
         let now_ms = self.now_ms();
         let partition = &mut *self.partition;
         if is_newest_leader {
+            let uncommitted = replica.log().bytes_from(offsets.high_watermark);
+            partition.uncommitted_bytes = partition.uncommitted_bytes.max(uncommitted);
             partition.log.skip_to(offsets.local_start.get());
         } else if partition.is_unclean || offsets.local_start.get() > partition.log.end() {
             return Ok(());
@@ -307,7 +312,7 @@ impl Observer<'_> {
             _ if partition.topic.cleanup != CleanupPolicy::Retention => false,
             _ if partition.is_unclean => true,
             Retention::Forever => false,
-            Retention::Bytes(bytes) => log.bytes_from(start) + MAX_UNCOMMITTED_BYTES >= bytes,
+            Retention::Bytes(bytes) => log.bytes_from(start) + partition.uncommitted_bytes >= bytes,
             Retention::Ms(_) if scenario.faults.contains(&Fault::ClockJump) => true,
             Retention::Ms(ms) => (log.timestamps(earlier..start)).all(|(_, at)| at + ms <= now_ms),
         };

@@ -283,6 +283,10 @@ impl StorePlan {
         backup.timeout = Duration::from_millis(1_500);
         backup.offline_timeout = Duration::from_millis(500);
         backup.check_slices = 3;
+        if self.block_bytes == 100 {
+            // Otherwise each check reads all objects.
+            backup.check_bytes = 12_000;
+        }
         backup.poll_interval = Duration::from_millis(100);
     }
 }
