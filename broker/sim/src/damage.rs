@@ -154,6 +154,10 @@ impl Nemesis {
         });
         let (path, length) = cluster.choose(files)?;
         let folder = path.parent().filter(|_| is_of_partition(&path));
+        // After a power loss `metadata-end` may be behind, so the loss of the log's end leaves no trace.
+        let keeps_its_end = !can_lose_metadata
+            && path.starts_with(Path::new(DATA_DIR).join(METADATA_FILES[1]))
+            && path.extension().is_some_and(|it| it == "log");
         Some(match (cluster.rng.below(12), older, folder) {
             // A volume is not replaced under a process.
             (0 | 1, Some(older), _) if !machine.is_running() => {
@@ -175,8 +179,9 @@ impl Nemesis {
             }
             (2, Some(older), Some(folder)) => (folder.to_owned(), Damage::Restore(older)),
             (3, _, Some(folder)) => (folder.to_owned(), Damage::Delete),
-            (4, Some(older), _) => (path, Damage::Restore(older)),
             (5, ..) => (path, Damage::Delete),
+            _ if keeps_its_end => (path, Damage::FlipBit(cluster.rng.below(length * 8))),
+            (4, Some(older), _) => (path, Damage::Restore(older)),
             (6, ..) => (path, Damage::CutTo(cluster.rng.below(length))),
             _ => (path, damage_within(cluster, 0..length, length)),
         })
@@ -336,7 +341,9 @@ mod tests {
     use chronik_core::planted_bugs::PlantedBug;
 
     use crate::scenario::Scenario;
-    use crate::tests::{assert_found, assert_holds};
+    use crate::tests::{assert_found_by_pinned_seeds, assert_holds};
+
+    const FINDING_SEED: u64 = 51;
 
     #[test]
     fn rule_22_the_first_seeds_find_no_bug() {
@@ -348,6 +355,7 @@ mod tests {
     #[test]
     fn rule_24_a_damaged_leader_that_truncates_its_followers_is_found() {
         let bug = PlantedBug::DamagedLeaderTruncates;
-        assert_found(bug, Scenario::with_damage, None);
+        assert_found_by_pinned_seeds(&[bug], Scenario::with_damage, &[FINDING_SEED]);
+        assert_holds(FINDING_SEED, Scenario::with_damage);
     }
 }

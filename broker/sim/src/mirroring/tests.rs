@@ -10,7 +10,7 @@ use crate::scenario::Scenario;
 use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
 
 /// A seed that finds each of the first of `PlantedBug::OF_MIRRORS`.
-const FINDING_SEEDS: [u64; 5] = [5, 5, 8, 5, 5];
+const FINDING_SEEDS: [u64; 5] = [5, 5, 10, 5, 8];
 /// The faults with which a seed finds the others.
 const FINDING_FAULTS: [SourceFault; 3] = [
     SourceFault::CompactingDefault,

@@ -25,7 +25,7 @@ use crate::scenario::{CleanupPolicy, Fault, TopicPlan};
 use crate::trace::note;
 
 /// Retention by size also counts records that are not committed. So many bytes may go unseen.
-const UNSEEN_UNCOMMITTED_BYTES: u64 = 1_200;
+const UNSEEN_SURPLUS_BYTES: u64 = 1_200;
 
 #[derive(Clone)]
 pub(super) struct PartitionHistory {
@@ -49,8 +49,9 @@ pub(super) struct PartitionHistory {
     pub(super) log_start: i64,
     /// The log end that each machine had when it was seen last.
     replica_ends: BTreeMap<i32, Offset>,
-    /// The most that a leader was seen to have above its high watermark.
-    uncommitted_bytes: u64,
+    /// The most that a leader has counted beyond the committed batches: those that are not committed, and
+    /// those between an index entry and the remote end.
+    surplus_bytes: u64,
     /// The last epoch in which a leader was seen to wait for its recovery.
     recovery_epoch: Option<LeaderEpoch>,
 }
@@ -115,7 +116,7 @@ impl PartitionHistory {
             remote_end: 0,
             log_start: 0,
             replica_ends: BTreeMap::new(),
-            uncommitted_bytes: UNSEEN_UNCOMMITTED_BYTES,
+            surplus_bytes: UNSEEN_SURPLUS_BYTES,
             recovery_epoch: None,
         }
     }
@@ -184,8 +185,6 @@ impl Observer<'_> {
         let now_ms = self.now_ms();
         let partition = &mut *self.partition;
         if is_newest_leader {
-            let uncommitted = replica.log().bytes_from(offsets.high_watermark);
-            partition.uncommitted_bytes = partition.uncommitted_bytes.max(uncommitted);
             partition.log.skip_to(offsets.local_start.get());
         } else if partition.is_unclean || offsets.local_start.get() > partition.log.end() {
             return Ok(());
@@ -210,6 +209,11 @@ impl Observer<'_> {
         }
         if !batches.is_empty() {
             partition.ends.push((now_ms, partition.log.end()));
+        }
+        if is_newest_leader {
+            let counted = replica.log().bytes_from(Offset::new(partition.remote_end));
+            let surplus = counted.saturating_sub(partition.log.bytes_from(partition.remote_end));
+            partition.surplus_bytes = partition.surplus_bytes.max(surplus);
         }
         Ok(())
     }
@@ -312,7 +316,7 @@ impl Observer<'_> {
             _ if partition.topic.cleanup != CleanupPolicy::Retention => false,
             _ if partition.is_unclean => true,
             Retention::Forever => false,
-            Retention::Bytes(bytes) => log.bytes_from(start) + partition.uncommitted_bytes >= bytes,
+            Retention::Bytes(bytes) => log.bytes_from(start) + partition.surplus_bytes >= bytes,
             Retention::Ms(_) if scenario.faults.contains(&Fault::ClockJump) => true,
             Retention::Ms(ms) => (log.timestamps(earlier..start)).all(|(_, at)| at + ms <= now_ms),
         };

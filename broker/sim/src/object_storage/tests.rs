@@ -9,7 +9,7 @@ use crate::scenario::Scenario;
 use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
 
 /// A seed that finds each of `PlantedBug::OF_OBJECT_STORAGE`.
-const FINDING_SEEDS: [u64; 5] = [17, 17, 17, 7, 7];
+const FINDING_SEEDS: [u64; 5] = [2, 2, 7, 17, 3];
 /// With these, the seeds above do every kind of work.
 const FURTHER_SEEDS: [u64; 2] = [46, 8];
 const KINDS_OF_WORK: [&str; 14] = [

@@ -183,9 +183,8 @@ fn mirror_rule_13_the_retention_of_a_topic_that_does_not_follow_its_source_can_b
         MirrorChange::FailTopics(vec![(Cluster::topic_id(1), TopicFailure::Deleted)]),
         MirrorChange::SetPaused(true),
     ] {
-        let (mut old, mut new) = (cluster(), cluster());
+        let (mut old, mut new) = (cluster_at(ClusterVersion::OPERATIONS), cluster());
         let refused = Err(Refused::MirrorTopic);
-        new.done(Command::SetClusterVersion(ClusterVersion::INTEGRITY));
         assert_eq!(attempt(&mut new, set("retention.ms")), refused);
         done(&mut old, stop.clone());
         done(&mut new, stop);

@@ -22,7 +22,11 @@ mod security;
 
 /// Three nodes and the mirror `m`. Its topic `t` (id 1) is on all of them, and `u` (id 2) has two partitions.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of(3);
+    cluster_at(crate::metadata::ClusterVersion::NEWEST)
+}
+
+fn cluster_at(version: crate::metadata::ClusterVersion) -> Cluster {
+    let mut cluster = Cluster::at(version, 3);
     cluster.done(create_mirror("m", ".*"));
     let mut topics = vec![
         new_mirror_topic("t", 1, &[&[0, 1, 2]]),
