@@ -96,6 +96,10 @@ impl LeaderEpochCache {
             self.entries.drain(later..later + overlapping - 1);
             self.entries[later].start = end;
         }
+        // The log start has moved to a hole that was counted to the epoch before.
+        if (self.entries.first()).is_some_and(|it| it.start == start && it.epoch < epoch) {
+            self.entries.remove(0);
+        }
         let at = self.entries.partition_point(|entry| entry.epoch < epoch);
         let follows = self.entries[..at].last().is_none_or(|it| it.start < start);
         match self.entries.get_mut(at) {
@@ -185,6 +189,14 @@ mod tests {
         cache
             .end_offset_for(LeaderEpoch::new(epoch), Offset::new(90))
             .map(|(epoch, end)| (epoch.get(), end.get()))
+    }
+
+    #[test]
+    fn a_repaired_batch_at_the_log_start_replaces_an_older_epoch() {
+        let mut history = cache(&[(0, 0), (1, 68)]);
+        history.truncate_from_start(Offset::new(65));
+        history.insert(LeaderEpoch::new(1), Offset::new(65)..Offset::new(68));
+        assert_eq!(history.entries(), cache(&[(1, 65)]).entries());
     }
 
     #[test]

@@ -44,6 +44,10 @@ impl Log {
         };
         let (kept, removed) = segments.split_at(count);
         let (last, before) = kept.split_last().expect("a log has at least one segment");
+        if last.file().damage().is_unlinked && last.file().handle().is_err() {
+            // All its records are a hole, which can only be repaired as far as the leader has them.
+            self.create_empty_segment_file(last.base())?;
+        }
         let noted = |error: &LogError| self.note_failure(error);
         let last = self.truncated_segment(last, to).inspect_err(noted)?;
         // Below `to` if a batch reaches beyond it, or if compaction has left a gap there.

@@ -13,7 +13,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use super::folder::FolderContent;
 use super::{CheckpointStatus, Recovery};
 use crate::log::checkpoint::SegmentCheckpoint;
-use crate::log::error::LogError;
+use crate::log::error::{LogError, is_lost_content};
 use crate::log::files;
 use crate::log::health::EndState;
 use crate::log::segment::{Boundary, Hole, Segment, SegmentFile, first_hole};
@@ -135,6 +135,12 @@ impl Recovery<'_> {
                 // Only the checkpoint can tell how far the lost batches reached.
                 hole.offsets.end = self.recovery_point;
             }
+            if self.must_be_contiguous(hole.offsets.start)
+                && let Some(end) = end_by_header(segment.file(), &hole)?
+            {
+                // No checksum covers the base offset of the batch behind it.
+                hole.offsets.end = hole.offsets.end.min(end);
+            }
             let was_durable = hole.offsets.start < self.recovery_point
                 || self.mode.is_tail_durable
                 || *failure == Failure::ReadError;
@@ -176,6 +182,22 @@ impl Recovery<'_> {
     fn note_unreplayed(&mut self, from: Option<Offset>) {
         self.unreplayed_from = self.unreplayed_from.into_iter().chain(from).min();
     }
+}
+
+/// The end of a hole that is one batch, if the length and the counts in its header agree.
+fn end_by_header(file: &SegmentFile, hole: &Hole) -> Result<Option<Offset>, LogError> {
+    let mut bytes = [0; HEADER_BYTES];
+    match file
+        .handle()?
+        .read_exact_at(&mut bytes, hole.bytes.start.into())
+    {
+        Err(error) if is_lost_content(&error) => return Ok(None),
+        other => other.map_err(LogError::io("reading", file.path()))?,
+    }
+    let header = BatchHeader::read(&bytes).ok().filter(|it| {
+        it.size() == hole.bytes.len() && it.count > 0 && it.count - 1 == it.last_offset_delta
+    });
+    Ok(header.map(|it| hole.offsets.start.plus(it.count.unsigned_abs().into())))
 }
 
 /// Whether an interrupted write explains a hole. That leaves the file short, or sectors with zeros.

@@ -415,6 +415,46 @@ fn a_truncation_into_a_hole_keeps_the_offsets_before() {
 }
 
 #[test]
+fn a_segment_that_was_deleted_under_a_running_node_can_be_truncated() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(small_segments());
+    // More segments than files stay open.
+    for _ in 0..80 {
+        append_flushed(&node, &log, batch(&[&"x".repeat(900)]));
+    }
+    let node = node.restart();
+    let log = node.log(small_segments());
+    node.disk.remove_file(&segment(0)).expect("there");
+    log.suspect_offsets(&(offset(0)..offset(1)));
+    log.survey_suspects().expect("surveyed");
+    assert_eq!(holes(&log), [(0, 2)]);
+    log.truncate_to(offset(1)).expect("truncated");
+    assert_eq!(
+        (holes(&log), log.offsets().log_end),
+        (vec![(0, 1)], offset(1))
+    );
+}
+
+#[test]
+fn a_wrong_base_offset_behind_a_damaged_batch_invents_no_offsets() {
+    // The journal has nothing of them, and neither has the checkpoint.
+    let disk = stopped_with(&["a"]);
+    let mut position = length(&disk, &segment(0));
+    for (base, last_byte) in [(1, 1), (514, 0)] {
+        let mut bytes = batch(&["b"]).to_vec();
+        batch::set_offset_and_epoch(&mut bytes, offset(base), LeaderEpoch::FIRST);
+        *bytes.last_mut().expect("not empty") ^= last_byte;
+        write(&disk, &segment(0), &bytes, position);
+        position += bytes.len() as u64;
+    }
+    let log = Node::start(disk).log(small_segments());
+    assert_eq!(
+        (holes(&log), log.offsets().log_end),
+        (vec![(1, 2)], offset(2))
+    );
+}
+
+#[test]
 fn a_torn_tail_is_set_aside() {
     let disk = stopped_with(&["a"]);
     write(&disk, &segment(0), b"no batch", length(&disk, &segment(0)));
