@@ -59,7 +59,7 @@ async fn rule_14_garbage_stays_for_the_retention_time_and_then_only_what_is_name
     }
     leaders.fence(1);
 
-    sleep(OPTIONS.retention - Duration::from_mins(1)).await;
+    sleep(OPTIONS.retention.saturating_sub(Duration::from_mins(1))).await;
     let needed = controller.named_keys(&before.backup.image).await;
     assert!(log_keys(&controller).is_superset(&needed));
 

@@ -58,6 +58,7 @@ struct Failures {
 
 /// The reasons for the next upload of a partition, in one leader epoch.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Schedule {
     goal: Option<Goal>,
     /// Whether a backup has come since the last check for a rewrite.

@@ -424,7 +424,7 @@ impl LogDirs {
 
     /// See [`super::LogManager::write_format_5`]. The first call writes the copies, and blocks.
     pub fn write_format_5(&self) -> Result<(), LogError> {
-        for dir in self.dirs.iter() {
+        for dir in &self.dirs {
             if !dir.logs().is_some_and(|logs| logs.write_format_5()) {
                 continue;
             }

@@ -321,7 +321,7 @@ fn a_lost_pack_and_a_damaged_object_are_noticed_and_replaced() {
     node.create_topic("large", 1, 1);
     node.create_topic("many", 100, 1);
     node.produce("large", &lines(0..1000, 1000));
-    let keyed: String = (0..1000).map(|number| format!("{number}:v\n")).collect();
+    let keyed: String = (0..1000).map(|it: u32| it.to_string() + ":v\n").collect();
     node.run_with_input(&["produce", "many", "--key-separator", ":"], &keyed)
         .expect_success();
     back_up(&node);
