@@ -91,6 +91,14 @@ fn assert_survives_on_the_last_leader(damage: impl Fn(&Node)) {
         produce(&cluster[0], 0..30);
         let leader = stop_all(&mut cluster);
         damage(&cluster[leader]);
+        // The follower that stopped last may be eligible too. If it led, nothing would read the damage.
+        let early = [leader, usize::from(leader == 0)];
+        for id in early {
+            cluster[id].spawn();
+        }
+        for id in early {
+            cluster[id].wait_until_ready();
+        }
         assert_heals(cluster, leader);
     }
 }
