@@ -93,10 +93,17 @@ impl History {
                 topic: self.groups[&group],
                 partition: PartitionIndex::new(index),
             };
-            let (partition, end) = (&self.partitions[&id], end_in(backup, id));
-            let is_promised = backup.image.partition(&id).is_some()
-                && !partition.is_unclean
-                && !partition.is_switched;
+            // A topic may have been deleted before the observer saw it.
+            if backup.image.partition(&id).is_none() {
+                continue;
+            }
+            let partition = self.partitions.get(&id);
+            let partition =
+                partition.ok_or(format!("{id:?} is in a backup, but was never seen"))?;
+            let (is_promised, end) = (
+                !partition.is_unclean && !partition.is_switched,
+                end_in(backup, id),
+            );
             if is_promised && offset > end {
                 return Err(format!(
                     "group {group} has offset {offset} for {}, which ends at {end}",
