@@ -162,7 +162,14 @@ impl Checks {
                     pause
                 }
             };
-            tokio::time::sleep(pause).await;
+            // A cluster that has taken its prefix back has no check until the next one.
+            let timeline = new.backup.header.id.timeline;
+            let mut backups = self.backups.subscribe();
+            let is_later = |it: &Arc<NewBackup>| it.backup.header.id.timeline != timeline;
+            let reclaimed = backups.wait_for(|it| it.as_ref().is_some_and(is_later));
+            if tokio::time::timeout(pause, reclaimed).await.is_ok() {
+                progress = Progress::default();
+            }
         }
     }
 

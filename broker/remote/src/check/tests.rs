@@ -570,6 +570,28 @@ async fn rule_25_the_last_verified_backup_stays_if_all_backups_lack_an_object() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_25_the_first_backup_after_a_reclaim_is_checked_at_once() {
+    let mut source = TestController::start(OPTIONS).await;
+    let checks = Checks::new(source.backups.clone());
+    source.tasks.spawn(async move { checks.run().await });
+    pass(Duration::from_secs(10)).await;
+    let request = RestoreRequest::of_latest(RestoreMode::TakeOver);
+    let image = first_image(&source.store, &request, &Rng::seeded(2)).await;
+    assert!(image.is_ok() && source.leaders.plane.image().backup_check().is_some());
+
+    let request = ReclaimRequest {
+        force: true,
+        accept_loss: false,
+    };
+    let reclaimed = reclaim(source.backups.context(), request, Uuid::from_u128(7)).await;
+    source.back_up().await;
+    pass(Duration::from_secs(10)).await;
+    let image = source.leaders.plane.image();
+    let checked = image.backup_check().map(|it| it.backup.timeline);
+    assert_eq!(checked, Some(reclaimed.unwrap()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_25_after_a_reclaim_the_backup_of_the_other_cluster_is_not_the_verified_one() {
     let mut source = TestController::start(OPTIONS).await;
     let id = source.leaders.create("t", &[0]);
