@@ -16,7 +16,7 @@ use crate::output::{Output, count_of};
 use crate::progress::byte_progress;
 use chronik_server::admin::describe_backup;
 
-const WHAT_FOLLOWS: &str = "if its cluster runs, the hourly checks find this loss in their newest backup: the next one, or for damaged records in a large backup a later one; leaders then upload again what they still have, for the backups after that; see: chronik cluster status";
+const WHAT_FOLLOWS: &str = "if its cluster runs with cluster version 5 or later, the hourly checks find this loss in their newest backup: the next one, or for damaged records in a large backup a later one; leaders then upload again what they still have, for the backups after that; see: chronik cluster status";
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {

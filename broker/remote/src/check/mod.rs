@@ -203,13 +203,15 @@ impl Checks {
         let recorded = before.iter().flat_map(|it| &it.lost);
         known.extend(recorded.map(|it| ((it.partition, it.object), *it)));
 
-        let slice = progress.begin(header.bytes, &context.options, context.clock.wall_ms());
+        let logs = new.backup.image.needed_logs();
+        let bytes = logs.iter().map(|(_, log)| log.bytes).sum();
+        let slice = progress.begin(bytes, &context.options, context.clock.wall_ms());
         let checked = progress.checked.as_ref().map(|it| &it.backup.image);
         // A quarter of the budget is for the earlier backups.
         let reserve = context.options.check_bytes / 8;
         // A backup that fits the half for the slice is read whole. This budget limits only the requests.
         let check_bytes = context.options.check_bytes;
-        let fits = slice.is_some() && header.bytes <= check_bytes / 2;
+        let fits = slice.is_some() && bytes <= check_bytes / 2;
         let mut whole = Budget::new(if fits { check_bytes } else { 0 });
         let (budget, unread) = (&mut progress.budget, &progress.unread);
         let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
@@ -220,7 +222,7 @@ impl Checks {
                 || whole.take(object, 0)
                 || (Some(object.id) > checked && budget.take(object, reserve))
         };
-        let (mut scan, logs) = (Scan::default(), new.backup.image.needed_logs());
+        let mut scan = Scan::default();
         let scanned = scan::run(&mut scan, store, logs, &mut downloads).await;
         // If this check ends without a result, the next one has no slice, and would not come upon these.
         for &(partition, object) in scan.lost.keys().chain(&scan.unread) {

@@ -102,13 +102,26 @@ async fn rule_26_each_lost_object_is_found_by_the_next_check_and_the_next_backup
 
 #[tokio::test(start_paused = true)]
 async fn rule_26_only_the_lost_object_is_uploaded_again_with_its_transactions() {
+    assert_heals_with_the_same_index(7).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_26_a_healed_object_names_an_open_transaction_that_has_no_batch_in_it() {
+    assert_heals_with_the_same_index(8).await;
+}
+
+/// The first batch is of this producer, and the others are of producer 7.
+async fn assert_heals_with_the_same_index(first: i64) {
     let cluster = TestCluster::start(LeaderSetup::default(), QUICK).await;
     let (leader, partition) = (&cluster.leader, &cluster.leader.node.partition("orders"));
     cluster.next_check().await;
-    for _ in 0..30 {
+    append_in_transaction(partition, first).await;
+    for _ in 1..30 {
         append_in_transaction(partition, 7).await;
     }
-    end_transaction(partition, 7, TransactionResult::Abort).await;
+    for producer in 7..=first {
+        end_transaction(partition, producer, TransactionResult::Abort).await;
+    }
     cluster.back_up().await;
     let index = async || {
         let (store, objects) = (

@@ -146,12 +146,9 @@ impl Job {
                 manifest.objects.push(object);
                 continue;
             }
-            // The transactions that end before the manifest does are found again in the batches.
-            let open = manifest.open.iter().filter(|it| it.first < object.start);
+            let open = self.open_before(&manifest, object.start).await?;
             let range = object.start.max(log_start)..object.end;
-            let (new, _) = self
-                .write_range(range, log_start, open.copied().collect())
-                .await?;
+            let (new, _) = self.write_range(range, log_start, open).await?;
             manifest.objects.extend(new);
         }
         let in_page = manifest.pages.first().map(|page| page.start);
@@ -166,6 +163,30 @@ impl Job {
             }
         }
         self.write_manifest(manifest, None, true).await
+    }
+
+    /// The transactions that are open at `start`, where the entries of `manifest` end for now.
+    async fn open_before(
+        &self,
+        manifest: &Manifest,
+        start: Offset,
+    ) -> Result<Vec<OpenTransaction>, UploadError> {
+        let (store, id) = (&self.resources.context.store, self.partition.id());
+        let in_index = async {
+            let last = match (manifest.objects.last(), manifest.pages.last()) {
+                (None, Some(page)) => manifest::load_page(store, id, page).await?.pop(),
+                (last, _) => last.copied(),
+            };
+            let Some(last) = last else { return Ok(None) };
+            let index = manifest::load_index(store, id, &last).await;
+            index.map(|it| Some(it.open))
+        };
+        match in_index.await {
+            Ok(Some(open)) => Ok(open),
+            Err(error) if !error.is_lost() => Err(error.into()),
+            // Those that end before the manifest does are found only if they have batches in the range.
+            _ => Ok((manifest.open.iter().filter(|it| it.first < start).copied()).collect()),
+        }
     }
 
     /// Returns the objects with exactly these records, and the transactions that are open after them.
