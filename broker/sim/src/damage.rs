@@ -343,7 +343,7 @@ mod tests {
     use crate::scenario::Scenario;
     use crate::tests::{assert_found_by_pinned_seeds, assert_holds};
 
-    const FINDING_SEED: u64 = 51;
+    const FINDING_SEED: u64 = 114;
 
     #[test]
     fn rule_22_the_first_seeds_find_no_bug() {
