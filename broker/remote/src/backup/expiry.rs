@@ -51,7 +51,7 @@ pub(super) fn inherit(
     // A shorter setting may be a mistake, or that of only this node. So it takes effect gradually.
     let (oldest, oldest_age) = ages[0];
     let mut former = previous.retention_ms.unwrap_or(oldest_age);
-    // The ages of another timeline's backups have begun anew, and don't say how far back these reach.
+    // A restore resets the ages of the source's backups, so they don't show how much history is kept.
     if oldest.timeline == previous.id.timeline {
         former = former.min(oldest_age.max(MIN_FORMER_RETENTION_MS));
     }

@@ -162,7 +162,7 @@ impl Checks {
                     pause
                 }
             };
-            // A cluster that has taken its prefix back has no check until the next one.
+            // A reclaim may clear the last check's result, so the first backup of a new timeline ends the pause.
             let timeline = new.backup.header.id.timeline;
             let mut backups = self.backups.subscribe();
             let is_later = |it: &Arc<NewBackup>| it.backup.header.id.timeline != timeline;

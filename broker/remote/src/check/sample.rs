@@ -45,7 +45,7 @@ pub(super) struct Slice {
 
 impl Slice {
     /// A slice with at most about half of the bytes of a check. A new controller takes the number from the
-    /// clock, so it goes on about where the last one has ended.
+    /// clock, so it resumes roughly where the previous controller stopped.
     pub(super) fn numbered(number: u64, total_bytes: u64, options: &BackupOptions) -> Option<Self> {
         let slices = total_bytes
             .checked_div(options.check_bytes / 2)?

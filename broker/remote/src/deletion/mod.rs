@@ -266,8 +266,8 @@ struct Sweep<'a> {
     garbage: Vec<String>,
     /// In a row.
     failed_batches: u32,
-    /// The sweep goes on after a batch that was refused, and after a manifest that is missing or damaged.
-    /// The partition of that keeps its objects.
+    /// The sweep continues after a failed delete request. It skips a partition whose manifest is missing
+    /// or damaged.
     first_error: Option<DeletionError>,
 }
 

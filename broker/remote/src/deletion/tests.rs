@@ -129,7 +129,7 @@ async fn rule_26_a_lost_manifest_that_is_put_back_costs_no_object_of_the_present
     let (controller, deletion) = start(OPTIONS).await;
     let (leaders, id) = (&controller.leaders, topic(&controller, "orders", 3));
     controller.back_up().await;
-    // The whole log is uploaded anew. The upload after that continues the manifest before it.
+    // A full re-upload replaces the manifest. The next upload then extends the replaced one.
     let earlier = leaders.replace_manifest(id, Manifest::empty(id, Offset::FIRST, 0));
     leaders.upload(id);
     sleep(Duration::from_hours(2)).await;

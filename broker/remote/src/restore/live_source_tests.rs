@@ -139,7 +139,7 @@ async fn find(source: &TestController, name: &str) -> Result<BackedUpTopic, Find
     BackedUpTopic::find(&source.store, &image, name, None).await
 }
 
-/// Begins to restore `found` under this name. Nobody copies its objects.
+/// Starts a restore of `found` under this name. No leader runs, so its objects are never copied.
 fn restore_as(source: &TestController, found: &BackedUpTopic, name: &str) -> TopicId {
     let id = Cluster::topic_id(9999);
     let topic = NewTopic {

@@ -46,8 +46,8 @@ use crate::store::{ErrorKind, Operation, Store, StoreError};
 /// supervises it shows the reason.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How often that time begins anew because an attempt has written something. A source may let each backup
-/// expire before it is copied.
+/// How many times an attempt that made progress resets the retry timeout. It is bounded because each backup
+/// may expire at the source before it is copied.
 const MAX_EXTENSIONS: u32 = 10;
 
 const LEAVE_IT: &str = "set chronik.restore.read.only=true, or name this prefix in chronik.restore.url and an empty one in chronik.remote.url";

@@ -80,8 +80,8 @@ pub trait Backend: Send + Sync + 'static {
 pub struct StoreOptions {
     /// How long one attempt may take.
     pub timeout: Duration,
-    /// The most attempts of a get, list or delete whose errors are transient. Those of a delete count
-    /// anew whenever it has deleted some of its keys.
+    /// The most attempts of a get, list or delete whose errors are transient. A delete resets the
+    /// count whenever it removes some of its keys.
     pub attempts: u32,
     /// The most objects in a page of a listing.
     pub page_size: usize,

@@ -240,7 +240,7 @@ impl Job {
             JobKind::Repair if !facts.can_replace(&record) => return Ok((None, None)),
             JobKind::Repair => {
                 let (topic, partition) = (self.partition.topic(), id.partition);
-                tracing::warn!(%topic, %partition, "the store has lost objects, so the whole log is uploaded anew");
+                tracing::warn!(%topic, %partition, "the store has lost objects, so the whole log is uploaded again");
             }
             JobKind::Rewrite => match summary {
                 Some(it) if it.is_rewrite_due(&facts, &record, options, now_ms) => {}
@@ -347,7 +347,7 @@ impl Job {
             ..
         } = &*self.resources;
         let image = context.metadata.image();
-        // Otherwise a lost pack could stop the uploads of a log that can't be uploaded anew.
+        // Otherwise a lost pack could block uploads for a log that can't be re-uploaded in full.
         let may_name_packs = |oldest: &ObjectEntry| {
             self.partition.log().config().cleanup_policy.compact
                 && Some(oldest.id.timeline) == image.writable_timeline()

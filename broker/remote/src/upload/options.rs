@@ -32,7 +32,7 @@ pub struct UploadOptions {
     /// The least time between two Raft commands of a node.
     pub commit_interval: Duration,
     pub backoff: Backoff,
-    /// How often a compacted log that has changed is uploaded anew (rule 15), and how long an object
+    /// How often a compacted log that has changed is re-uploaded in full (rule 15), and how long an object
     /// stays in a pack.
     pub rewrite_interval: Duration,
 }

@@ -96,7 +96,7 @@ impl Packer {
         if *context.ownership.borrow() != Ok(draft.timeline) {
             return;
         }
-        // A node that restarts registers anew, so it has a higher index before it leads.
+        // A restarted node registers again, so its metadata index is higher by the time it leads.
         let id = PackId {
             index: context.metadata.image().index(),
             node: context.node,

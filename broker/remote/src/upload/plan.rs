@@ -187,10 +187,10 @@ pub(super) enum JobKind {
     /// Likewise, but a manifest is written in any case: an attempt has left objects behind, which are
     /// only deleted once a manifest has a higher key (rule 14).
     NewManifest,
-    /// The whole log anew, if [`ManifestSummary::is_rewrite_due`]. Or else a manifest that names no
+    /// A full re-upload, if [`ManifestSummary::is_rewrite_due`]. Otherwise a manifest that names no
     /// pack, if [`ManifestSummary::is_unpacking_due`].
     Rewrite,
-    /// The whole log anew, because the manifest is lost.
+    /// A full re-upload, because the manifest is lost.
     Repair,
     /// What a check has found lost, if the manifest still names it (rule 26).
     Heal,

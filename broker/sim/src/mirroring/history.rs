@@ -60,7 +60,7 @@ pub(super) struct SideHistory {
     /// Whether that was ever so. Replicas outside of the ISR may then have the dropped records.
     pub(super) has_stale_replicas: bool,
     pub(super) losses: Losses,
-    /// The offset of a record that the other side has deleted, and whose loss nobody has accepted.
+    /// The offset of a record that the other cluster has deleted, unless its loss was accepted.
     pub(super) last_copy: Option<i64>,
 }
 

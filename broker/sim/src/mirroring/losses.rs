@@ -103,7 +103,7 @@ impl Run {
                 continue;
             };
             if offset >= partition.deleted_end {
-                return Err(format!("nobody has deleted offset {offset} of {partition}"));
+                return Err(format!("offset {offset} of {partition} was never deleted"));
             }
             if offset < partition.expired_end {
                 return Err(format!("offset {offset} of {partition} has expired"));
