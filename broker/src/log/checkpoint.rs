@@ -351,7 +351,7 @@ pub struct CheckpointFile {
     /// Locked while the file is written, and before `current`.
     path: Mutex<PathBuf>,
     current: Mutex<CurrentCheckpoint>,
-    has_copy: AtomicBool,
+    is_format_5: AtomicBool,
 }
 
 impl CheckpointFile {
@@ -359,18 +359,18 @@ impl CheckpointFile {
         Self {
             path: Mutex::new(path),
             current: Mutex::default(),
-            has_copy: AtomicBool::new(false),
+            is_format_5: AtomicBool::new(false),
         }
     }
 
     /// Writes a copy of the file from now on. Releases before cluster version 5 would let it get outdated.
     /// Returns whether that is new.
-    pub fn keep_copy(&self) -> bool {
-        !self.has_copy.swap(true, Ordering::AcqRel)
+    pub fn write_format_5(&self) -> bool {
+        !self.is_format_5.swap(true, Ordering::AcqRel)
     }
 
-    pub fn has_copy(&self) -> bool {
-        self.has_copy.load(Ordering::Acquire)
+    pub fn is_format_5(&self) -> bool {
+        self.is_format_5.load(Ordering::Acquire)
     }
 
     /// Locks the checkpoint in memory. The other methods must not be called meanwhile.
@@ -399,7 +399,7 @@ impl CheckpointFile {
             let current = self.current();
             (encode(&current.logs), current.changes)
         };
-        let copy = self.has_copy().then(|| copy_path(path));
+        let copy = self.is_format_5().then(|| copy_path(path));
         if let Some(copy) = &copy {
             remove_if_there(disk, copy).map_err(LogError::io("removing", copy))?;
         }
@@ -452,7 +452,7 @@ impl CheckpointFile {
         id: &TopicPartition,
         segment: SegmentCheckpoint,
     ) -> Result<(), LogError> {
-        if !self.has_copy() {
+        if !self.is_format_5() {
             return Ok(());
         }
         self.current().insert_segment(id, segment);

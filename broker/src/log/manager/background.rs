@@ -60,7 +60,7 @@ impl LogManager {
     /// Keeps a copy of the checkpoint from now on, and adds compacted and truncated segments to it at once.
     /// Returns whether that is new.
     pub fn write_format_5(&self) -> bool {
-        self.context.checkpoints.keep_copy()
+        self.context.checkpoints.write_format_5()
     }
 
     /// Writes the checkpoint as it is, and its copy. Blocks.

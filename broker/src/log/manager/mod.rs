@@ -152,7 +152,7 @@ impl LogManager {
             read_ahead: Arc::new(ReadAheadPool::new(options.read_ahead_bytes)),
         });
         if has_copy {
-            context.checkpoints.keep_copy();
+            context.checkpoints.write_format_5();
         }
         context.set_compaction_rate(options.cleaner_io_bytes_per_second);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;

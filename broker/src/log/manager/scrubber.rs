@@ -110,12 +110,12 @@ impl Scrubber {
         let path = self.logs.root.with_file_name(CHECKPOINT_FILE);
         let copy = context
             .checkpoints
-            .has_copy()
+            .is_format_5()
             .then(|| checkpoint::copy_path(&path));
         for path in std::iter::once(path).chain(copy) {
             let loaded = checkpoint::load(&*context.disk, &path);
             if loaded.map_err(LogError::io("reading", &path))?.is_none() {
-                return context.checkpoints.store(&*context.disk);
+                return self.logs.store_checkpoint();
             }
         }
         Ok(())

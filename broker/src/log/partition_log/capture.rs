@@ -62,10 +62,10 @@ impl Log {
         let state = self.state.lock();
         let hole = state.unreplayed_from();
         // Earlier releases can't replay across a hole. With the old checkpoint, the next start finds it again.
-        if hole.is_some() && old_starts.is_some() && !checkpoints.has_copy() {
+        if hole.is_some() && old_starts.is_some() && !checkpoints.is_format_5() {
             return None;
         }
-        let hole = hole.filter(|_| checkpoints.has_copy());
+        let hole = hole.filter(|_| checkpoints.is_format_5());
         let records_purged_end = self.context.writes_format_4.load(Ordering::Acquire);
         let producers_version = state.producers_version();
         let is_saved =

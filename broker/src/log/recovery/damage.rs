@@ -184,17 +184,20 @@ impl Recovery<'_> {
     }
 }
 
+/// The header at a position, if it can be read and looks like one.
+pub(super) fn header_at(file: &dyn DiskFile, position: u64) -> io::Result<Option<BatchHeader>> {
+    let mut bytes = [0; HEADER_BYTES];
+    match file.read_exact_at(&mut bytes, position) {
+        Err(error) if is_lost_content(&error) => Ok(None),
+        read => read.map(|()| BatchHeader::read(&bytes).ok()),
+    }
+}
+
 /// The end of a hole that is one batch, if the length and the counts in its header agree.
 fn end_by_header(file: &SegmentFile, hole: &Hole) -> Result<Option<Offset>, LogError> {
-    let mut bytes = [0; HEADER_BYTES];
-    match file
-        .handle()?
-        .read_exact_at(&mut bytes, hole.bytes.start.into())
-    {
-        Err(error) if is_lost_content(&error) => return Ok(None),
-        other => other.map_err(LogError::io("reading", file.path()))?,
-    }
-    let header = BatchHeader::read(&bytes).ok().filter(|it| {
+    let header = header_at(&*file.handle()?, hole.bytes.start.into());
+    let header = header.map_err(LogError::io("reading", file.path()))?;
+    let header = header.filter(|it| {
         it.size() == hole.bytes.len() && it.count > 0 && it.count - 1 == it.last_offset_delta
     });
     Ok(header.map(|it| hole.offsets.start.plus(it.count.unsigned_abs().into())))
@@ -240,15 +243,11 @@ fn may_be_torn(file: &SegmentFile, hole: &Hole, length: u32) -> Result<bool, Log
 
 /// Whether a hole at the end of a file is the beginning of a batch, and not one with a damaged length.
 fn is_cut_short(file: &dyn DiskFile, hole: &Hole) -> io::Result<bool> {
-    let mut header = [0; HEADER_BYTES];
     if hole.bytes.len() < HEADER_BYTES {
         return Ok(true);
     }
-    file.read_exact_at(&mut header, hole.bytes.start.into())?;
-    let Some(header) = BatchHeader::read(&header)
-        .ok()
-        .filter(|it| it.size() > hole.bytes.len())
-    else {
+    let header = header_at(file, hole.bytes.start.into())?;
+    let Some(header) = header.filter(|it| it.size() > hole.bytes.len()) else {
         return Ok(false);
     };
     let mut checksum = Digest::new(CrcAlgorithm::Crc32Iscsi);

@@ -3,9 +3,10 @@
 
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::OpenMode;
-use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
+use chronik_base::record::batch::BatchHeader;
 
 use super::Recovery;
+use super::damage::header_at;
 use crate::log::error::{LogError, is_lost_content};
 use crate::log::files;
 use crate::log::segment::{Hole, Segment};
@@ -20,8 +21,10 @@ impl Recovery<'_> {
         header: &BatchHeader,
         next: Option<Offset>,
     ) -> Result<(), LogError> {
-        let following = self.epoch_after(segment, header, next)?;
-        let is_only_low_one = following.map(|epoch| epoch >= self.newest_epoch);
+        let after = u64::from(segment.size()) + header.size() as u64;
+        let following = self.following_header(segment, after, next)?;
+        let following = following.filter(|it| it.base_offset > header.last_offset());
+        let is_only_low_one = following.map(|it| it.leader_epoch >= self.newest_epoch);
         let raised = self.last_batch.filter(|(base, epoch_before)| {
             *base >= self.recovery_point && *epoch_before <= header.leader_epoch
         });
@@ -36,52 +39,38 @@ impl Recovery<'_> {
         Err((segment.file()).corrupt(position, "the leader epoch decreases"))
     }
 
-    /// The epoch of the batch after the segment's next one, which has this header.
-    fn epoch_after(
+    /// The header at a position of the segment. At its end, that is the first one of the next segment.
+    fn following_header(
         &self,
         segment: &Segment,
-        header: &BatchHeader,
+        position: u64,
         next: Option<Offset>,
-    ) -> Result<Option<i32>, LogError> {
-        let position = u64::from(segment.size()) + header.size() as u64;
+    ) -> Result<Option<BatchHeader>, LogError> {
         let (base, position) = match next {
             Some(next) if position == segment.file().length()? => (next, 0),
             _ => (segment.base(), position),
         };
         let path = files::segment_path(self.folder, base);
-        let mut bytes = [0; HEADER_BYTES];
-        let file = self.context.disk.open(&path, OpenMode::Read);
-        match file.and_then(|file| file.read_exact_at(&mut bytes, position)) {
-            // The file ends before, or recovery meets the error again when it gets there.
-            Err(error) if is_lost_content(&error) => return Ok(None),
-            other => other.map_err(LogError::io("reading", &path))?,
+        match self.context.disk.open(&path, OpenMode::Read) {
+            // Recovery meets the error again when it gets there.
+            Err(error) if is_lost_content(&error) => Ok(None),
+            file => file.and_then(|file| header_at(&*file, position)),
         }
-        let following = BatchHeader::read(&bytes).ok();
-        let following = following.filter(|it| it.base_offset > header.last_offset());
-        Ok(following.map(|it| it.leader_epoch))
+        .map_err(LogError::io("reading", &path))
     }
 
-    /// Lets an epoch begin with a hole, if its header has that epoch and the next one no lower. Otherwise
-    /// other records of the epoch before, which another replica may have, would pass for the lost ones.
+    /// Lets an epoch begin with a hole, if its header has that epoch and the next one no lower. Any other
+    /// hole is counted to the epoch before it, which a repair does not rely on.
     pub(super) fn take_epoch_of_hole(
         &mut self,
         segment: &Segment,
         hole: &Hole,
+        next: Option<Offset>,
     ) -> Result<(), LogError> {
-        let file = segment.file();
-        let handle = file.handle()?;
         let epoch_at = |position: u32, offset: Offset| {
-            let mut bytes = [0; HEADER_BYTES];
-            match handle.read_exact_at(&mut bytes, position.into()) {
-                Err(error) if is_lost_content(&error) => return Ok(None),
-                other => other.map_err(LogError::io("reading", file.path()))?,
-            }
-            let header = BatchHeader::read(&bytes).ok();
-            Ok::<_, LogError>(
-                header
-                    .filter(|it| it.base_offset == offset.get())
-                    .and_then(|it| it.epoch()),
-            )
+            let header = self.following_header(segment, position.into(), next)?;
+            let header = header.filter(|it| it.base_offset == offset.get());
+            Ok::<_, LogError>(header.and_then(|it| it.epoch()))
         };
         if let Some(epoch) = epoch_at(hole.bytes.start, hole.offsets.start)?
             && hole.offsets.start >= self.recovery_point

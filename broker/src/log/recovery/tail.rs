@@ -41,7 +41,7 @@ impl Recovery<'_> {
             self.read_batches(segment, part.clone(), next)?;
             match hole {
                 Some(hole) if segment.size() == part.end => {
-                    self.take_epoch_of_hole(segment, &hole)?;
+                    self.take_epoch_of_hole(segment, &hole, next)?;
                     self.skip_hole(segment, &hole);
                 }
                 _ => break,

@@ -14,6 +14,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 
 use super::ReadSource;
 use super::scan::ScanError;
+use crate::log::error::is_lost_content;
 
 /// Size of a read. The bytes are still in the CPU's cache when their checksum is computed.
 const WINDOW_BYTES: usize = 128 << 10;
@@ -45,7 +46,7 @@ pub(crate) struct BatchVerifier<'a> {
     known: (&'a [u8], u64),
     window: Vec<u8>,
     window_bytes: Range<u64>,
-    /// Reads that begin below this position end there.
+    /// No more is read ahead, because the disk may fail on the blocks after it.
     needed_until: u64,
 }
 
@@ -120,15 +121,18 @@ impl<'a> BatchVerifier<'a> {
         if !self.has_its_epoch(&header) {
             return Err(invalid(BatchError::Field("leader epoch")));
         }
+        self.needed_until = self.needed_until.max(next);
         self.check_crc(position, &header)?;
         if header.base() > at.offset && next < self.end.position {
             match self.header_at(next) {
                 Ok(following) if (at.offset.get()..end).contains(&following.base_offset) => {
                     return Err(invalid(BatchError::Field("base offset")));
                 }
-                Err(error @ ScanError::Io { .. }) => return Err(error),
+                Err(ScanError::Io { position, source }) if !is_lost_content(&source) => {
+                    return Err(ScanError::Io { position, source });
+                }
                 // Otherwise the following batch is the damaged one, if any.
-                Ok(_) | Err(ScanError::Batch { .. }) => {}
+                Ok(_) | Err(_) => {}
             }
         }
         Ok(header)
@@ -194,11 +198,7 @@ impl<'a> BatchVerifier<'a> {
                 self.window = WINDOW.take();
                 self.window.resize(WINDOW_BYTES, 0);
             }
-            let until = if position < self.needed_until {
-                self.needed_until.max(position + count as u64)
-            } else {
-                self.end.position
-            };
+            let until = self.needed_until.max(position + count as u64);
             let wanted = until.min(self.end.position).saturating_sub(position);
             let window = &mut self.window[..wanted.min(WINDOW_BYTES as u64) as usize];
             self.window_bytes = 0..0;
@@ -215,6 +215,52 @@ impl Drop for BatchVerifier<'_> {
     fn drop(&mut self) {
         if !self.window.is_empty() {
             WINDOW.set(std::mem::take(&mut self.window));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::IoSlice;
+    use std::path::Path;
+
+    use chronik_base::io::disk::sim::{Damage, SimDisk};
+    use chronik_base::io::disk::{BLOCK_BYTES, Disk, OpenMode};
+    use chronik_base::record::batch::set_offset_and_epoch;
+    use chronik_base::record::{BatchBuilder, Compression};
+
+    use super::*;
+
+    #[test]
+    fn compacted_batches_before_an_unreadable_block_are_intact() {
+        // The block begins at the header of a batch, or within its records.
+        for value_bytes in [60, 32] {
+            let value = vec![1; value_bytes];
+            let batch = BatchBuilder::new(Compression::None).record(0, None, Some(&value));
+            let batch = batch.build();
+            let (disk, path) = (SimDisk::new(), Path::new("/segment"));
+            let file = disk.open(path, OpenMode::Create).expect("no faults");
+            for at in 0..100 {
+                let mut batch = batch.to_vec();
+                set_offset_and_epoch(&mut batch, Offset::new(2 * at), LeaderEpoch::FIRST);
+                let position = at as u64 * batch.len() as u64;
+                (file.write_all_at(&[IoSlice::new(&batch)], position)).expect("no faults");
+            }
+            file.sync_all().expect("no faults");
+            let damage = Damage::Unreadable(BLOCK_BYTES..2 * BLOCK_BYTES);
+            disk.damage(path, &damage).expect("it exists");
+
+            let boundary = |position, offset| Boundary {
+                position,
+                offset: Offset::new(offset),
+            };
+            let end = boundary(100 * batch.len() as u64, 199);
+            let intact_end = BLOCK_BYTES - BLOCK_BYTES % batch.len() as u64;
+            let mut at = boundary(0, 0);
+            BatchVerifier::new(&*file, ReadSource::Disk, end, &|_| None)
+                .advance(&mut at, intact_end - 1)
+                .expect("intact");
+            assert_eq!(at.position, intact_end);
         }
     }
 }

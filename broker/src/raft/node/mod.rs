@@ -128,6 +128,7 @@ impl RaftNode {
         );
         let state = Bytes::from(snapshot::encode(&state.image()));
         let voters = vec![RaftId::of(local.node).0];
+        RaftWalStorage::mark_as_new(options.disk.as_ref(), &options.data_dir)?;
         RaftWalStorage::form(options.disk.as_ref(), &options.dir, voters, state)
     }
 
@@ -140,6 +141,7 @@ impl RaftNode {
     ) -> Result<(), RaftError> {
         let image = Image::with_members(&options.local.cluster_id, members);
         let state = Bytes::from(snapshot::encode(&image));
+        RaftWalStorage::mark_as_new(options.disk.as_ref(), &options.data_dir)?;
         RaftWalStorage::join(options.disk.as_ref(), &options.dir, state)
     }
 

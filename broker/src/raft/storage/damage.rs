@@ -74,15 +74,28 @@ impl RaftWalStorage {
         }
         let file = snapshot_file::read(disk, dir, newest)?;
         // A node that catches up may have got nothing yet.
-        if CatchUp::read(disk, dir)?.is_none() && was_clean_shutdown {
+        let is_catching_up = CatchUp::read(disk, dir)?.is_some();
+        if !is_catching_up && was_clean_shutdown {
             Self::check_clean_shutdown(disk, dir)?;
         }
         let log = segments::read_log(disk, dir)?;
+        let may_be_lost = !is_catching_up && log.iter().all(|it| it.ends.is_empty());
         match EndMark::read(disk, data_dir) {
             Ok(Some(end)) => check_end(&log, end, dir, data_dir)?,
+            // With its first snapshot alone, a founder would form a second group.
+            Ok(None) if may_be_lost => {
+                let mark = EndMark::path(data_dir);
+                let what = format!("its log has no records, and {} is missing", mark.display());
+                return Err(RaftError::corrupt(dir, what));
+            }
             Ok(None) => {}
-            // It proves nothing, and `track_end` replaces it.
-            Err(error) if error.is_damage() => {}
+            // If the log looks whole, `track_end` replaces the mark.
+            Err(error) if error.is_damage() => {
+                if may_be_lost || log.iter().any(SegmentContents::is_torn) {
+                    let what = format!("the end of its log is missing or incomplete, and {error}");
+                    return Err(RaftError::corrupt(dir, what));
+                }
+            }
             Err(error) => return Err(error),
         }
         let snapshot = EntryId {
@@ -98,6 +111,13 @@ impl RaftWalStorage {
     /// Checks the file that [`Self::track_end`] keeps. A node starts without it. Reads only.
     pub fn check_end_mark(disk: &dyn Disk, data_dir: &Path) -> Result<(), RaftError> {
         EndMark::read(disk, data_dir).map(drop)
+    }
+
+    /// Notes in the data directory that the log is empty. To be called before `form` or `join`, so that
+    /// [`Self::check`] can tell a new log from a lost one.
+    pub fn mark_as_new(disk: &dyn Disk, data_dir: &Path) -> Result<(), RaftError> {
+        create_dir_durably(disk, data_dir).map_err(RaftError::io("create", data_dir))?;
+        EndMark::create(disk, data_dir, LogPosition::default()).map(drop)
     }
 
     /// Notes the end of the log in the data directory, now and after each record.

@@ -41,6 +41,10 @@ impl SegmentContents {
     fn end(&self) -> u64 {
         self.ends.last().copied().unwrap_or(0)
     }
+
+    pub(super) fn is_torn(&self) -> bool {
+        self.end() < self.length
+    }
 }
 
 /// The segments of one directory.
@@ -273,7 +277,7 @@ impl LogSegments {
             .disk
             .open(&path, OpenMode::Write)
             .map_err(RaftError::io("open", &path))?;
-        if end < contents.length {
+        if contents.is_torn() {
             tracing::warn!(path = %path.display(), from = end, to = contents.length, "removed an incomplete write from the end of the metadata log");
             file.set_len(end).map_err(RaftError::io("cut", &path))?;
             file.sync_all().map_err(RaftError::io("sync", &path))?;

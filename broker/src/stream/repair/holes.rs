@@ -150,13 +150,12 @@ impl Repairs {
         // A replica that is merely slow may have most of what would be given up.
         let may_give_up = !registration.replicas.iter().any(is_awaited);
         let own = on_disk(partition, |it| Ok(it.log().exact_summary())).await?;
-        let sources = summaries
-            .into_iter()
-            .map(|((_, node), it)| Source::replica(&own, node, it));
-        let mut sources: Vec<_> = sources.collect();
         let accepted = registration
             .damaged_replica(node)
             .filter(|it| it.is_loss_accepted && may_give_up);
+        let answers = summaries.into_iter().map(|((_, node), it)| (node, it));
+        let is_complete = has_all_answers || accepted.is_some();
+        let mut sources = Source::replicas(&own, registration, answers.collect(), is_complete);
         let is_compacted = log.config().cleanup_policy.compact
             || own.cleaned_end > Offset::FIRST
             || sources.iter().any(|it| it.log.cleaned_end > Offset::FIRST);

@@ -10,7 +10,7 @@ use chronik_base::io::blocking;
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Repairs, ReplicaSummary, is_available};
+use super::{Repairs, ReplicaSummary, is_available, is_eligible};
 use crate::log::{EndState, LogSummary};
 use crate::metadata::{Command, Image, PartitionRegistration};
 use crate::stream::Partition;
@@ -159,11 +159,6 @@ impl Repairs {
         let commands = futures::stream::iter(commands);
         commands.for_each_concurrent(MAX_PROPOSALS, propose).await;
     }
-}
-
-/// Whether a replica has all committed records, as far as the metadata knows.
-fn is_eligible(registration: &PartitionRegistration, node: NodeId) -> bool {
-    registration.isr.contains(&node) || registration.elr.contains(&node)
 }
 
 /// The replica that should lead instead of the one with the log `own`.

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset};
 
-use super::ReplicaSummary;
+use super::{ReplicaSummary, is_eligible};
 use crate::log::{LogSummary, SegmentHoles};
-use crate::metadata::RemoteLog;
+use crate::metadata::{PartitionRegistration, RemoteLog};
 
 /// Another copy of a log, and what it has of this one's records.
 #[derive(Debug)]
@@ -18,24 +18,66 @@ pub(super) struct Source {
     intact: Vec<Range<Offset>>,
 }
 
+/// Holes that no intact batch of their epoch follows. Recovery counts a hole to the epoch before it if
+/// nothing tells its own, and a deposed leader may have other records of that epoch there.
+struct OpenHole {
+    offsets: Range<Offset>,
+    /// Where another replica has a newer epoch within it, which may be the lost one.
+    disputed_from: Offset,
+}
+
+fn open_holes(own: &LogSummary, others: &[(NodeId, ReplicaSummary)]) -> Vec<OpenHole> {
+    let runs = own.holes.chunk_by(|hole, next| hole.end == next.start);
+    let open = runs.filter_map(|run| {
+        let (start, end) = (run.first()?.start, run.last()?.end);
+        let (epoch, span) = own.epochs.span_at(Offset::try_from(end.get() - 1).ok()?)?;
+        let offsets = start.max(span.start)..end;
+        let entries = others.iter().flat_map(|it| it.1.log.epochs.entries());
+        let newer = entries.filter(|it| it.epoch > epoch && offsets.contains(&it.start));
+        let disputed_from = newer.map(|it| it.start).min().unwrap_or(end);
+        (end == span.end.min(own.offsets.end)).then_some(OpenHole {
+            offsets,
+            disputed_from,
+        })
+    });
+    open.collect()
+}
+
 impl Source {
-    /// Its records count as far as the leader epochs of both logs agree (rule 18).
-    pub(super) fn replica(own: &LogSummary, node: NodeId, summary: ReplicaSummary) -> Self {
-        let log = summary.log;
-        let end = (own.epochs).common_end(own.offsets.end, log.epochs.entries(), log.offsets.end);
-        let mut from = log.offsets.start.max(log.log_start);
-        let mut intact = Vec::new();
-        for hole in &log.holes {
-            intact.push(from..hole.start.min(end));
-            from = from.max(hole.end);
-        }
-        intact.push(from..end);
-        intact.retain(|range| !range.is_empty());
-        Self {
-            node: Some((node, summary.broker_epoch)),
-            log,
-            intact,
-        }
+    /// The other replicas that have answered. Their records count as far as the leader epochs of both
+    /// logs agree (rule 18), and within an [`OpenHole`] only if something confirms them.
+    /// `is_complete` says that no further replica will answer.
+    pub(super) fn replicas(
+        own: &LogSummary,
+        registration: &PartitionRegistration,
+        others: Vec<(NodeId, ReplicaSummary)>,
+        is_complete: bool,
+    ) -> Vec<Self> {
+        let open_holes = open_holes(own, &others);
+        let source = |(node, summary): (NodeId, ReplicaSummary)| {
+            let log = summary.log;
+            let mut end =
+                (own.epochs).common_end(own.offsets.end, log.epochs.entries(), log.offsets.end);
+            // A replica that shares a batch after the hole has the same records before it.
+            let hole = open_holes
+                .iter()
+                .find(|it| it.offsets.start < end && end <= it.offsets.end);
+            if let Some(hole) = hole {
+                // An eligible replica has all that is committed, and at the log's end no batch depends on the rest.
+                let is_confirmed = is_complete
+                    || (hole.offsets.end == own.offsets.end && is_eligible(registration, node));
+                if !is_confirmed {
+                    end = end.min(log.high_watermark.max(hole.offsets.start));
+                }
+                end = end.min(hole.disputed_from);
+            }
+            Self {
+                node: Some((node, summary.broker_epoch)),
+                intact: intact_ranges(&log, end),
+                log,
+            }
+        };
+        others.into_iter().map(source).collect()
     }
 
     /// The uploaded records of a log that was never compacted. Each batch must have the epoch that the
@@ -54,6 +96,19 @@ impl Source {
         let range = self.intact.iter().find(|range| range.contains(&offset));
         range.map(|range| range.end)
     }
+}
+
+/// The offsets below `end` that a log can read.
+fn intact_ranges(log: &LogSummary, end: Offset) -> Vec<Range<Offset>> {
+    let mut from = log.offsets.start.max(log.log_start);
+    let mut intact = Vec::new();
+    for hole in &log.holes {
+        intact.push(from..hole.start.min(end));
+        from = from.max(hole.end);
+    }
+    intact.push(from..end);
+    intact.retain(|range| !range.is_empty());
+    intact
 }
 
 /// The first source that has an offset, and how far it is intact from there on.

@@ -343,6 +343,8 @@ fn mirror_rule_22_aborts_that_a_full_disk_refuses_are_written_again() {
             .record(1000, None, None);
         cluster.copy(&[stored_batch(&open.build(), 0, 1)]);
         cluster.flush(0);
+        // The WAL runs while the node applies the failover, so the disk must be full before.
+        cluster.members[0].set_full(true);
         cluster.fail_over();
         cluster.refuse_unflushed(0);
         let leader = cluster.replica(0).expect("it runs");

@@ -113,6 +113,31 @@ fn a_damaged_end_mark_is_replaced() {
 }
 
 #[test]
+fn a_log_that_is_lost_together_with_its_end_mark_is_not_taken_for_a_new_one() {
+    for is_deleted in [false, true] {
+        let (disk, ..) = written();
+        let logs = names(&disk, dir()).into_iter();
+        for name in logs.filter(|name| name.contains(".log")) {
+            put(&disk, &name, None);
+        }
+        put(&disk, "/data/metadata-end", (!is_deleted).then_some(b"x"));
+        assert!(check(&disk).is_err_and(|it| it.is_damage()));
+    }
+}
+
+#[test]
+fn a_cut_record_does_not_pass_for_a_torn_write_if_the_end_mark_is_damaged_too() {
+    let (disk, ..) = written();
+    let logs = names(&disk, dir()).into_iter();
+    let newest = logs.filter(|name| name.contains(".log")).max();
+    let newest = newest.expect("there is one");
+    let bytes = contents(&disk, &newest);
+    put(&disk, &newest, Some(&bytes[..bytes.len() - 1]));
+    put(&disk, "/data/metadata-end", Some(b"x"));
+    assert!(check(&disk).is_err_and(|it| it.is_damage()));
+}
+
+#[test]
 fn a_crash_while_it_starts_over_neither_makes_it_a_voter_nor_loses_the_old_log() {
     let segment = "00000000000000000000.log";
     for point in 1.. {

@@ -54,26 +54,73 @@ async fn no_flipped_bit_in_the_last_header_of_a_sealed_segment_ends_the_log() {
     }
 }
 
-/// Appends three batches of each epoch to the replica on node 1.
-fn append_epochs(cluster: &Cluster, epochs: &[i32]) {
-    let log = cluster.log(1);
+/// Appends three batches of each epoch to the replica on a node.
+fn append_epochs(cluster: &Cluster, at: usize, epochs: &[i32]) {
+    let log = cluster.log(at);
     for epoch in epochs.iter().flat_map(|epoch| [*epoch; 3]) {
         let end = log.offsets().log_end;
         let batch = stored_batch(&numbered(0..1)[0], end.get(), epoch);
         (log.append_as_follower(end, batch, Admission::unbounded())).expect("appended");
     }
-    cluster.logs(1).wal().sync_all().expect("synced");
+    cluster.logs(at).wal().sync_all().expect("synced");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_batch_that_begins_an_epoch_is_not_taken_for_one_of_the_epoch_before() {
     let mut cluster = Cluster::start(2, plain()).await;
-    append_epochs(&cluster, &[5, 6]);
+    append_epochs(&cluster, 1, &[5, 6]);
     crash_twice(&mut cluster, 1);
     flip(&cluster, 1, 3, 80, 0);
     cluster.restart(1);
     let epoch = cluster.log(1).epoch_at(Offset::new(3));
     assert_eq!(epoch, Some(LeaderEpoch::new(6)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_batch_of_a_segment_keeps_the_epoch_of_its_header_too() {
+    let mut cluster = Cluster::start(2, plain()).await;
+    append_epochs(&cluster, 1, &[5, 5, 5, 6]);
+    crash_twice(&mut cluster, 1);
+    flip(&cluster, 1, 9, 80, 0);
+    cluster.restart(1);
+    let epoch = cluster.log(1).epoch_at(Offset::new(9));
+    assert_eq!(epoch, Some(LeaderEpoch::new(6)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_hole_of_an_unknown_epoch_is_not_filled_with_the_records_of_a_deposed_leader() {
+    for is_copy_away in [false, true] {
+        let mut cluster = Cluster::start(3, plain()).await;
+        append_epochs(&cluster, 0, &[5, 5]);
+        (1..3).for_each(|at| append_epochs(&cluster, at, &[5, 6]));
+        crash_twice(&mut cluster, 1);
+        // Without its magic byte the header tells nothing.
+        flip(&cluster, 1, 3, 16, 0);
+        let is_repaired = |it: &Cluster| !it.log(1).is_damaged();
+        if is_copy_away {
+            cluster.stop(2, Stop::Clean);
+            cluster.restart(1);
+            assert!(!cluster.run(is_repaired).await);
+            cluster.restart(2);
+        } else {
+            cluster.restart(1);
+        }
+        cluster.until("repair", is_repaired).await;
+        let epoch = cluster.log(1).epoch_at(Offset::new(3));
+        assert_eq!(epoch, Some(LeaderEpoch::new(6)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_an_uncommitted_end_is_repaired_from_the_leader_while_a_replica_is_away() {
+    let mut cluster = Cluster::start(3, plain()).await;
+    let epoch = cluster.registration().leader_epoch.get();
+    (0..3).for_each(|at| append_epochs(&cluster, at, &[epoch]));
+    (1..3).for_each(|at| cluster.stop(at, Stop::Clean));
+    cluster.damage(1, &segment(0), &Damage::CutTo(150));
+    cluster.restart(1);
+    assert!(cluster.log(1).is_damaged());
+    cluster.until("repair", |it| !it.log(1).is_damaged()).await;
 }
 
 #[tokio::test(start_paused = true)]
