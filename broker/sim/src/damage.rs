@@ -4,6 +4,7 @@
 //! In half of the runs that is the same node for all records, and any of its files may be hit. In the
 //! others each node has its own ranges of offsets, so all replicas are damaged in different places.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -51,6 +52,8 @@ pub(super) enum DamagePlan {
 pub(super) struct DamageState {
     /// An earlier state of the disk of [`DamagePlan::OneNode`].
     older_copy: Option<DiskCopy>,
+    /// The topic ids in that copy, see [`topic_ids`].
+    older_topics: BTreeMap<PathBuf, Vec<u8>>,
     /// Whether the faults have ended.
     pub(super) is_over: bool,
 }
@@ -138,9 +141,11 @@ impl Nemesis {
     fn any_damage(&self, machine: &Machine, disk: &SimDisk) -> Option<(PathBuf, Damage)> {
         let cluster = &self.cluster;
         let mut state = self.damage.lock();
-        let older = state.older_copy.clone();
+        let (older, older_topics) = (state.older_copy.clone(), state.older_topics.clone());
+        let topics = topic_ids(disk);
         if older.is_none() || cluster.chance(30) {
             state.older_copy = Some(disk.copy());
+            state.older_topics.clone_from(&topics);
         }
         let mut files = disk.files(Path::new(DATA_DIR));
         let can_lose_metadata = others_have_the_metadata(cluster, machine);
@@ -158,6 +163,8 @@ impl Nemesis {
         let keeps_its_end = !can_lose_metadata
             && path.starts_with(Path::new(DATA_DIR).join(METADATA_FILES[1]))
             && path.extension().is_some_and(|it| it == "log");
+        // A segment does not name its topic, so one of a deleted topic would pass for an older copy.
+        let is_of_same_topic = folder.is_none_or(|it| topics.get(it) == older_topics.get(it));
         Some(match (cluster.rng.below(12), older, folder) {
             // A volume is not replaced under a process.
             (0 | 1, Some(older), _) if !machine.is_running() => {
@@ -181,7 +188,7 @@ impl Nemesis {
             (3, _, Some(folder)) => (folder.to_owned(), Damage::Delete),
             (5, ..) => (path, Damage::Delete),
             _ if keeps_its_end => (path, Damage::FlipBit(cluster.rng.below(length * 8))),
-            (4, Some(older), _) => (path, Damage::Restore(older)),
+            (4, Some(older), _) if is_of_same_topic => (path, Damage::Restore(older)),
             (6, ..) => (path, Damage::CutTo(cluster.rng.below(length))),
             _ => (path, damage_within(cluster, 0..length, length)),
         })
@@ -194,6 +201,19 @@ fn others_have_the_metadata(cluster: &Cluster, machine: &Machine) -> bool {
     let mut others = cluster.serving_nodes();
     others.retain(|it| it.process.machine != machine.id && Some(it.raft.image().index()) == newest);
     others.len() + 1 == cluster.machines.len()
+}
+
+/// The contents of `partition.json` in each directory that has a readable one.
+fn topic_ids(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = disk.files(Path::new(DATA_DIR));
+    files.retain(|(path, _)| path.ends_with("partition.json"));
+    let read = |(path, length): (PathBuf, u64)| {
+        let mut bytes = vec![0; length as usize];
+        let file = disk.open(&path, OpenMode::Read).ok()?;
+        file.read_exact_at(&mut bytes, 0).ok()?;
+        Some((path.parent()?.to_owned(), bytes))
+    };
+    files.into_iter().filter_map(read).collect()
 }
 
 fn is_of_partition(path: &Path) -> bool {

@@ -412,6 +412,7 @@ impl Machine {
             "damaged",
             "corrupt",
             "old copy",
+            "holds no metadata",
             "Input/output error",
             "entity not found",
             "the WAL has ended",

@@ -237,10 +237,12 @@ impl SegmentFile {
                 max_timestamp_before = max_timestamp_before.max(batch.header.max_timestamp);
             }
         }
-        match index
-            .store(disk, u32::MAX, true)
-            .map_err(LogError::io("writing", &self.index_path()))
-        {
+        let stored = index.store(disk, u32::MAX, true);
+        if (stored.as_ref()).is_err_and(|it| it.kind() == io::ErrorKind::NotFound) {
+            // The directory is gone. The survey finds that, and the repair reads the open file.
+            return Ok(index);
+        }
+        match stored.map_err(LogError::io("writing", &self.index_path())) {
             // The index stays in memory until there is room.
             Err(error) if error.is_retriable() => Ok(index),
             stored => stored.map(|()| index),

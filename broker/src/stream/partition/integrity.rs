@@ -41,6 +41,10 @@ impl Partition {
             self.recall_damage(registration);
             state.integrity.is_end_verified = self.log.end_state() == EndState::Verified;
         }
+        if registration.damaged_replica(self.node).is_some() {
+            // A report that timed out may be committed after the repair, and must be withdrawn.
+            self.log.request_attention();
+        }
         // A mirror has the epochs of another cluster.
         if (is_elected || state.epoch.is_none()) && registration.mirror.is_none() {
             self.check_last_epoch(registration.leader_epoch);
@@ -90,7 +94,6 @@ impl Partition {
         if reported.damage.may_lack_end {
             self.log.set_end_state(EndState::Unknown);
         }
-        self.log.request_attention();
     }
 
     /// This replica leads, or has all that its leader has committed.

@@ -83,7 +83,10 @@ impl Partition {
             high_watermark,
             end: offsets.log_end,
         };
-        let is_eligible = leader.isr.is_member(follower) || leader.elr.contains(&follower);
+        let has_records = follower_state.flushed_end > follower_state.local_start;
+        // A follower that has lost its records may begin within a batch, and has nothing to keep.
+        let is_eligible = (leader.isr.is_member(follower) || leader.elr.contains(&follower))
+            && (has_records || split_batch.is_none_or(|(node, _)| node != follower));
         let limited = mirror_limit
             .into_iter()
             .chain(batch_limit)

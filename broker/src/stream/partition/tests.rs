@@ -1072,6 +1072,24 @@ fn a_follower_whose_log_ends_within_a_batch_of_its_leader_resumes_before_that_ba
 }
 
 #[test]
+fn an_eligible_follower_without_records_resumes_before_the_batch_with_its_log_start() {
+    let node = TestNode::running();
+    let (leader, follower) = (node.partition("t"), node.partition("other"));
+    follow_on(&leader, 0, placed(4, 0, 1)).expect("it continues");
+    node.wal.sync_all().expect("synced");
+    let start = Offset::new(2);
+    (follower.log())
+        .truncate_fully_and_start_at(crate::log::LocalStart::at(start))
+        .expect("no faults");
+    lead(&leader, &registration(7, &[0, 1], &[0, 1]));
+    resume_with(&leader, &follower).expect("it resumes");
+    let read = leader.read_records(LeaderEpoch::new(7), NodeId::new(1), start, 1);
+    assert!(read.is_err());
+    resume_with(&leader, &follower).expect("it resumes");
+    assert_eq!(follower.log().offsets().log_end, Offset::FIRST);
+}
+
+#[test]
 fn rule_24_a_gap_that_compaction_has_left_in_the_leaders_log_is_no_conflict() {
     let node = TestNode::running();
     node.partitions.expect_repairs();

@@ -226,6 +226,36 @@ async fn a_segment_that_is_deleted_while_it_is_open_is_written_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_directory_that_is_deleted_while_its_segments_are_open_is_written_again() {
+    let cluster = with_30_records(2).await;
+    cluster.logs(0).close().expect("checkpointed");
+    cluster.damage(0, FOLDER.as_ref(), &Damage::Delete);
+    assert_eq!(offsets(&cluster, 0, 5).0, Vec::from_iter(5..30));
+    cluster.scrub(0);
+    assert_heals(&cluster).await;
+    assert_eq!(cluster.segments(0), cluster.segments(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_report_that_is_committed_after_the_repair_is_withdrawn() {
+    let cluster = with_30_records(3).await;
+    assert!(!cluster.run(|it| !it.is_intact()).await);
+    let node = NodeId::new(1);
+    let damage = crate::metadata::Damage {
+        holes: Vec::from_iter(Some(Offset::new(3)..Offset::new(4))),
+        ..Default::default()
+    };
+    cluster.command(Command::ReportDamage {
+        node,
+        epoch: cluster.plane_image().node(node).expect("registered").epoch,
+        replicas: vec![(cluster.id, damage)],
+    });
+    let is_reported = |it: &Cluster| it.registration().damaged_replica(node).is_some();
+    assert!(is_reported(&cluster));
+    cluster.until("withdrawal", |it| !is_reported(it)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn without_an_intact_copy_the_other_records_are_served_until_the_loss_is_accepted() {
     for nodes in [1, 3] {
         let mut cluster = with_30_records(nodes).await;
