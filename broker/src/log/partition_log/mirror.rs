@@ -121,6 +121,12 @@ impl Log {
         Ok(())
     }
 
+    /// Ends the open transactions that have no batch left. The source may never have had any of them, if
+    /// it was a mirror of this log, and then it writes no marker.
+    pub(crate) fn forget_deleted_transactions(&self) {
+        self.state.lock().forget_deleted_transactions();
+    }
+
     /// Removes the leader epochs that have no records, because the source's next one may be lower.
     pub(crate) fn forget_empty_epochs(&self) {
         self.state.lock().forget_empty_epochs();

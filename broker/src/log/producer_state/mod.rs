@@ -197,6 +197,20 @@ impl ProducerStateManager {
             .retain(|(_, marker)| *marker >= high_watermark.get());
     }
 
+    /// Removes the open transactions whose batches all are below `log_start`. Returns whether there
+    /// were any.
+    pub(crate) fn forget_deleted_transactions(&mut self, log_start: Offset) -> bool {
+        let (count, start) = (self.open.len(), log_start.get());
+        self.open.retain(|_, id| {
+            let is_deleted = |it: &&mut ProducerStateEntry| {
+                it.batches.last().is_some_and(|it| it.last_offset < start)
+            };
+            let deleted = self.entries.get_mut(id).filter(is_deleted);
+            deleted.map(|it| it.transaction_start = None).is_none()
+        });
+        self.open.len() < count
+    }
+
     /// The transaction that a batch aborts. To be called before `apply`.
     pub(crate) fn aborted_by(
         &self,

@@ -22,8 +22,8 @@ const CATCH_UP_FILE: &str = "catch-up";
 const FILE_BYTES: usize = 20;
 
 /// The file with the end of the log. It is overwritten after each sync of the log, and synced only
-/// for a vote or a change of members. So it is exact after the end of a process, may be behind after a power loss, and is never
-/// ahead.
+/// for a vote, a change of members or a new segment. So it is exact after the end of a process, may be
+/// behind after a power loss, and is never ahead.
 pub(super) struct EndMark {
     path: PathBuf,
     file: Arc<dyn DiskFile>,

@@ -152,8 +152,10 @@ impl RaftWalStorage {
             self.hard_state = hard_state.clone();
         }
         let record = self.record(entries.iter());
+        let segment = self.segments.end().segment;
         self.segments.append(record)?;
-        self.note_end(is_decisive)?;
+        // Nothing else shows that the newest segment is missing.
+        self.note_end(is_decisive || self.segments.end().segment != segment)?;
         if let Some(first) = entries.first() {
             let keep = first
                 .index

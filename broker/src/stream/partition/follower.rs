@@ -72,6 +72,12 @@ impl Partition {
         let known_leader = self.state.lock().known_leader();
         let acks = session.begin_truncation(known_leader, id)?;
         self.defend_committed_records(resume_point)?;
+        if let Some(end) = self.proven_end(resume_point) {
+            // The next session resumes there.
+            let truncated = self.log.truncate_to(end);
+            truncated.map_err(|error| FollowerLogError::from(error).reject_reason())?;
+            return Err(RejectReason::NotYetKnown);
+        }
         let offsets = self.log.offsets();
         // Records below either log's start were deleted on purpose, so none of them is lost here.
         let first_needed = offsets.local_start.max(resume_point.start_at);

@@ -156,6 +156,19 @@ impl Partition {
         Err(RejectReason::Storage(why))
     }
 
+    /// Where a log that may be an old copy has to end, if its leader would let it keep more. The leader
+    /// trusts an eligible follower beyond what their epochs prove, but an old copy may have records that
+    /// the replica has replaced since.
+    pub(super) fn proven_end(&self, point: &ResumePoint) -> Option<Offset> {
+        if self.log.end_state() != EndState::Unknown || self.state.lock().is_mirror() {
+            return None;
+        }
+        let offsets = self.log.offsets();
+        let own = self.log.epochs_below(offsets.flushed_end);
+        let shared = own.common_end(offsets.flushed_end, &point.epochs, point.leader_log?.end);
+        Some(shared.max(offsets.high_watermark)).filter(|end| *end < point.truncate_to)
+    }
+
     /// What the metadata should say of this replica.
     pub(in crate::stream) fn damage(&self) -> Damage {
         let mut holes = self.log.damage().ranges;

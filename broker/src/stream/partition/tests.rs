@@ -1090,6 +1090,30 @@ fn an_eligible_follower_without_records_resumes_before_the_batch_with_its_log_st
 }
 
 #[test]
+fn an_eligible_follower_on_an_old_copy_keeps_no_uncommitted_records_of_a_deposed_leader() {
+    let node = TestNode::running();
+    node.partitions.expect_repairs();
+    let (leader, follower) = (node.partition("t"), node.partition("other"));
+    // With a gap in the leader's log, the epochs can't prove that the follower has other records.
+    follow_on(&leader, 0, placed(1, 0, 1)).expect("it continues");
+    follow_on(&leader, 1, placed(1, 3, 2)).expect("a hole is filled");
+    let led_by_1 = PartitionRegistration {
+        leader: Some(NodeId::new(1)),
+        ..registration(7, &[0, 1], &[1])
+    };
+    follow(&follower, &led_by_1);
+    follow_on(&follower, 0, placed(1, 0, 1)).expect("it continues");
+    follow_on(&follower, 1, placed(3, 1, 1)).expect("it continues");
+    node.wal.sync_all().expect("synced");
+    leader.log().advance_high_watermark(Offset::new(4));
+    follower.log().advance_high_watermark(Offset::new(1));
+    follower.log().set_end_state(EndState::Unknown);
+    lead(&leader, &registration(7, &[0, 1], &[0, 1]));
+    let resumed = resume_with(&leader, &follower);
+    assert_eq!(follower.log().offsets().log_end.get(), 1, "{resumed:?}");
+}
+
+#[test]
 fn rule_24_a_gap_that_compaction_has_left_in_the_leaders_log_is_no_conflict() {
     let node = TestNode::running();
     node.partitions.expect_repairs();

@@ -248,6 +248,28 @@ fn mirror_rule_9_every_replica_begins_again_where_the_leader_does() {
 }
 
 #[test]
+fn mirror_rule_9_a_transaction_whose_records_are_all_deleted_holds_no_consumer_back() {
+    let mut cluster = Cluster::mirroring(2);
+    let open = |producer, base| {
+        let batch = BatchBuilder::new(Compression::None)
+            .transactional(ProducerId::new(producer), ProducerEpoch::FIRST, 0)
+            .record(1000, None, None);
+        stored_batch(&batch.build(), base, 1)
+    };
+    cluster.copy(&[open(1 << 20, 0), fetched("a", 1, 2, 1), open(2 << 20, 3)]);
+    cluster.run(4);
+    let leader = cluster.replica(0).expect("it runs");
+    let epoch = leader.led_epoch().expect("it leads");
+    (leader.follow_log_start(epoch, Offset::new(1))).expect("it leads");
+    cluster.run(4);
+    cluster.tick();
+    for member in 0..3 {
+        let offsets = cluster.replica(member).expect("it runs").offsets();
+        assert_eq!((offsets.log_start.get(), offsets.last_stable.get()), (1, 3));
+    }
+}
+
+#[test]
 fn mirror_rule_9_no_replica_applies_retention_until_the_takeover() {
     let config = LogConfig {
         retention_bytes: Some(0),

@@ -76,6 +76,26 @@ fn a_lost_vote_does_not_pass_for_a_torn_write_after_a_power_loss() {
 }
 
 #[test]
+fn a_lost_last_segment_is_noticed_after_a_power_loss() {
+    for seed in 0..8 {
+        let (disk, mut model, mut storage) = written();
+        let newest = |disk: &SimDisk| {
+            let logs = names(disk, dir()).into_iter();
+            logs.filter(|name| name.contains(".log")).max()
+        };
+        let before = newest(&disk);
+        while newest(&disk) == before {
+            let after = next(&model, &APPEND);
+            storage = carry_out(&disk, storage, &model, &after, &APPEND).expect("no faults");
+            model = after;
+        }
+        let disk = disk.crash(seed);
+        put(&disk, &newest(&disk).expect("there is one"), None);
+        assert!(check(&disk).is_err_and(|it| it.is_damage()), "seed {seed}");
+    }
+}
+
+#[test]
 fn each_flip_cut_and_deletion_is_noticed_after_a_kill_and_while_running() {
     let (disk, _, storage) = written();
     check(&disk).expect("intact");
