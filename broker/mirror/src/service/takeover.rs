@@ -252,7 +252,9 @@ impl MirrorService {
         let limited = some_of(names.filter(|name| {
             Retention::of(&self.context().settings.topic(&current.image, name)).is_limited()
         }));
-        let are_paused = topics.iter().all(|(_, it)| it.state == MirrorState::Paused);
+        let are_paused = !topics
+            .iter()
+            .any(|(it, _)| current.image.follows_source(it.id));
         let advice = retention_advice(dry_run, are_paused, current.image.cluster_version());
         (!limited.is_empty()).then(|| {
             format!(

@@ -121,10 +121,9 @@ impl Log {
         Ok(())
     }
 
-    /// Ends the open transactions that have no batch left. The source may never have had any of them, if
-    /// it was a mirror of this log, and then it writes no marker.
-    pub(crate) fn forget_deleted_transactions(&self) {
-        self.state.lock().forget_deleted_transactions();
+    /// In a mirror, an open transaction whose batches all are deleted holds no consumer back.
+    pub(crate) fn set_is_mirror(&self, is_mirror: bool) {
+        self.state.lock().set_is_mirror(is_mirror);
     }
 
     /// Removes the leader epochs that have no records, because the source's next one may be lower.

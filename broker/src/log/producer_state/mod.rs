@@ -182,7 +182,22 @@ impl ProducerStateManager {
     /// The first offset that `read_committed` consumers must not read: the start of a transaction
     /// that is open, or whose marker is not committed yet.
     pub(crate) fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
-        let open = self.open.first_key_value().map(|(first, _)| *first);
+        self.first_unstable_from(Offset::FIRST, high_watermark)
+    }
+
+    /// Like `first_unstable`, without the open transactions whose batches all are below `start`.
+    pub(crate) fn first_unstable_from(
+        &self,
+        start: Offset,
+        high_watermark: Offset,
+    ) -> Option<Offset> {
+        let is_below = |id: &i64| {
+            let last = self.entries.get(id).and_then(|it| it.batches.last());
+            last.is_some_and(|it| it.last_offset < start.get())
+        };
+        let mut open = self.open.iter();
+        let open = open.find(|(first, id)| **first >= start.get() || !is_below(id));
+        let open = open.map(|(first, _)| *first);
         let ended = self
             .ended
             .iter()
@@ -195,20 +210,6 @@ impl ProducerStateManager {
     pub(crate) fn forget_ended_transactions(&mut self, high_watermark: Offset) {
         self.ended
             .retain(|(_, marker)| *marker >= high_watermark.get());
-    }
-
-    /// Removes the open transactions whose batches all are below `log_start`. Returns whether there
-    /// were any.
-    pub(crate) fn forget_deleted_transactions(&mut self, log_start: Offset) -> bool {
-        let (count, start) = (self.open.len(), log_start.get());
-        self.open.retain(|_, id| {
-            let is_deleted = |it: &&mut ProducerStateEntry| {
-                it.batches.last().is_some_and(|it| it.last_offset < start)
-            };
-            let deleted = self.entries.get_mut(id).filter(is_deleted);
-            deleted.map(|it| it.transaction_start = None).is_none()
-        });
-        self.open.len() < count
     }
 
     /// The transaction that a batch aborts. To be called before `apply`.

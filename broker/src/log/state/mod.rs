@@ -54,6 +54,7 @@ pub(crate) struct LogState {
     /// The epoch of the record before the log start, if it is known. Only in memory.
     epoch_before_start: Option<LeaderEpoch>,
     takeover: Option<Box<LogTakeover>>,
+    is_mirror: bool,
     producers: ProducerStateManager,
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
@@ -116,6 +117,7 @@ impl LogState {
             epochs: recovered.epochs,
             epoch_before_start: None,
             takeover: None,
+            is_mirror: false,
             producers: recovered.producers,
             producers_version: recovered.producers_version,
             unreplayed_from: recovered.unreplayed_from,
@@ -205,8 +207,15 @@ impl LogState {
 
     /// See [`LogOffsets::last_stable`].
     pub(crate) fn last_stable(&self) -> Offset {
+        // A source that was a mirror of this log may never have had a deleted transaction, and then
+        // writes no marker.
+        let start = if self.is_mirror {
+            self.log_start
+        } else {
+            Offset::FIRST
+        };
         self.producers
-            .first_unstable(self.high_watermark)
+            .first_unstable_from(start, self.high_watermark)
             .map_or(self.high_watermark, |first| {
                 first.min(self.high_watermark).max(self.log_start)
             })

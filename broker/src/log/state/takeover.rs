@@ -17,11 +17,8 @@ pub(crate) struct LogTakeover {
 }
 
 impl LogState {
-    /// See [`crate::log::Log::forget_deleted_transactions`].
-    pub(crate) fn forget_deleted_transactions(&mut self) {
-        if self.producers.forget_deleted_transactions(self.log_start) {
-            self.producers_version += 1;
-        }
+    pub(crate) fn set_is_mirror(&mut self, is_mirror: bool) {
+        self.is_mirror = is_mirror;
     }
 
     pub(crate) fn set_takeover(&mut self, takeover: Option<LogTakeover>) {

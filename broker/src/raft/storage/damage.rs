@@ -85,7 +85,10 @@ impl RaftWalStorage {
             // With its first snapshot alone, a founder would form a second group.
             Ok(None) if may_be_lost => {
                 let mark = EndMark::path(data_dir);
-                let what = format!("its log has no records, and {} is missing", mark.display());
+                let what = format!(
+                    "its log has no records, and {} is missing (if this node has never served, empty its data directory)",
+                    mark.display()
+                );
                 return Err(RaftError::corrupt(dir, what));
             }
             Ok(None) => {}
@@ -125,6 +128,10 @@ impl RaftWalStorage {
         match EndMark::create(self.disk.as_ref(), data_dir, self.segments.end()) {
             Err(error) if error.is_storage_full() => {
                 tracing::warn!(%error, "the end of the metadata log is not noted until the next start");
+                // An empty file would look like damage.
+                if Self::check_end_mark(self.disk.as_ref(), data_dir).is_err() {
+                    EndMark::remove(self.disk.as_ref(), data_dir)?;
+                }
             }
             created => self.end_mark = Some(created?),
         }
@@ -181,7 +188,7 @@ impl RaftWalStorage {
         let later = self.entries.iter().filter(|entry| entry.index > index);
         let record = self.record(later);
         self.segments.replace_all(record)?;
-        self.note_end(false)?;
+        self.note_end(true)?;
         self.compact(index, members)
     }
 }

@@ -78,6 +78,9 @@ impl Partition {
             truncated.map_err(|error| FollowerLogError::from(error).reject_reason())?;
             return Err(RejectReason::NotYetKnown);
         }
+        if self.awaits_report(resume_point) {
+            return Err(RejectReason::NotYetKnown);
+        }
         let offsets = self.log.offsets();
         // Records below either log's start were deleted on purpose, so none of them is lost here.
         let first_needed = offsets.local_start.max(resume_point.start_at);

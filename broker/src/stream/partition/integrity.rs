@@ -20,6 +20,8 @@ pub(super) struct IntegrityState {
     checked_epoch: Option<LeaderEpoch>,
     /// A copy of what the log says, because each commit round of a follower asks.
     is_end_verified: bool,
+    /// Whether the registration says that the log may lack records at its end.
+    is_unknown_end_reported: bool,
     /// Whether the whole log is being read, because a follower is to drop its own.
     is_verifying: bool,
     /// The registration's.
@@ -51,6 +53,7 @@ impl Partition {
         }
         let (integrity, epoch) = (&mut state.integrity, Some(registration.leader_epoch));
         integrity.unclean_epoch = registration.unclean_epoch;
+        integrity.is_unknown_end_reported = registration.may_lack_end(self.node);
         let compares = registration.replicas.len() > 1
             && (!integrity.is_end_verified || registration.has_conflict())
             && integrity.checked_epoch != epoch
@@ -167,6 +170,19 @@ impl Partition {
         let own = self.log.epochs_below(offsets.flushed_end);
         let shared = own.common_end(offsets.flushed_end, &point.epochs, point.leader_log?.end);
         Some(shared.max(offsets.high_watermark)).filter(|end| *end < point.truncate_to)
+    }
+
+    /// Whether a log that may be an old copy lacks tombstones that its leader has purged. The leader exempts
+    /// an eligible follower from rule 17, so the session waits until the report has ended that.
+    pub(super) fn awaits_report(&self, point: &ResumePoint) -> bool {
+        let is_behind_purge = point
+            .leader_log
+            .is_some_and(|it| point.truncate_to < it.purged_end);
+        is_behind_purge
+            && point.truncate_to > self.log.offsets().local_start
+            && self.log.end_state() == EndState::Unknown
+            && self.signals.reports_damage()
+            && !self.state.lock().integrity.is_unknown_end_reported
     }
 
     /// What the metadata should say of this replica.

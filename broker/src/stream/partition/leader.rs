@@ -384,9 +384,6 @@ impl Partition {
     /// the log start without a notification.
     pub(in crate::stream) fn tick(&self, now: Duration, lag_max: Duration) {
         let mut state = self.state.lock();
-        if state.is_mirror() {
-            self.log.forget_deleted_transactions();
-        }
         if state.mirror.is_some() {
             drop(state);
             let _gate = self.append_gate.read();

@@ -62,6 +62,9 @@ impl Partition {
         let was_mirror = self
             .is_mirror
             .swap(registration.is_mirror(), Ordering::AcqRel);
+        if was_mirror != registration.is_mirror() {
+            self.log.set_is_mirror(!was_mirror);
+        }
         state.set_mirror_marks(registration.mirror.as_deref(), leads);
         // A reset comes first, because a recovery would compare the records that it drops.
         let leads = leads && state.due_reset().is_none();

@@ -1111,6 +1111,9 @@ fn an_eligible_follower_on_an_old_copy_keeps_no_uncommitted_records_of_a_deposed
     lead(&leader, &registration(7, &[0, 1], &[0, 1]));
     let resumed = resume_with(&leader, &follower);
     assert_eq!(follower.log().offsets().log_end.get(), 1, "{resumed:?}");
+    // The gap may have had a tombstone, so it waits until it is no longer eligible (rule 17).
+    let resumed = resume_with(&leader, &follower);
+    assert_eq!(resumed, Err(RejectReason::NotYetKnown));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use chronik_base::ids::{BrokerEpoch, NodeId, Offset};
+use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 use super::{ReplicaSummary, is_eligible};
 use crate::log::{LogSummary, SegmentHoles};
@@ -22,25 +22,32 @@ pub(super) struct Source {
 /// nothing tells its own, and a deposed leader may have other records of that epoch there.
 struct OpenHole {
     offsets: Range<Offset>,
+    epoch: LeaderEpoch,
     /// Where another replica has a newer epoch within it, which may be the lost one.
     disputed_from: Offset,
 }
 
 fn open_holes(own: &LogSummary, others: &[(NodeId, ReplicaSummary)]) -> Vec<OpenHole> {
-    let runs = own.holes.chunk_by(|hole, next| hole.end == next.start);
-    let open = runs.filter_map(|run| {
-        let (start, end) = (run.first()?.start, run.last()?.end);
-        let (epoch, span) = own.epochs.span_at(Offset::try_from(end.get() - 1).ok()?)?;
-        let offsets = start.max(span.start)..end;
-        let entries = others.iter().flat_map(|it| it.1.log.epochs.entries());
-        let newer = entries.filter(|it| it.epoch > epoch && offsets.contains(&it.start));
-        let disputed_from = newer.map(|it| it.start).min().unwrap_or(end);
-        (end == span.end.min(own.offsets.end)).then_some(OpenHole {
-            offsets,
-            disputed_from,
-        })
-    });
-    open.collect()
+    let mut open = Vec::new();
+    for run in own.holes.chunk_by(|hole, next| hole.end == next.start) {
+        let (mut start, end) = (run[0].start.max(own.log_start), run[run.len() - 1].end);
+        while let Some((epoch, span)) = own.epochs.span_at(start).filter(|_| start < end) {
+            let offsets = start..span.end.min(own.offsets.end);
+            if offsets.is_empty() || offsets.end > end {
+                break;
+            }
+            let entries = others.iter().flat_map(|it| it.1.log.epochs.entries());
+            let newer = entries.filter(|it| it.epoch > epoch && offsets.contains(&it.start));
+            let disputed_from = newer.map(|it| it.start).min().unwrap_or(offsets.end);
+            start = offsets.end;
+            open.push(OpenHole {
+                offsets,
+                epoch,
+                disputed_from,
+            });
+        }
+    }
+    open
 }
 
 impl Source {
@@ -62,14 +69,20 @@ impl Source {
             let hole = open_holes
                 .iter()
                 .find(|it| it.offsets.start < end && end <= it.offsets.end);
-            if let Some(hole) = hole {
-                // An eligible replica has all that is committed, and at the log's end no batch depends on the rest.
-                let is_confirmed = is_complete
-                    || (hole.offsets.end == own.offsets.end && is_eligible(registration, node));
-                if !is_confirmed {
-                    end = end.min(log.high_watermark.max(hole.offsets.start));
+            // An eligible replica has all that is committed, and at the log's end no batch depends on the rest.
+            let is_trusted = |it: &OpenHole| {
+                it.offsets.end == own.offsets.end && is_eligible(registration, node)
+            };
+            if let Some(hole) = hole.filter(|it| !is_trusted(it)) {
+                let mut confirmed_end = hole.offsets.start;
+                if is_complete {
+                    confirmed_end = hole.disputed_from;
                 }
-                end = end.min(hole.disputed_from);
+                // An unclean election may have replaced committed records.
+                if registration.unclean_epoch <= Some(hole.epoch) {
+                    confirmed_end = confirmed_end.max(log.high_watermark);
+                }
+                end = end.min(confirmed_end);
             }
             Self {
                 node: Some((node, summary.broker_epoch)),

@@ -262,11 +262,15 @@ fn mirror_rule_9_a_transaction_whose_records_are_all_deleted_holds_no_consumer_b
     let epoch = leader.led_epoch().expect("it leads");
     (leader.follow_log_start(epoch, Offset::new(1))).expect("it leads");
     cluster.run(4);
-    cluster.tick();
     for member in 0..3 {
         let offsets = cluster.replica(member).expect("it runs").offsets();
         assert_eq!((offsets.log_start.get(), offsets.last_stable.get()), (1, 3));
     }
+    // A takeover aborts it like the other one.
+    cluster.fail_over();
+    cluster.run(10);
+    let offsets = cluster.replica(2).expect("it runs").offsets();
+    assert_eq!(offsets.last_stable.get(), 6);
 }
 
 #[test]

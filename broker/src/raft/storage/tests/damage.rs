@@ -133,6 +133,16 @@ fn a_damaged_end_mark_is_replaced() {
 }
 
 #[test]
+fn a_full_disk_leaves_no_end_mark_that_looks_damaged() {
+    let (disk, _, storage) = written();
+    drop(storage);
+    put(&disk, "/data/metadata-end", None);
+    disk.set_capacity(Some(disk.used()));
+    drop(open_tracked(&disk));
+    RaftWalStorage::check_end_mark(&disk, data_dir()).expect("there is none");
+}
+
+#[test]
 fn a_log_that_is_lost_together_with_its_end_mark_is_not_taken_for_a_new_one() {
     for is_deleted in [false, true] {
         let (disk, ..) = written();

@@ -112,6 +112,20 @@ async fn rule_22_a_hole_of_an_unknown_epoch_is_not_filled_with_the_records_of_a_
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_22_a_hole_before_one_of_a_newer_epoch_gets_no_records_of_a_deposed_leader() {
+    let mut cluster = Cluster::start(3, plain()).await;
+    append_epochs(&cluster, 0, &[5; 4]);
+    (1..3).for_each(|at| append_epochs(&cluster, at, &[5, 5, 5, 6]));
+    crash_twice(&mut cluster, 1);
+    flip(&cluster, 1, 9, 16, 0);
+    flip(&cluster, 1, 10, 80, 0);
+    cluster.restart(1);
+    cluster.until("repair", |it| !it.log(1).is_damaged()).await;
+    let epoch = cluster.log(1).epoch_at(Offset::new(9));
+    assert_eq!(epoch, Some(LeaderEpoch::new(6)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_22_an_uncommitted_end_is_repaired_from_the_leader_while_a_replica_is_away() {
     let mut cluster = Cluster::start(3, plain()).await;
     let epoch = cluster.registration().leader_epoch.get();
