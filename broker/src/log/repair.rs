@@ -71,6 +71,20 @@ impl LogPiece {
         }
         true
     }
+
+    /// Whether a batch with records begins below `offset`, and ends above it.
+    pub fn has_batch_across(&self, offset: Offset) -> bool {
+        let mut rest = &self.batches[..];
+        while let Ok(header) = BatchHeader::read(rest) {
+            let is_across =
+                header.base_offset < offset.get() && offset.get() <= header.last_offset();
+            if is_across && header.count > 0 {
+                return true;
+            }
+            rest = rest.get(header.size()..).unwrap_or_default();
+        }
+        false
+    }
 }
 
 /// A segment, as a repair sees it.
@@ -266,6 +280,7 @@ impl Log {
             end,
             copied_bytes: 0,
             first_lost: None,
+            is_own_wrong: false,
             old,
         })
     }
@@ -298,7 +313,13 @@ impl Log {
                 && header.base() < offsets.end
                 && offsets.start < header.end()
             {
-                return Err(invalid(&"the copy has other batches"));
+                return Err(invalid(&format_args!(
+                    "the batch of the offsets {} to {} lies across an end of {} to {}",
+                    header.base(),
+                    header.last_offset(),
+                    offsets.start,
+                    offsets.end.get() - 1
+                )));
             }
         }
         Ok(batches)
@@ -342,12 +363,19 @@ pub struct SegmentRewrite {
     end: Offset,
     copied_bytes: usize,
     first_lost: Option<Offset>,
+    is_own_wrong: bool,
 }
 
 impl SegmentRewrite {
     /// The offsets that are still to be written.
     pub fn remaining(&self) -> Range<Offset> {
         self.next..self.end
+    }
+
+    /// Says that the old segment's intact batches are not the right ones either. It is set aside, and the
+    /// producer state is computed again.
+    pub fn distrust_own(&mut self) {
+        self.is_own_wrong = true;
     }
 
     /// Adds a piece of another copy. It begins at the remaining offsets.
@@ -467,10 +495,12 @@ impl SegmentRewrite {
         if file.truncations() != self.truncations || !log.state().has_file(file) {
             return Err(LogError::Replaced(file.path().to_owned()));
         }
-        if let Some(lost) = self.first_lost {
+        let lost_from = self.first_lost.map(|lost| {
             let holes = self.old.holes();
             let hole = holes.iter().find(|hole| hole.offsets.end > lost);
-            let from = hole.map_or(0, |hole| hole.bytes.start);
+            hole.map_or(0, |hole| hole.bytes.start)
+        });
+        if let Some(from) = self.is_own_wrong.then_some(0).or(lost_from) {
             set_aside::keep_copy(log.context(), file.path(), from.into()..u64::MAX);
             set_aside::enforce_limits(log.context());
         }
@@ -485,6 +515,11 @@ impl SegmentRewrite {
         let old = std::slice::from_ref(&self.old);
         replace_group(log, old, self.new.clone(), purged_end, self.output.path())?;
         maintenance.is_unreadable = false;
+        if self.is_own_wrong {
+            let mut state = log.state();
+            let from = state.unreplayed_from().map_or(base, |it| it.min(base));
+            state.set_unreplayed_from(Some(from));
+        }
         if self.first_lost.is_none() || self.copied_bytes > 0 {
             log.note_repair(&(base..end), self.copied_bytes);
         }

@@ -13,6 +13,7 @@ use crate::stream::replication::{RejectReason, ResumePoint};
 use crate::stream::resume_point::lacks_record;
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct IntegrityState {
     /// Whether this node is elected, and has no role until its log is checked.
     pub(super) awaits_check: bool,

@@ -11,9 +11,10 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::time::{Instant, sleep};
 
 use super::sources::{Source, first_lacking, segments_to_replace, source_of};
-use super::{PIECE_BYTES, Repairs, is_available, on_disk};
+use super::{PIECE_BYTES, Repairs, is_available, is_eligible, on_disk};
 use crate::log::segment::Hole;
 use crate::log::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
+use crate::metadata::PartitionRegistration;
 use crate::stream::{Partition, PartitionError};
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -177,7 +178,20 @@ impl Repairs {
         let segments = log.segment_holes();
         for (at, segment) in segments.iter().enumerate().filter(|it| is_damaged(it.1)) {
             repair.prefer_source_of(segment);
-            if repair.patch(segment).await? || repair.replace(&segments, at).await? {
+            let repaired = match repair.patch(segment).await {
+                Ok(false) => repair.replace(&segments, at, false).await,
+                patched => patched,
+            };
+            let is_repaired = match repaired {
+                // Only now, because the search costs traffic.
+                Err(RepairError::Local(_))
+                    if repair.prefer_other_history(segment, registration).await? =>
+                {
+                    repair.replace(&segments, at, true).await?
+                }
+                repaired => repaired?,
+            };
+            if is_repaired {
                 return Ok(true);
             }
         }
@@ -233,6 +247,36 @@ impl Repair<'_> {
         }
     }
 
+    /// Puts an eligible replica first, if it has all of a segment, and a batch across an end of one of
+    /// its holes. The batch beside that hole was then never committed, and has come back with an older
+    /// copy of the file. Returns whether that is so.
+    async fn prefer_other_history(
+        &mut self,
+        segment: &SegmentHoles,
+        registration: &PartitionRegistration,
+    ) -> Result<bool, RepairError> {
+        let offsets = segment.offsets.start.max(self.local_start)..segment.offsets.end;
+        let has_all = |source: &Source| {
+            source
+                .node
+                .is_some_and(|it| is_eligible(registration, it.0))
+                && source.intact_until(offsets.start) >= Some(offsets.end)
+        };
+        let is_leader = registration.leader == Some(self.repairs.manager.node);
+        let Some(at) = self.sources.iter().position(has_all).filter(|_| !is_leader) else {
+            return Ok(false);
+        };
+        let ends = (segment.holes.iter()).flat_map(|it| [it.offsets.start, it.offsets.end]);
+        for end in ends.filter(|it| offsets.start < *it && *it < offsets.end) {
+            let piece = self.copy(&self.sources[at], end..offsets.end).await?;
+            if piece.has_batch_across(end) {
+                self.sources.swap(0, at);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Repairs in place the holes for which that is possible. Returns whether there were any.
     async fn patch(&self, segment: &SegmentHoles) -> Result<bool, RepairError> {
         let mut has_patched = false;
@@ -260,8 +304,13 @@ impl Repair<'_> {
     }
 
     /// Writes the segment at an index anew, and the others that have to go with it. Returns false if
-    /// records are lacking for that.
-    async fn replace(&self, segments: &[SegmentHoles], at: usize) -> Result<bool, RepairError> {
+    /// records are lacking for that. With `is_own_wrong`, it keeps none of its own batches.
+    async fn replace(
+        &self,
+        segments: &[SegmentHoles],
+        at: usize,
+        is_own_wrong: bool,
+    ) -> Result<bool, RepairError> {
         let is_complete = |at: usize| {
             segments[at]
                 .holes
@@ -278,10 +327,12 @@ impl Repair<'_> {
                 segments_to_replace(&self.own, &source.log, segments, at)
             });
         if whole.is_empty() {
-            self.rewrite(&segments[at], None).await?;
+            let preferred = source.filter(|_| is_own_wrong);
+            self.rewrite(&segments[at], preferred, is_own_wrong).await?;
         }
-        for at in whole.into_iter().filter(|at| is_complete(*at)) {
-            self.rewrite(&segments[at], source).await?;
+        for next in whole.into_iter().filter(|it| is_complete(*it)) {
+            self.rewrite(&segments[next], source, is_own_wrong && next == at)
+                .await?;
         }
         Ok(true)
     }
@@ -291,12 +342,16 @@ impl Repair<'_> {
         &self,
         segment: &SegmentHoles,
         preferred: Option<&Source>,
+        is_own_wrong: bool,
     ) -> Result<(), RepairError> {
         let base = segment.offsets.start;
         let mut rewrite = on_disk(self.partition, move |it| {
             Ok(it.log().begin_rewrite(base)?)
         })
         .await?;
+        if is_own_wrong {
+            rewrite.distrust_own();
+        }
         let mut used: Vec<&Source> = Vec::new();
         while !rewrite.remaining().is_empty() {
             let Range { start, end } = rewrite.remaining();

@@ -126,6 +126,19 @@ async fn rule_22_a_hole_before_one_of_a_newer_epoch_gets_no_records_of_a_deposed
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_22_a_segment_whose_batches_do_not_fit_those_of_the_copy_is_replaced() {
+    let cluster = Cluster::start(2, plain()).await;
+    let pair = BatchBuilder::new(Compression::None).record(1000, None, None);
+    let pair = pair.record(1000, None, None).build();
+    cluster.append_to(&[0], &[numbered(0..3), vec![pair], numbered(5..8)].concat());
+    cluster.append_to(&[1], &numbered(0..8));
+    flip(&cluster, 1, 4, 80, 0);
+    cluster.scrub(1);
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(cluster.consume(1, 0).0, cluster.consume(0, 0).0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_22_an_uncommitted_end_is_repaired_from_the_leader_while_a_replica_is_away() {
     let mut cluster = Cluster::start(3, plain()).await;
     let epoch = cluster.registration().leader_epoch.get();

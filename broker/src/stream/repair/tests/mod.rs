@@ -230,7 +230,7 @@ async fn a_directory_that_is_deleted_while_its_segments_are_open_is_written_agai
     let cluster = with_30_records(2).await;
     cluster.logs(0).close().expect("checkpointed");
     cluster.damage(0, FOLDER.as_ref(), &Damage::Delete);
-    assert_eq!(offsets(&cluster, 0, 5).0, Vec::from_iter(5..30));
+    assert_eq!(offsets(&cluster, 0, 5).0, (5..30).collect::<Vec<_>>());
     cluster.scrub(0);
     assert_heals(&cluster).await;
     assert_eq!(cluster.segments(0), cluster.segments(1));
