@@ -150,8 +150,17 @@ impl Writer {
                 Some(run.source_writers.read().await)
             };
             let side = self.side();
-            self.note_shared_id();
+            let round = self.round();
+            let is_known = run.cluster(side).newest_image().is_some();
+            if is_known && std::mem::replace(&mut self.last_round, round) != round {
+                self.note_shared_id(side);
+            }
             let result = self.produce(side, write).await;
+            // A source that has become a mirror forwards the batch before the clients know of the move.
+            let image = run.cluster(side).newest_image();
+            if permit.is_some() && image.is_some_and(|it| it.is_mirror_topic(write.id.topic)) {
+                self.note_shared_id(side.other());
+            }
             drop(permit);
             match result {
                 Ok(()) => return Some(side),
@@ -168,16 +177,13 @@ impl Writer {
         }
     }
 
-    /// Notes its producer id if it has moved to a side that has given out that id too (rule 19).
-    fn note_shared_id(&mut self) {
-        let Some(image) = self.run.cluster(self.side()).newest_image() else {
+    /// Notes its producer id if the side that it has moved to has given out that id too (rule 19).
+    fn note_shared_id(&self, side: Side) {
+        let Some(image) = self.run.cluster(side).newest_image() else {
             return;
         };
-        let round = self.round();
-        let has_moved = std::mem::replace(&mut self.last_round, round) != round;
         let ids = self.producer.zip(image.ambiguous_producer_ids());
         if let Some(((id, _), end)) = ids
-            && has_moved
             && id < end.get()
         {
             self.run.count("moves with shared ids");
