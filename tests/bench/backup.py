@@ -4,7 +4,8 @@
 One node backs up to a directory, whose requests are counted like those to a bucket but take less time. A restore lasts
 from the start of an empty node until all partitions are loaded. With BASELINE, the restores of both take turns.
 
-Variables: BASELINE, PARTITIONS (10000), ROUNDS (3), PORT.
+Variables: BASELINE, PARTITIONS (10000), ROUNDS (3), PORT. STORE is the URL of an empty bucket on this machine to use
+instead, and STORE_SETTINGS has its endpoint and credentials, as name=value with spaces between them.
 """
 
 import contextlib
@@ -14,7 +15,6 @@ import statistics
 import tempfile
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 from harness import BINARY, HTTP_PORT, PORT, Cluster, chronik, cluster, http_request, record, spread, wait_until
 
@@ -26,10 +26,11 @@ IDLE_REQUESTS = 3
 
 
 @contextlib.contextmanager
-def node(binary: str, store: Path, *settings: str) -> Iterator[Cluster]:
+def node(binary: str, store: str, *settings: str) -> Iterator[Cluster]:
     """A node that takes backups only on request."""
     os.environ["CHRONIK_BIN"] = binary
-    with cluster(f"chronik.remote.url=file://{store}", "chronik.backup.interval.ms=3600000", *settings) as brokers:
+    settings += tuple(os.environ.get("STORE_SETTINGS", "").split())
+    with cluster(f"chronik.remote.url={store}", "chronik.backup.interval.ms=3600000", *settings) as brokers:
         yield brokers
 
 
@@ -46,9 +47,8 @@ def is_idle() -> bool:
     return requests() - before <= IDLE_REQUESTS
 
 
-def backups(binary: str, store: Path) -> list[int]:
+def backups(binary: str, store: str) -> list[int]:
     """The requests of each backup but the first, which has no earlier objects and is followed by a deletion."""
-    store.mkdir()
     counts = []
     with node(binary, store) as brokers:
         for _ in range(ROUNDS + 1):
@@ -65,7 +65,7 @@ def is_loaded() -> bool:
     return bool(storage["recovering_partitions"] == 0)
 
 
-def restore(binary: str, store: Path) -> tuple[float, int]:
+def restore(binary: str, store: str) -> tuple[float, int]:
     """The seconds and the requests."""
     settings = ["cluster_id=restored", "chronik.restore.backup=latest", "chronik.restore.read.only=true"]
     began = time.perf_counter()
@@ -83,12 +83,16 @@ def main() -> None:
     if baseline := os.environ.get("BASELINE"):
         binaries["baseline"] = baseline
     with tempfile.TemporaryDirectory() as folder:
-        counts = {side: backups(binary, Path(folder, side)) for side, binary in binaries.items()}
+        root = os.environ.get("STORE") or f"file://{folder}"
+        stores = {side: f"{root}/{side}" for side in binaries}
+        for side in binaries:
+            os.mkdir(f"{folder}/{side}")
+        counts = {side: backups(binary, stores[side]) for side, binary in binaries.items()}
         restores: dict[str, list[tuple[float, int]]] = {side: [] for side in binaries}
         for number in range(ROUNDS):
             for side in sorted(binaries, reverse=number % 2 == 1):
                 os.sync()
-                restores[side].append(restore(binaries[side], Path(folder, side)))
+                restores[side].append(restore(binaries[side], stores[side]))
     times = {side: [seconds for seconds, _ in results] for side, results in restores.items()}
     for side in binaries:
         print(
