@@ -432,6 +432,15 @@ impl CheckpointFile {
         }
     }
 
+    /// Whether the file on disk says no more of a log than that it is empty at offset 0.
+    pub fn is_blank(&self, id: &TopicPartition) -> bool {
+        let current = self.current();
+        let is_blank = |log: &LogCheckpoint| {
+            log.recovery_point == Offset::FIRST && log.producer_snapshot.is_none()
+        };
+        !current.is_unsaved() && current.get(id).is_none_or(is_blank)
+    }
+
     /// Stores that a log is empty, and where it begins. The name of its first segment alone does
     /// not prove that, because a power loss may have removed the segments before it.
     pub fn store_empty_log(

@@ -208,6 +208,12 @@ impl LogDirs {
         replicas
     }
 
+    /// [`LogManager::distrust_ends`] in each directory. Blocks.
+    pub fn distrust_ends(&self) -> Result<(), LogError> {
+        let mut managers = self.dirs.iter().filter_map(|dir| dir.logs());
+        managers.try_for_each(|logs| logs.distrust_ends())
+    }
+
     /// Opens the replicas whose directory is gone although they had records, as logs with holes.
     /// `topic_of` returns no name for one that the node does not need. If the disk is full or the
     /// directory is offline, `open_or_create` tries again. Blocks.

@@ -64,9 +64,12 @@ impl Log {
         for file in self.wal_files() {
             self.context.wal.retire(&file)?;
         }
-        self.context
-            .checkpoints
-            .remove_durably(&*self.context.disk, &self.id)?;
+        // Each write has all logs, so a restore of many would take quadratic time.
+        let checkpoints = &self.context.checkpoints;
+        let keeps_checkpoint = start.offset == Offset::FIRST && checkpoints.is_blank(&self.id);
+        if !keeps_checkpoint {
+            checkpoints.remove_durably(&*self.context.disk, &self.id)?;
+        }
         let (bases, had_records) = {
             let state = self.state.lock();
             let had_records =
@@ -74,7 +77,7 @@ impl Log {
             (bases_newest_first(&state), had_records)
         };
         self.remove_files(maintenance, &bases)
-            .and_then(|()| self.store_empty_log(maintenance, &start))
+            .and_then(|()| self.store_empty_log(maintenance, &start, keeps_checkpoint))
             .map_err(|error| {
                 if had_records {
                     self.context.fail_half_done(&error)
@@ -112,6 +115,7 @@ impl Log {
         &self,
         maintenance: &mut MaintenanceState,
         start: &LocalStart,
+        keeps_checkpoint: bool,
     ) -> Result<(), LogError> {
         let disk = &*self.context.disk;
         disk.create_dir_all(&self.folder)
@@ -129,9 +133,9 @@ impl Log {
             epochs: start.epochs.clone(),
             ..LogCheckpoint::empty(start.offset)
         };
-        self.context
-            .checkpoints
-            .store_empty_log(disk, self.id, checkpoint)?;
+        if !keeps_checkpoint {
+            (self.context.checkpoints).store_empty_log(disk, self.id, checkpoint)?;
+        }
         maintenance.cleaned_end = start.offset;
         Ok(())
     }

@@ -44,6 +44,13 @@ impl<'a> ImageChanges<'a> {
         let logs = &self.manager.logs;
         let deleted: HashSet<_> = self.image.deleted_topics().collect();
         for id in logs.replicas() {
+            // A directory that has lost its `partition.json` is identified by a guess.
+            let names = logs.get(&id).zip(self.image.topic_by_id(id.topic));
+            if names.is_some_and(|(log, topic)| *log.topic() != topic.name) {
+                logs.distrust_ends()?;
+                logs.set_aside(&id, "it is in the directory of another topic")?;
+                continue;
+            }
             match self.image.partition(&id) {
                 Some(registration) if self.hosts(registration) => {}
                 None if !deleted.contains(&id.topic) => {

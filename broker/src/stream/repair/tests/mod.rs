@@ -237,6 +237,40 @@ async fn a_directory_that_is_deleted_while_its_segments_are_open_is_written_agai
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_in_the_directory_of_another_topic_is_set_aside() {
+    use chronik_base::io::disk::Disk as _;
+    let mut cluster = with_30_records(2).await;
+    cluster.stop(1, Stop::Clean);
+    let folder = Path::new(FOLDER).parent().expect("the topic's");
+    let renamed = cluster.disks[1].rename(folder, &folder.with_file_name("other"));
+    renamed.expect("no faults");
+    cluster.restart(1);
+    let log = cluster.log(1);
+    assert_eq!((&**log.topic(), log.offsets().log_end.get()), ("t", 0));
+    assert_eq!(log.end_state(), crate::log::EndState::Unknown);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_begins_again_at_offset_0_writes_the_checkpoint_only_if_it_had_records() {
+    use chronik_base::io::disk::sim::Operation;
+    let mut cluster = Cluster::start(2, plain()).await;
+    let restart = |cluster: &Cluster| {
+        let start = crate::log::LocalStart::at(Offset::FIRST);
+        cluster.log(1).truncate_fully_and_start_at(start)
+    };
+    cluster.append(&numbered(0..30));
+    cluster.logs(1).close().expect("checkpointed");
+    restart(&cluster).expect("no faults");
+    cluster.stop(1, Stop::Crash);
+    cluster.restart(1);
+    assert_eq!(cluster.log(1).offsets().log_end, Offset::FIRST);
+
+    cluster.logs(1).close().expect("checkpointed");
+    cluster.disks[1].fail(Operation::Create, "log-checkpoint", 1, 5);
+    restart(&cluster).expect("the checkpoint is left alone");
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_21_a_report_that_is_committed_after_the_repair_is_withdrawn() {
     let cluster = with_30_records(3).await;
     assert!(!cluster.run(|it| !it.is_intact()).await);
