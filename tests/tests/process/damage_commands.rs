@@ -161,6 +161,12 @@ fn cluster_with_two_replicas() -> Cluster {
 fn a_scrub_of_all_nodes_succeeds_if_what_it_finds_is_repaired() {
     let mut cluster = cluster_with_two_replicas();
     damage_second_record(cluster[1].data_dir());
+    let scrubbed = administer(&cluster[0], &["scrub", "1"]).expect_success();
+    let repaired = ": found and repaired 1 damaged part\n";
+    assert!(scrubbed.ends_with(repaired), "{scrubbed}");
+    // Node 0 compares its batches with those of node 1, and could make it find a flipped bit before its
+    // own pass begins. Only that pass finds that an open file is deleted.
+    fs::remove_file(cluster[1].data_dir().join(SEGMENT)).unwrap();
     let scrubbed = administer(&cluster[0], &["scrub"]).expect_success();
     let outcomes = scrubbed.lines().filter_map(|it| it.rsplit(": ").next());
     assert_eq!(

@@ -30,7 +30,12 @@ async fn start(setup: LeaderSetup, partitions: usize) -> (TestCluster, Vec<Arc<P
 }
 
 async fn append_to_all(partitions: &[Arc<Partition>]) {
+    // A blocking task keeps the paused clock still, so no backup becomes due between the appends.
+    let (appending, ended) = std::sync::mpsc::channel::<()>();
+    let clock_hold = tokio::task::spawn_blocking(move || ended.recv());
     futures::future::join_all(partitions.iter().map(|it| append(it, records(1000), 1))).await;
+    drop(appending);
+    clock_hold.await.unwrap().unwrap_err();
 }
 
 /// Takes a backup, which must have all records.
@@ -173,6 +178,8 @@ async fn rule_27_a_lost_or_damaged_pack_is_replaced() {
 #[tokio::test(start_paused = true)]
 async fn a_pack_can_be_read_by_itself_and_any_damage_of_its_lists_is_noticed() {
     let (cluster, partitions) = start(setup(), 3).await;
+    // The first backup is due at once.
+    cluster.back_up().await;
     append_to_all(&partitions).await;
     cluster.back_up().await;
     let bucket = &cluster.leader.bucket;
