@@ -283,8 +283,7 @@ impl Cluster {
             }
             for (machine, offsets) in replicas {
                 let node = NodeId::new(machine);
-                let is_electable =
-                    registration.isr.contains(&node) || registration.elr.contains(&node);
+                let is_electable = registration.is_eligible(node);
                 // Some damage leaves no trace on its node, which learns of it from the others.
                 if is_electable && !self.machines[machine as usize].is_damaged() {
                     self.checker

@@ -432,13 +432,16 @@ impl CheckpointFile {
         }
     }
 
-    /// Whether the file on disk says no more of a log than that it is empty at offset 0.
-    pub fn is_blank(&self, id: &TopicPartition) -> bool {
-        let current = self.current();
-        let is_blank = |log: &LogCheckpoint| {
+    /// Whether the checkpoint says no more of a log than that it is empty at offset 0. If so, the file on
+    /// disk says the same when this returns.
+    pub fn save_if_blank(&self, disk: &dyn Disk, id: &TopicPartition) -> Result<bool, LogError> {
+        let is_blank = self.current().get(id).is_none_or(|log| {
             log.recovery_point == Offset::FIRST && log.producer_snapshot.is_none()
-        };
-        !current.is_unsaved() && current.get(id).is_none_or(is_blank)
+        });
+        if is_blank {
+            self.save_changes(disk)?;
+        }
+        Ok(is_blank)
     }
 
     /// Stores that a log is empty, and where it begins. The name of its first segment alone does

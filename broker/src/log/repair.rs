@@ -60,30 +60,27 @@ impl LogPiece {
     /// Whether the batches that begin within `offsets` have the epochs of this history. If so, they are
     /// the records that the history was taken from, even if the log was truncated since.
     pub fn has_epochs(&self, epochs: &LeaderEpochCache, offsets: Range<Offset>) -> bool {
-        let mut rest = &self.batches[..];
-        while let Ok(header) = BatchHeader::read(rest) {
+        self.headers().all(|header| {
             let base = Offset::try_from(header.base_offset).ok();
             let base = base.filter(|base| offsets.contains(base));
-            if base.is_some_and(|base| epochs.epoch_at(base) != header.epoch()) {
-                return false;
-            }
-            rest = rest.get(header.size()..).unwrap_or_default();
-        }
-        true
+            base.is_none_or(|base| epochs.epoch_at(base) == header.epoch())
+        })
     }
 
     /// Whether a batch with records begins below `offset`, and ends above it.
     pub fn has_batch_across(&self, offset: Offset) -> bool {
+        let offset = offset.get();
+        self.headers()
+            .any(|it| it.count > 0 && it.base_offset < offset && offset <= it.last_offset())
+    }
+
+    fn headers(&self) -> impl Iterator<Item = BatchHeader> {
         let mut rest = &self.batches[..];
-        while let Ok(header) = BatchHeader::read(rest) {
-            let is_across =
-                header.base_offset < offset.get() && offset.get() <= header.last_offset();
-            if is_across && header.count > 0 {
-                return true;
-            }
+        std::iter::from_fn(move || {
+            let header = BatchHeader::read(rest).ok()?;
             rest = rest.get(header.size()..).unwrap_or_default();
-        }
-        false
+            Some(header)
+        })
     }
 }
 
@@ -516,9 +513,7 @@ impl SegmentRewrite {
         replace_group(log, old, self.new.clone(), purged_end, self.output.path())?;
         maintenance.is_unreadable = false;
         if self.is_own_wrong {
-            let mut state = log.state();
-            let from = state.unreplayed_from().map_or(base, |it| it.min(base));
-            state.set_unreplayed_from(Some(from));
+            log.state().mark_unreplayed(base);
         }
         if self.first_lost.is_none() || self.copied_bytes > 0 {
             log.note_repair(&(base..end), self.copied_bytes);

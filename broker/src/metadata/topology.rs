@@ -173,6 +173,11 @@ pub struct PartitionRegistration {
 }
 
 impl PartitionRegistration {
+    /// Whether a replica has all committed records, as far as the metadata knows.
+    pub fn is_eligible(&self, node: NodeId) -> bool {
+        self.isr.contains(&node) || self.elr.contains(&node)
+    }
+
     /// The replicas that the reassignment in progress adds.
     pub fn adding(&self) -> impl Iterator<Item = NodeId> {
         self.reassignment.iter().flat_map(|moving| {

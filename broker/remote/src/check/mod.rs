@@ -29,11 +29,12 @@ use tokio::time::Instant;
 
 use crate::Backoff;
 use crate::backup::{
-    BackupError, BackupFailure, BackupHeader, BackupOptions, Backups, NewBackup, while_controller,
+    BackupContext, BackupError, BackupFailure, BackupHeader, BackupOptions, Backups, NewBackup,
+    while_controller,
 };
 use crate::manifest::{ObjectEntry, ObjectError};
 use crate::ownership::backup_ids;
-use crate::store::ErrorKind;
+use crate::store::{ErrorKind, Store};
 
 /// How many pinned backups a check looks at. Each may be the only one that has a deleted topic.
 const PINNED_AT_ONCE: usize = 4;
@@ -88,6 +89,75 @@ impl Progress {
             Some(last) => last.next(total_bytes, options),
             None => Slice::numbered(number, total_bytes, options),
         }
+    }
+
+    /// Looks for the lost objects of the newest backup. Also returns the slice that it has downloaded.
+    async fn scan(
+        &mut self,
+        context: &BackupContext,
+        store: &Store,
+        new: &NewBackup,
+        known: &LostObjects,
+    ) -> Result<(Scan, Option<Slice>), ObjectError> {
+        let logs = new.backup.image.needed_logs();
+        let bytes = logs.iter().map(|(_, log)| log.bytes).sum();
+        let slice = self.begin(bytes, &context.options, context.clock.wall_ms());
+        let checked = self.checked.as_ref().map(|it| &it.backup.image);
+        // A quarter of the budget is for the earlier backups.
+        let reserve = context.options.check_bytes / 8;
+        // A backup that fits the half for the slice is read whole. This budget limits only the requests.
+        let check_bytes = context.options.check_bytes;
+        let fits = slice.is_some() && bytes <= check_bytes / 2;
+        let mut whole = Budget::new(if fits { check_bytes } else { 0 });
+        let (budget, unread) = (&mut self.budget, &self.unread);
+        let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
+            let checked = checked.and_then(|image| manifest_of(image, partition));
+            known.contains_key(&(partition, object.id))
+                || unread.get(&partition) == Some(&object.id)
+                || slice.is_some_and(|it| it.has(partition, object.id))
+                || whole.take(object, 0)
+                || (Some(object.id) > checked && budget.take(object, reserve))
+        };
+        let mut scan = Scan::default();
+        let scanned = scan::run(&mut scan, store, logs, &mut downloads).await;
+        // If this check ends without a result, the next one has no slice, and would not come upon these.
+        for &(partition, object) in scan.lost.keys().chain(&scan.unread) {
+            self.unread.entry(partition).or_insert(object);
+        }
+        scanned?;
+        Ok((scan, slice))
+    }
+
+    /// Adds the earlier backups to the findings. `verdict` is that of the newest, and `has_news` says
+    /// whether it has losses that were not known.
+    async fn scan_earlier(
+        &mut self,
+        findings: &mut Findings<'_>,
+        verdict: Verdict,
+        has_news: bool,
+    ) -> Result<(), BackupFailure> {
+        let header = &findings.newest.header;
+        let stored = backup_ids(findings.store).await?;
+        let kept = header.kept.iter().map(|it| it.id);
+        let (mut earlier, missing): (Vec<_>, Vec<_>) =
+            kept.partition(|id| stored.binary_search(id).is_ok());
+        findings.damaged.extend(missing);
+        // The earlier backups take turns, unless a loss may concern all of them.
+        let checks_all = has_news || findings.scan.lacks_earlier_manifest();
+        let mut in_turn = self.in_turn(header, &earlier);
+        if verdict != Verdict::Whole {
+            let before = findings.image.backup_check();
+            in_turn.extend(before.and_then(BackupCheck::newest_whole).map(|it| it.id));
+        }
+        // The pinned ones get the budget first.
+        earlier.sort_by_key(|id| header.pinned.contains(id));
+        for &id in earlier.iter().rev() {
+            if checks_all || in_turn.contains(&id) {
+                let place = self.places.entry(id).or_default();
+                findings.add_earlier(id, &mut self.budget, place).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Those of the `earlier` backups of `newest` whose turn it is.
@@ -203,32 +273,7 @@ impl Checks {
         let recorded = before.iter().flat_map(|it| &it.lost);
         known.extend(recorded.map(|it| ((it.partition, it.object), *it)));
 
-        let logs = new.backup.image.needed_logs();
-        let bytes = logs.iter().map(|(_, log)| log.bytes).sum();
-        let slice = progress.begin(bytes, &context.options, context.clock.wall_ms());
-        let checked = progress.checked.as_ref().map(|it| &it.backup.image);
-        // A quarter of the budget is for the earlier backups.
-        let reserve = context.options.check_bytes / 8;
-        // A backup that fits the half for the slice is read whole. This budget limits only the requests.
-        let check_bytes = context.options.check_bytes;
-        let fits = slice.is_some() && bytes <= check_bytes / 2;
-        let mut whole = Budget::new(if fits { check_bytes } else { 0 });
-        let (budget, unread) = (&mut progress.budget, &progress.unread);
-        let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
-            let checked = checked.and_then(|image| manifest_of(image, partition));
-            known.contains_key(&(partition, object.id))
-                || unread.get(&partition) == Some(&object.id)
-                || slice.is_some_and(|it| it.has(partition, object.id))
-                || whole.take(object, 0)
-                || (Some(object.id) > checked && budget.take(object, reserve))
-        };
-        let mut scan = Scan::default();
-        let scanned = scan::run(&mut scan, store, logs, &mut downloads).await;
-        // If this check ends without a result, the next one has no slice, and would not come upon these.
-        for &(partition, object) in scan.lost.keys().chain(&scan.unread) {
-            progress.unread.entry(partition).or_insert(object);
-        }
-        scanned?;
+        let (mut scan, slice) = progress.scan(context, store, new, &known).await?;
         let is_stored = findings::read(store, header.id).await?.is_some();
         let verdict = if is_stored {
             scan.verdict()
@@ -251,27 +296,9 @@ impl Checks {
             whole: Vec::new(),
         };
         findings.note(header, verdict);
-        let stored = backup_ids(store).await?;
-        let kept = header.kept.iter().map(|it| it.id);
-        let (mut earlier, missing): (Vec<_>, Vec<_>) =
-            kept.partition(|id| stored.binary_search(id).is_ok());
-        findings.damaged.extend(missing);
-        // The earlier backups take turns, unless a loss may concern all of them.
-        let checks_all = has_news || findings.scan.lacks_earlier_manifest();
-        let mut in_turn = progress.in_turn(header, &earlier);
-        if verdict != Verdict::Whole {
-            in_turn.extend(before.and_then(BackupCheck::newest_whole).map(|it| it.id));
-        }
-        // The pinned ones get the budget first.
-        earlier.sort_by_key(|id| header.pinned.contains(id));
-        for &id in earlier.iter().rev() {
-            if checks_all || in_turn.contains(&id) {
-                let place = progress.places.entry(id).or_default();
-                findings
-                    .add_earlier(id, &mut progress.budget, place)
-                    .await?;
-            }
-        }
+        progress
+            .scan_earlier(&mut findings, verdict, has_news)
+            .await?;
         // An object that could not be read this time may still be lost, and its records must stay local.
         for (key, lost) in &known {
             if findings.scan.may_have_missed(*key) {

@@ -270,8 +270,8 @@ impl Log {
         Ok(())
     }
 
-    /// Goes on with the producer state that the intact batches give.
+    /// Continues with the producer state that the intact batches give.
     pub fn skip_replay(&self) {
-        self.state.lock().set_unreplayed_from(None);
+        self.state.lock().cancel_replay();
     }
 }

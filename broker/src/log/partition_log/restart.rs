@@ -66,9 +66,11 @@ impl Log {
         }
         // Each write has all logs, so a restore of many would take quadratic time.
         let checkpoints = &self.context.checkpoints;
-        let keeps_checkpoint = start.offset == Offset::FIRST && checkpoints.is_blank(&self.id);
+        let disk = &*self.context.disk;
+        let keeps_checkpoint =
+            start.offset == Offset::FIRST && checkpoints.save_if_blank(disk, &self.id)?;
         if !keeps_checkpoint {
-            checkpoints.remove_durably(&*self.context.disk, &self.id)?;
+            checkpoints.remove_durably(disk, &self.id)?;
         }
         let (bases, had_records) = {
             let state = self.state.lock();

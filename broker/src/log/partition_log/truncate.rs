@@ -77,8 +77,9 @@ impl Log {
 
         let truncated = last.checkpoint();
         let mut state = self.state.lock();
-        let unreplayed_from = state.unreplayed_from().into_iter().chain(skipped).min();
-        state.set_unreplayed_from(unreplayed_from);
+        if let Some(skipped) = skipped {
+            state.mark_unreplayed(skipped);
+        }
         state.truncate([before, &[last]].concat(), producers, to);
         self.reopen(&mut state);
         drop(state);

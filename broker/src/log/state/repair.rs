@@ -13,8 +13,13 @@ impl LogState {
         self.unreplayed_from
     }
 
-    pub(crate) fn set_unreplayed_from(&mut self, from: Option<Offset>) {
-        self.unreplayed_from = from;
+    /// Notes that the batches from `from` on need a replay, besides those that need one already.
+    pub(crate) fn mark_unreplayed(&mut self, from: Offset) {
+        self.unreplayed_from = Some(self.unreplayed_from.map_or(from, |it| it.min(from)));
+    }
+
+    pub(crate) fn cancel_replay(&mut self) {
+        self.unreplayed_from = None;
     }
 
     /// Takes the result of a replay from `from` up to the log's end.

@@ -11,7 +11,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::time::{Instant, sleep};
 
 use super::sources::{Source, first_lacking, segments_to_replace, source_of};
-use super::{PIECE_BYTES, Repairs, is_available, is_eligible, on_disk};
+use super::{PIECE_BYTES, Repairs, is_available, on_disk};
 use crate::log::segment::Hole;
 use crate::log::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
 use crate::metadata::PartitionRegistration;
@@ -257,9 +257,7 @@ impl Repair<'_> {
     ) -> Result<bool, RepairError> {
         let offsets = segment.offsets.start.max(self.local_start)..segment.offsets.end;
         let has_all = |source: &Source| {
-            source
-                .node
-                .is_some_and(|it| is_eligible(registration, it.0))
+            source.node.is_some_and(|it| registration.is_eligible(it.0))
                 && source.intact_until(offsets.start) >= Some(offsets.end)
         };
         let is_leader = registration.leader == Some(self.repairs.manager.node);

@@ -10,7 +10,7 @@ use chronik_base::io::blocking;
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Repairs, ReplicaSummary, is_available, is_eligible};
+use super::{Repairs, ReplicaSummary, is_available};
 use crate::log::{EndState, LogSummary};
 use crate::metadata::{Command, Image, PartitionRegistration};
 use crate::stream::Partition;
@@ -42,13 +42,13 @@ impl Waiting<'_> {
     ) -> bool {
         let registration = self.registration;
         let has_answered = |other| answers.iter().any(|it| it.0 == other);
-        let has_heard_eligible = answers.iter().any(|it| is_eligible(registration, it.0));
+        let has_heard_eligible = answers.iter().any(|it| registration.is_eligible(it.0));
         let is_needed = |other: NodeId| {
             let is_alive = is_available(image, registration, other);
             let reported = registration.damaged_replica(other);
             let may_come = is_starting
                 || (is_alive
-                    && is_eligible(registration, other)
+                    && registration.is_eligible(other)
                     && self.since.elapsed() < START_GRACE);
             self.may_lack_end
                 || (is_alive && reported.is_some_and(|it| it.damage.conflict.is_some()))
@@ -177,7 +177,7 @@ pub(super) fn longer_replica<'a>(
     let takeover = registration.mirror.as_ref().and_then(|it| it.takeover);
     let first_trusted = registration.unclean_epoch.max(takeover.map(|it| it.epoch));
     let candidates = others.iter().filter_map(|&(node, summary)| {
-        let (log, is_eligible) = (&summary.log, is_eligible(registration, node));
+        let (log, is_eligible) = (&summary.log, registration.is_eligible(node));
         // Records that it cannot read are no reason to lead.
         let last_holes = log.holes.iter().rev();
         let end = last_holes.fold(

@@ -176,11 +176,6 @@ impl Repairs {
     }
 }
 
-/// Whether a replica has all committed records, as far as the metadata knows.
-fn is_eligible(registration: &PartitionRegistration, node: NodeId) -> bool {
-    registration.isr.contains(&node) || registration.elr.contains(&node)
-}
-
 /// Whether a replica should be able to answer, as far as the metadata knows.
 fn is_available(image: &Image, registration: &PartitionRegistration, node: NodeId) -> bool {
     image.active_epoch(node).is_some() && !registration.offline.contains(&node)

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
-use super::{ReplicaSummary, is_eligible};
+use super::ReplicaSummary;
 use crate::log::{LogSummary, SegmentHoles};
 use crate::metadata::{PartitionRegistration, RemoteLog};
 
@@ -70,9 +70,8 @@ impl Source {
                 .iter()
                 .find(|it| it.offsets.start < end && end <= it.offsets.end);
             // An eligible replica has all that is committed, and at the log's end no batch depends on the rest.
-            let is_trusted = |it: &OpenHole| {
-                it.offsets.end == own.offsets.end && is_eligible(registration, node)
-            };
+            let is_trusted =
+                |it: &OpenHole| it.offsets.end == own.offsets.end && registration.is_eligible(node);
             if let Some(hole) = hole.filter(|it| !is_trusted(it)) {
                 let mut confirmed_end = hole.offsets.start;
                 if is_complete {

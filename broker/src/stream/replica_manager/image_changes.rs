@@ -73,9 +73,8 @@ impl<'a> ImageChanges<'a> {
         // Any other replica may as well begin with an empty log.
         logs.restore_missing(|id| {
             let (registration, node) = (self.image.partition(id)?, self.manager.node);
-            let is_relied_on = registration.isr.contains(&node)
-                || registration.elr.contains(&node)
-                || registration.last_leader == Some(node);
+            let is_relied_on =
+                registration.is_eligible(node) || registration.last_leader == Some(node);
             let topic = self.image.topic_by_id(id.topic).filter(|_| is_relied_on)?;
             Some(Arc::clone(&topic.name)).filter(|_| self.hosts(registration))
         })?;
