@@ -90,3 +90,23 @@ fn check_log(mut log: &[u8], ledger: Option<&Ledger>) -> Result<(), String> {
         None => Ok(()),
     }
 }
+
+#[test]
+fn the_comparison_of_keys_allows_for_compaction_and_finds_a_lost_record() {
+    use chronik_base::record::{BatchBuilder, Compression};
+    let log = |offsets: &[usize]| -> Vec<u8> {
+        let batches = offsets.iter().flat_map(|&offset| {
+            let key = [b"a", b"b", b"a"][offset];
+            let builder = BatchBuilder::new(Compression::None).record(0, Some(key), Some(b"v"));
+            let mut batch = builder.build_vec();
+            batch[..8].copy_from_slice(&(offset as i64).to_be_bytes());
+            batch[12..16].fill(0); // The leader epoch.
+            batch
+        });
+        batches.collect()
+    };
+    let whole = log(&[0, 1, 2]);
+    assert_eq!(newest_records(&log(&[1, 2])), newest_records(&whole));
+    assert_ne!(newest_records(&log(&[0, 1])), newest_records(&whole));
+    assert_ne!(newest_records(&log(&[0, 2])), newest_records(&whole));
+}
