@@ -148,19 +148,19 @@ fn copy_dir(from: &Path, to: &Path) {
 fn the_last_leader_has_an_old_copy_of_its_data_directory() {
     let mut cluster = start(&[]);
     produce(&cluster[0], 0..15);
-    let leader = stop_all(&mut cluster);
+    stop_all(&mut cluster);
+    // More than one replica may be eligible, so another one may lead after the start.
     let backup = tempfile::tempdir().unwrap();
-    let (copy, data_dir) = (
-        backup.path().join("copy"),
-        cluster[leader].data_dir().to_owned(),
-    );
-    copy_dir(&data_dir, &copy);
+    let copy = |id: usize| backup.path().join(id.to_string());
+    for (id, node) in cluster.nodes().enumerate() {
+        copy_dir(node.data_dir(), &copy(id));
+    }
     cluster.start_all();
     cluster.wait_until_in_sync(0, "t");
     produce(&cluster[0], 15..30);
-    assert_eq!(stop_all(&mut cluster), leader);
-    fs::remove_dir_all(&data_dir).unwrap();
-    copy_dir(&copy, &data_dir);
+    let leader = stop_all(&mut cluster);
+    fs::remove_dir_all(cluster[leader].data_dir()).unwrap();
+    copy_dir(&copy(leader), cluster[leader].data_dir());
     assert_heals(cluster, leader);
 }
 

@@ -66,14 +66,20 @@ fn mirror_rule_9_a_copy_keeps_all_that_the_source_keeps() {
 }
 
 #[test]
-fn mirror_rule_12_the_last_copy_of_a_deleted_topic_does_not_expire() {
-    let (old, new) = with_expired_records();
-    old.done("topic delete t");
+fn a_lag_near_the_retention_of_the_source_is_a_warning() {
+    let (mut old, new) = with_expired_records();
+    old.cluster[0].kill();
     wait_until("the warning of a lag near the retention", || {
         let metrics = new.cluster[0].metrics();
         let mut lines = metrics.lines();
         lines.any(|it| it.starts_with("chronik_mirror_near_retention_partitions{mirror=\"dr\"} 1"))
     });
+}
+
+#[test]
+fn mirror_rule_12_the_last_copy_of_a_deleted_topic_does_not_expire() {
+    let (old, new) = with_expired_records();
+    old.done("topic delete t");
     new.wait_for_item("topics", "t", |it| it["state"] == "failed");
     new.pass_retention_check();
     assert_eq!(new.cluster[0].consume_all("t"), "a\nb\n");
