@@ -2,6 +2,7 @@
 
 use chronik_base::ids::TopicPartition;
 use chronik_core::metadata::{ManifestLocation, ObjectId};
+use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::format::Backup;
@@ -56,13 +57,17 @@ pub async fn verify(
     let store = &store.without_earlier_downloads();
     let manifests = backup.image.needed_logs().into_iter();
     let manifests = manifests.filter_map(|(partition, log)| Some((partition, log.manifest?)));
+    // Not `buffered`: nothing polls the manifests while all checks are running. The reads that had
+    // begun would keep their turns at the store, and the checks would wait for these for ever.
     let mut results = stream::iter(manifests.collect::<Vec<_>>())
         .map(|(partition, at)| entries(store, partition, at))
-        .buffered(CONCURRENCY)
-        .map_ok(|entries| stream::iter(entries).map(Ok::<_, StoreError>))
+        .chunks(CONCURRENCY)
+        .then(try_join_all)
+        .map_ok(|entries| stream::iter(entries.into_iter().flatten()).map(Ok::<_, StoreError>))
         .try_flatten()
         .map_ok(|entry| check(store, entry, depth))
-        .try_buffered(CONCURRENCY);
+        .try_buffered(CONCURRENCY)
+        .boxed();
     let mut verification = Verification::default();
     while let Some((bytes, problem)) = results.try_next().await? {
         verification.objects += u64::from(bytes.is_some());

@@ -382,6 +382,32 @@ async fn a_copy_outlasts_many_short_outages_but_not_a_long_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_of_many_partitions_with_many_objects_ends() {
+    let mut source = TestController::start(OPTIONS).await;
+    let create = |topic| source.leaders.create(&format!("t{topic}"), &[0]);
+    let ids: Vec<_> = (0..40).map(create).collect();
+    for _ in 0..8 {
+        for id in &ids {
+            source.leaders.append(*id, 10);
+        }
+        source.back_up().await;
+    }
+    source.tasks.shutdown().await;
+    for seed in 0..5 {
+        let target = SimStore::new(seed);
+        target.set_faults(Faults {
+            min_delay: Duration::from_millis(1),
+            max_delay: Duration::from_millis(50),
+            ..Faults::default()
+        });
+        let request = copy_from(&source.sim);
+        let restored = tokio::time::timeout(10 * MINUTE, restore(&target, &request)).await;
+        restored.expect("the copy does not hang").unwrap();
+        assert_latest_is_whole(&target, ids[39], 80).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_copy_checks_the_records_once_and_when_it_needs_its_source_no_more() {
     const TOPICS: u32 = 40;
     let mut source = TestController::start(OPTIONS).await;

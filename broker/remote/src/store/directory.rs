@@ -18,8 +18,10 @@ use bytes::Bytes;
 use chronik_base::io::blocking;
 use chronik_base::io::clock::unix_ms;
 use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
+use chronik_base::io::propagate_panic;
 use chronik_base::io::rng::Rng;
 use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{Backend, ErrorKind, Failure, ObjectInfo, Page, is_valid_key};
 
@@ -54,15 +56,26 @@ impl DirectoryStore {
         &self,
         work: impl FnOnce(&Files) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        let permit = Arc::clone(&self.threads).acquire_owned().await;
-        let permit = permit.expect("the semaphore is never closed");
-        let files = Arc::clone(&self.files);
-        blocking(move || {
-            let _permit = permit;
-            files.check_root()?;
-            work(&files)
-        })
-        .await
+        let (threads, files) = (Arc::clone(&self.threads), Arc::clone(&self.files));
+        // In a task, because a caller that reads ahead may not poll this for a long time. It would get
+        // its turn meanwhile, and keep it.
+        let request = AbortOnDropHandle::new(tokio::spawn(async move {
+            let permit = threads.acquire_owned().await;
+            let permit = permit.expect("the semaphore is never closed");
+            blocking(move || {
+                let _permit = permit;
+                files.check_root()?;
+                work(&files)
+            })
+            .await
+        }));
+        let stopped = || {
+            Err(Failure::new(
+                ErrorKind::Transient,
+                "the process is stopping",
+            ))
+        };
+        propagate_panic(request.await).unwrap_or_else(stopped)
     }
 }
 
@@ -328,4 +341,29 @@ fn is_in_use(error: &io::Error) -> bool {
             | io::ErrorKind::ResourceBusy
             | io::ErrorKind::NotADirectory
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::io::disk::sim::SimDisk;
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    /// A stream that reads ahead is not polled while its consumer waits for another request.
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_are_not_polled_keep_no_thread_from_others() {
+        let (disk, root) = (Arc::new(SimDisk::new()), Path::new("/store"));
+        disk.create_dir_all(root).unwrap();
+        let store = DirectoryStore::new("file:///store", root, disk, Rng::seeded(1));
+        let all_busy = store.threads.try_acquire_many(MAX_THREADS as u32).unwrap();
+        let request = || Box::pin(store.run(|_| Ok(())));
+        let mut suspended: Vec<_> = (0..MAX_THREADS).map(|_| request()).collect();
+        for request in &mut suspended {
+            assert!(request.now_or_never().is_none());
+        }
+        drop(all_busy);
+        let answer = tokio::time::timeout(Duration::from_mins(1), request()).await;
+        assert!(matches!(answer, Ok(Ok(()))));
+    }
 }
