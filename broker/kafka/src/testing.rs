@@ -47,6 +47,13 @@ impl TestBroker {
         Self::on(node, metadata, settings, None)
     }
 
+    /// A broker whose WAL has its own threads, so that it can delete logs.
+    pub fn running() -> Self {
+        let node = TestNode::running();
+        let metadata = Arc::clone(&node.plane);
+        Self::on(node, metadata, &[], None)
+    }
+
     /// A broker that reads tiered topics from this store.
     pub fn with_store(store: Store, settings: &[(&str, &str)]) -> Self {
         let node = TestNode::stepped();

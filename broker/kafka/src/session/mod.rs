@@ -1,6 +1,7 @@
 //! What is known about the client of a connection.
 
 mod decision_cache;
+mod idle_partitions;
 mod quotas;
 mod refused_batches;
 
@@ -12,6 +13,9 @@ use chronik_base::security::Principal;
 use chronik_core::metadata::ListenerId;
 
 use self::decision_cache::DecisionCache;
+pub(crate) use self::idle_partitions::{
+    FetchConditions, IdlePartitions, MAX_AGE as MAX_IDLE_AGE, OrderedFetch,
+};
 use self::quotas::ConnectionThrottle;
 pub(crate) use self::quotas::{ClientMeters, MeteredQuota};
 use self::refused_batches::RefusedBatches;
@@ -33,6 +37,8 @@ pub struct Session {
     pub(super) decisions: DecisionCache,
     pub(super) throttle: ConnectionThrottle,
     pub(super) refused_batches: RefusedBatches,
+    /// Of the Fetch requests without a fetch session.
+    pub(super) idle_partitions: parking_lot::Mutex<IdlePartitions>,
     /// `None` unless the web console is on.
     pub(super) tracker: Option<ClientTracker>,
 }
@@ -48,6 +54,7 @@ impl Session {
             decisions: DecisionCache::default(),
             throttle: ConnectionThrottle::default(),
             refused_batches: RefusedBatches::default(),
+            idle_partitions: parking_lot::Mutex::default(),
             tracker: None,
         }
     }

@@ -1,7 +1,7 @@
 //! The codec of Fetch, versions 4–18. A response consists of encoded fields and of slices of record
 //! data, which are sent as they were read, without a copy.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::ids::{NodeId, Offset, ProducerId};
 use kafka_wire_core::{DecodeError, Decoder, EncodeError, StrBytes, TagOutcome};
 
@@ -75,7 +75,7 @@ pub struct FetchPartition {
 impl DecodeRequest for FetchRequest {
     fn decode(body: Bytes, version: i16) -> Result<Self, DecodeError> {
         let limits = super::decode_limits(&body);
-        let mut from = Decoder::new(body, limits)?;
+        let mut from = Decoder::new(body.clone(), limits)?;
         let flexible = version >= FLEXIBLE;
         let mut replica_id = if version < REPLICA_STATE {
             from.read_i32()?
@@ -95,7 +95,13 @@ impl DecodeRequest for FetchRequest {
         for _ in 0..fields::read_array_len(&mut from, flexible)? {
             let topic = TopicRef::read(&mut from, version >= TOPIC_IDS, flexible)?.into_copy();
             for _ in 0..fields::read_partitions_len(&mut from, flexible, partitions.len())? {
-                partitions.push(FetchPartition::decode(&mut from, topic.clone(), version)?);
+                let rest = &body[from.offset()..];
+                partitions.push(FetchPartition::decode(
+                    &mut from,
+                    rest,
+                    topic.clone(),
+                    version,
+                )?);
             }
             fields::skip_tagged(&mut from, flexible)?;
         }
@@ -145,24 +151,35 @@ impl DecodeRequest for FetchRequest {
 }
 
 impl FetchPartition {
-    fn decode(from: &mut Decoder, topic: TopicRef, version: i16) -> Result<Self, DecodeError> {
-        let index = from.read_i32()?;
+    /// `rest` is what `from` has left. Each read from the decoder changes a reference count, and a
+    /// client without a session lists all its partitions each time. So there is only one read.
+    fn decode(
+        from: &mut Decoder,
+        rest: &[u8],
+        topic: TopicRef,
+        version: i16,
+    ) -> Result<Self, DecodeError> {
+        let since = |first: i16, bytes: usize| if version >= first { bytes } else { 0 };
+        let len = 16 + since(LEADER_EPOCHS, 4) + since(FLEXIBLE, 4) + since(LOG_START, 8);
+        let has_empty_tags = version >= FLEXIBLE && rest.get(len) == Some(&0);
+        let entry = from.take_bytes(len + usize::from(has_empty_tags))?;
+        fields::skip_tagged(from, version >= FLEXIBLE && !has_empty_tags)?;
+        let mut entry = &entry[..];
+        let index = entry.get_i32();
         let current_leader_epoch = if version >= LEADER_EPOCHS {
-            from.read_i32()?
+            entry.get_i32()
         } else {
             -1
         };
-        let fetch_offset = from.read_i64()?;
+        let fetch_offset = entry.get_i64();
         let last_fetched_epoch = if version >= FLEXIBLE {
-            from.read_i32()?
+            entry.get_i32()
         } else {
             -1
         };
-        if version >= LOG_START {
-            from.read_i64()?; // The log start offset of a follower. Consumers do not set it.
-        }
-        let max_bytes = from.read_i32()?;
-        fields::skip_tagged(from, version >= FLEXIBLE)?;
+        // The log start offset of a follower. Consumers do not set it.
+        entry.advance(since(LOG_START, 8));
+        let max_bytes = entry.get_i32();
         Ok(Self {
             topic,
             index,

@@ -150,7 +150,7 @@ impl Log {
     }
 
     /// The counters of the topic's traffic on this node.
-    pub fn topic_metrics(&self) -> &BrokerTopicMetrics {
+    pub fn topic_metrics(&self) -> &Arc<BrokerTopicMetrics> {
         &self.topic_metrics
     }
 

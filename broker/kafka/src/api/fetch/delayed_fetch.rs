@@ -13,18 +13,14 @@ use chronik_protocol::{Chunk, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::preferred_replica::RackAwareReplicaSelector;
+use super::targets::{FetchTarget, FetchTargets};
 use crate::common::errors::{ReadFailure, ToErrorCode, log_storage_error};
 use crate::common::partition_reads::{ChangeNotifier, ERROR_DELAY, PartitionRead, PartitionReader};
+use crate::session::IdlePartitions;
 
 /// Records of at least this size are sent from their file. Fewer are cheaper to copy, because a
 /// write to the socket can then carry several partitions.
 const MIN_REGION_BYTES: usize = 128 << 10;
-
-/// A partition of the request, with its replica on this node.
-pub(super) struct FetchTarget<'a> {
-    pub(super) fetch: &'a FetchPartition,
-    pub(super) replica: Result<Arc<Partition>, ErrorCode>,
-}
 
 pub(super) struct FetchParams {
     pub(super) max_wait: Duration,
@@ -40,7 +36,9 @@ pub(super) struct FetchParams {
 
 /// A Fetch request that may wait for records.
 pub(super) struct DelayedFetch<'a> {
-    pub(super) targets: Vec<FetchTarget<'a>>,
+    pub(super) targets: FetchTargets<'a>,
+    /// The other partitions of the consumer. They become targets when they change.
+    pub(super) idle: &'a mut IdlePartitions,
     pub(super) params: FetchParams,
     pub(super) replica_selector: Option<RackAwareReplicaSelector<'a>>,
     pub(super) memory: &'a ResponseMemory,
@@ -95,76 +93,99 @@ impl ReadResult {
 impl DelayedFetch<'_> {
     /// Reads until there are `min_bytes`, until there is something to report at once, or until the
     /// deadline.
-    pub(super) async fn run(&self) -> ReadResult {
-        let started = Instant::now();
+    pub(super) async fn run(&mut self, started: Instant) -> ReadResult {
         let min_bytes = self.params.min_bytes.min(self.params.max_bytes);
-        let mut counted = self.none_counted();
+        let (mut counted, mut has_lost_partition) = (Vec::new(), false);
         loop {
-            let is_complete = counted.iter().all(|records| records.bytes == 0);
+            let is_complete = counted
+                .iter()
+                .all(|records: &CountedRecords| records.bytes == 0);
             let mut result = self.read_all(counted).await;
             let deadline = started + result.max_wait(&self.params);
             if result.bytes >= min_bytes
                 || result.respond_now
-                || self.targets.is_empty()
+                || has_lost_partition
+                || (self.targets.found.is_empty() && self.idle.is_empty())
                 || Instant::now() >= deadline
             {
-                if is_complete {
+                let skips_news = result.bytes == 0 && !self.idle.is_empty();
+                if is_complete && !skips_news {
                     return result;
                 }
                 // Frees its memory before more is reserved.
                 drop(result);
-                return self.read_all(self.none_counted()).await;
-            }
-            let notifier = Arc::new(ChangeNotifier::default());
-            for (target, offset) in self.targets.iter().zip(&result.next_offsets) {
-                if let Ok(partition) = &target.replica {
-                    let waiter: Weak<ChangeNotifier> = Arc::downgrade(&notifier);
-                    partition.when_readable(*offset, self.params.read_committed, waiter);
-                    // The leader may have changed since the read.
-                    if check_epoch(partition, target.fetch, &self.params).is_err() {
-                        notifier.changed();
-                    }
+                if skips_news {
+                    self.targets.add(self.idle.take_all());
                 }
+                return self.read_all(Vec::new()).await;
             }
-            for &(index, offset) in &result.downloads {
-                if let Ok(partition) = &self.targets[index].replica {
-                    self.reader.when_downloaded(partition, offset, &notifier);
-                }
-            }
+            let notifier = self.watch_targets(&result);
             counted = std::mem::take(&mut result.counted);
-            let empty = Some(result).filter(|result| result.bytes == 0);
-            if timeout_at(deadline, notifier.notified()).await.is_err()
+            let empty = Some(result).filter(|result| result.bytes == 0 && self.idle.is_empty());
+            let changed = async {
+                tokio::select! {
+                    biased;
+                    () = self.idle.changed() => {}
+                    () = notifier.notified() => {}
+                }
+            };
+            if timeout_at(deadline, changed).await.is_err()
                 && let Some(result) = empty
             {
                 return result;
             }
+            has_lost_partition = !self.targets.add(self.idle.take_changed(Instant::now()));
         }
     }
 
-    fn none_counted(&self) -> Vec<CountedRecords> {
-        let offsets = self.targets.iter().map(|target| target.fetch.fetch_offset);
-        offsets
-            .map(|end| CountedRecords { bytes: 0, end })
-            .collect()
+    /// Returns what is notified when one of the targets is worth reading again.
+    fn watch_targets(&self, result: &ReadResult) -> Arc<ChangeNotifier> {
+        let notifier = Arc::new(ChangeNotifier::default());
+        for (target, offset) in self.targets.found.iter().zip(&result.next_offsets) {
+            if let Ok(partition) = &target.replica {
+                let waiter: Weak<ChangeNotifier> = Arc::downgrade(&notifier);
+                partition.when_readable(*offset, self.params.read_committed, waiter);
+                // The leader may have changed since the read.
+                if check_epoch(partition, &target.requested.fetch, &self.params).is_err() {
+                    notifier.changed();
+                }
+            }
+        }
+        for &(index, offset) in &result.downloads {
+            if let Ok(partition) = &self.targets.found[index].replica {
+                self.reader.when_downloaded(partition, offset, &notifier);
+            }
+        }
+        notifier
     }
 
-    /// Reads the records after those that were counted, from all partitions in the order of the
-    /// request. The first partition with records returns at least one batch, even if it exceeds the
+    /// Reads the records after those that were counted, from all targets in their order. The
+    /// first partition with records returns at least one batch, even if it exceeds the
     /// limits.
-    async fn read_all(&self, counted: Vec<CountedRecords>) -> ReadResult {
+    async fn read_all(&self, mut counted: Vec<CountedRecords>) -> ReadResult {
+        let targets = &self.targets.found;
+        counted.extend(
+            targets[counted.len()..]
+                .iter()
+                .map(|target| CountedRecords {
+                    bytes: 0,
+                    end: target.requested.fetch.fetch_offset,
+                }),
+        );
         let mut result = ReadResult {
-            partitions: Vec::with_capacity(self.targets.len()),
+            partitions: Vec::with_capacity(targets.len()),
             bytes: counted.iter().map(|it| it.bytes).sum(),
             reservation: self.memory.reservation(),
             counted,
-            next_offsets: Vec::with_capacity(self.targets.len()),
+            next_offsets: Vec::with_capacity(targets.len()),
             bytes_since_yield: 0,
             is_out_of_memory: false,
             respond_now: false,
             downloads: Vec::new(),
             has_remote_error: false,
         };
-        for (index, FetchTarget { fetch, replica }) in self.targets.iter().enumerate() {
+        for (index, FetchTarget { requested, replica }) in targets.iter().enumerate() {
+            let fetch = &requested.fetch;
             let mut is_remote_error = false;
             let read = match replica {
                 Ok(partition) => self
@@ -306,7 +327,7 @@ impl DelayedFetch<'_> {
 }
 
 /// Checks whether this replica may answer, and the leader epoch in the client's metadata.
-fn check_epoch(
+pub(super) fn check_epoch(
     partition: &Partition,
     fetch: &FetchPartition,
     params: &FetchParams,

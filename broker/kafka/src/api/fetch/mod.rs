@@ -5,6 +5,7 @@
 
 mod delayed_fetch;
 mod preferred_replica;
+mod targets;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +17,17 @@ use chronik_protocol::ErrorCode;
 use chronik_protocol::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchedPartitions, PartitionData,
 };
+use chronik_protocol::fields::TopicRef;
 use chronik_protocol::response_memory::ResponseReservation;
+use tokio::time::Instant;
 
-use self::delayed_fetch::{DelayedFetch, FetchParams, FetchTarget};
+use self::delayed_fetch::{DelayedFetch, FetchParams, check_epoch};
 use self::preferred_replica::RackAwareReplicaSelector;
+use self::targets::{FetchTargets, unreadable};
 use crate::RequestContext;
 use crate::common::partition_reads::PartitionReader;
-use crate::common::replica_lookup::{current_leader, find_replica};
+use crate::common::replica_lookup::current_leader;
+use crate::session::{FetchConditions, IdlePartitions, MAX_IDLE_AGE, OrderedFetch};
 
 /// First version whose errors name the current leader (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 16;
@@ -46,7 +51,7 @@ async fn fetch(
     request: &mut FetchRequest,
 ) -> Result<FetchResponse, ErrorCode> {
     let broker = &context.broker;
-    let fetch_context = broker.fetch_sessions.begin(
+    let mut fetch_context = broker.fetch_sessions.begin(
         context.version,
         &context.session.principal,
         request,
@@ -58,10 +63,17 @@ async fn fetch(
             ..FetchResponse::default()
         });
     }
+    let mut list_idle = None;
     let (partitions, reservation) = if request.replica_id >= 0 {
+        let idle = fetch_context.idle.take_all().into_iter().map(|it| it.fetch);
+        fetch_context.partitions.extend(idle);
         (reject_follower(context, &fetch_context.partitions), None)
+    } else if let Some(busy) = fetch_context.take_incremental() {
+        read(context, request, busy, &mut fetch_context.idle, None).await
     } else {
-        read(context, request, &fetch_context.partitions).await
+        let idle = list_idle.insert(std::mem::take(&mut *context.session.idle_partitions.lock()));
+        let list = &fetch_context.partitions;
+        read(context, request, idle.select(list), idle, Some(list)).await
     };
     let (session_id, partitions) = broker.fetch_sessions.finish(
         context.version,
@@ -70,6 +82,10 @@ async fn fetch(
         broker.clock.monotonic(),
         rand::random,
     )?;
+    // Also if the client has asked for a session in vain: it sends its whole list again.
+    if let Some(idle) = list_idle.filter(|_| session_id == 0) {
+        *context.session.idle_partitions.lock() = idle;
+    }
     let mut response = FetchResponse {
         session_id,
         partitions,
@@ -99,27 +115,38 @@ fn reject_follower(context: &RequestContext, partitions: &[FetchPartition]) -> F
         .collect()
 }
 
-/// Reads the partitions for a consumer. Returns their data and the reservation for the records.
+/// Reads the `busy` partitions for a consumer, and those that are no longer `idle`. Returns their
+/// data and the reservation for the records. With the complete `list` of the request, the data of the
+/// idle partitions is returned too.
 async fn read(
     context: &RequestContext,
     request: &FetchRequest,
-    partitions: &[FetchPartition],
+    mut busy: Vec<OrderedFetch>,
+    idle: &mut IdlePartitions,
+    list: Option<&[FetchPartition]>,
 ) -> (FetchedPartitions, Option<ResponseReservation>) {
     let broker = &context.broker;
     let image = broker.metadata.image();
     let settings = broker.settings.broker(&image);
     let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
     let max_bytes = request.max_bytes.clamp(0, settings.fetch_max_bytes) as usize;
-    let (targets, unknown) = find_targets(context, partitions);
-    let delayed_fetch = DelayedFetch {
-        targets,
+    let leader_only = context.version < FOLLOWER_FETCH_VERSION;
+    let started = Instant::now();
+    busy.extend(idle.take_unless(FetchConditions {
+        image_index: image.index(),
+        leader_only,
+    }));
+    busy.extend(idle.take_changed(started));
+    let mut delayed_fetch = DelayedFetch {
+        targets: FetchTargets::new(context, busy),
+        idle,
         params: FetchParams {
             max_wait: duration(request.max_wait_ms),
             download_wait: duration(settings.remote_fetch_max_wait_ms),
             min_bytes: request.min_bytes.max(0) as usize,
             max_bytes: context.throttle.limit_fetch(max_bytes),
             read_committed: request.read_committed,
-            leader_only: context.version < FOLLOWER_FETCH_VERSION,
+            leader_only,
         },
         replica_selector: RackAwareReplicaSelector::new(
             &image,
@@ -131,21 +158,31 @@ async fn read(
         memory: &broker.response_memory,
         reader: PartitionReader::new(broker),
     };
-    let mut result = delayed_fetch.run().await;
+    let mut result = delayed_fetch.run(started).await;
+    let DelayedFetch {
+        targets,
+        idle,
+        params,
+        ..
+    } = delayed_fetch;
     // The client decides how long it waits. Its right may have been revoked meanwhile.
-    if context.access().has_authorizer()
-        && !Arc::ptr_eq(image.acls(), broker.metadata.image().acls())
-    {
-        for (topic, data) in &mut result.partitions {
-            if let Err(error) = context
+    let has_new_acls = context.access().has_authorizer()
+        && !Arc::ptr_eq(image.acls(), broker.metadata.image().acls());
+    let is_allowed = |topic: &TopicRef| {
+        if has_new_acls {
+            context
                 .access()
                 .authorize_topic_ref(AclOperation::Read, topic)
-            {
-                *data = unreadable(data.index, error);
-            }
+        } else {
+            Ok(())
+        }
+    };
+    for (topic, data) in &mut result.partitions {
+        if let Err(error) = is_allowed(topic) {
+            *data = unreadable(data.index, error);
         }
     }
-    for (target, (_, data)) in delayed_fetch.targets.iter().zip(&result.partitions) {
+    for (target, (_, data)) in targets.found.iter().zip(&result.partitions) {
         if let Ok(partition) = &target.replica {
             count_request(partition, data);
             if let Some(tracker) = &context.session.tracker {
@@ -153,10 +190,32 @@ async fn read(
             }
         }
     }
+    idle.count_request();
+    // A consumer that gets records so rarely would gain nothing.
+    let now = Instant::now();
+    if result.bytes > 0 && now < started + MAX_IDLE_AGE {
+        for (target, (_, data)) in targets.found.iter().zip(&result.partitions) {
+            let (Ok(partition), fetch) = (&target.replica, &target.requested.fetch) else {
+                continue;
+            };
+            // The leader may have changed since the read.
+            if idle.add_if_idle(&target.requested, partition, data, now)
+                && check_epoch(partition, fetch, &params).is_err()
+            {
+                idle.remove(&fetch.topic, fetch.index);
+            }
+        }
+    }
+    let idle_data = |fetch: &FetchPartition| match is_allowed(&fetch.topic) {
+        Ok(()) => idle.data(fetch, params.read_committed),
+        Err(error) => idle
+            .contains(&fetch.topic, fetch.index)
+            .then(|| unreadable(fetch.index, error)),
+    };
+    let partitions = targets.into_response(result.partitions, list, idle_data);
     context.throttle.record_fetch(result.bytes);
-    result.partitions.extend(unknown);
     let reservation = (result.bytes > 0).then_some(result.reservation);
-    (result.partitions, reservation)
+    (partitions, reservation)
 }
 
 /// Counts the request in the metrics of the partition's topic. As in Kafka, errors that consumers
@@ -177,37 +236,6 @@ fn count_request(partition: &Partition, data: &PartitionData) {
             | ErrorCode::OffsetOutOfRange
     ) {
         metrics.add(TopicCounter::FailedFetchRequests, 1);
-    }
-}
-
-/// Finds the replicas to read. Unknown and forbidden partitions are returned separately, because
-/// they do not end the wait for the others. As in Kafka, they come last in the response.
-fn find_targets<'a>(
-    context: &RequestContext,
-    partitions: &'a [FetchPartition],
-) -> (Vec<FetchTarget<'a>>, FetchedPartitions) {
-    let mut targets = Vec::with_capacity(partitions.len());
-    let mut unknown = Vec::new();
-    let access = context.access();
-    for fetch in partitions {
-        let allowed = access.authorize_topic_ref(AclOperation::Read, &fetch.topic);
-        match allowed.and_then(|()| find_replica(&context.broker, &fetch.topic, fetch.index)) {
-            Err(
-                error @ (ErrorCode::UnknownTopicOrPartition
-                | ErrorCode::UnknownTopicId
-                | ErrorCode::TopicAuthorizationFailed),
-            ) => unknown.push((fetch.topic.clone(), unreadable(fetch.index, error))),
-            replica => targets.push(FetchTarget { fetch, replica }),
-        }
-    }
-    (targets, unknown)
-}
-
-/// As in Kafka, an unknown or forbidden partition has an empty list of aborted transactions.
-fn unreadable(index: i32, error: ErrorCode) -> PartitionData {
-    PartitionData {
-        aborted: Some(Vec::new()),
-        ..PartitionData::without_records(index, error)
     }
 }
 

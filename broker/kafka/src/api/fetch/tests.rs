@@ -1,5 +1,7 @@
 //! Tests Fetch with a real log and WAL. The test decides when the WAL is flushed.
 
+mod idle;
+
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset};

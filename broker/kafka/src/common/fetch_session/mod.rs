@@ -17,6 +17,8 @@ use chronik_protocol::fetch::{FetchPartition, FetchRequest, FetchedPartitions, P
 use chronik_protocol::fields::TopicRef;
 use parking_lot::Mutex;
 
+use crate::session::{IdlePartitions, OrderedFetch};
+
 /// When the cache is full, any new session can replace those that were unused for this long. A
 /// larger one can also replace one that was created this long ago.
 const EVICTION_AGE: Duration = Duration::from_mins(2);
@@ -48,12 +50,35 @@ struct CacheEntry {
 /// A Fetch request together with its session.
 #[derive(Debug)]
 pub struct FetchContext {
-    /// The partitions to read, in order.
+    /// In order. In a session, those that are idle are left out.
     pub partitions: Vec<FetchPartition>,
+    /// The idle partitions of the session. It gets them back with the response.
+    pub(crate) idle: IdlePartitions,
     kind: FetchKind,
 }
 
 impl FetchContext {
+    fn new(partitions: Vec<FetchPartition>, kind: FetchKind) -> Self {
+        Self {
+            partitions,
+            idle: IdlePartitions::default(),
+            kind,
+        }
+    }
+
+    /// The partitions with their positions, if the request continues a session.
+    pub(crate) fn take_incremental(&mut self) -> Option<Vec<OrderedFetch>> {
+        let FetchKind::Incremental { positions, .. } = &self.kind else {
+            return None;
+        };
+        let partitions = self.partitions.drain(..).zip(positions);
+        Some(
+            partitions
+                .map(|(fetch, &position)| OrderedFetch { position, fetch })
+                .collect(),
+        )
+    }
+
     /// The id of the session that the request continues, or 0.
     pub fn session_id(&self) -> i32 {
         match self.kind {
@@ -75,6 +100,8 @@ enum FetchKind {
         session: Arc<Mutex<FetchSession>>,
         /// The epoch of the next request.
         epoch: i32,
+        /// Of the partitions in the session.
+        positions: Vec<u64>,
     },
 }
 
@@ -107,7 +134,7 @@ impl FetchSessionCache {
                     owner: principal.clone(),
                 }
             };
-            return Ok(FetchContext { partitions, kind });
+            return Ok(FetchContext::new(partitions, kind));
         }
         let mut sessions = self.sessions.lock();
         let entry = sessions
@@ -127,18 +154,12 @@ impl FetchSessionCache {
         if size == 0 {
             drop(session);
             sessions.remove(&request.session_id);
-            return Ok(FetchContext {
-                partitions: Vec::new(),
-                kind: FetchKind::Sessionless,
-            });
+            return Ok(FetchContext::new(Vec::new(), FetchKind::Sessionless));
         }
         entry.last_used = now;
         entry.size = size;
-        let partitions = session
-            .partitions
-            .values()
-            .map(|cached| cached.fetch.clone())
-            .collect();
+        let (positions, partitions) = session.busy_partitions();
+        let idle = std::mem::take(&mut session.idle);
         let epoch = session.epoch;
         drop(session);
         let session = Arc::clone(&entry.session);
@@ -148,10 +169,12 @@ impl FetchSessionCache {
         }
         Ok(FetchContext {
             partitions,
+            idle,
             kind: FetchKind::Incremental {
                 id: request.session_id,
                 session,
                 epoch,
+                positions,
             },
         })
     }
@@ -179,11 +202,14 @@ impl FetchSessionCache {
                 );
                 Ok((id, partitions))
             }
-            FetchKind::Incremental { id, session, epoch } => {
+            FetchKind::Incremental {
+                id, session, epoch, ..
+            } => {
                 let mut session = session.lock();
                 if session.epoch != epoch {
                     return Err(ErrorCode::InvalidFetchSessionEpoch);
                 }
+                session.idle = context.idle;
                 Ok((id, session.take_changes(partitions)))
             }
         }
@@ -307,6 +333,10 @@ struct FetchSession {
     partitions: BTreeMap<u64, CachedPartition>,
     positions: HashMap<(TopicRef, i32), u64>,
     next_position: u64,
+    /// Empty while a request has them, and after one that got no response.
+    idle: IdlePartitions,
+    /// While some partitions are idle: the positions of all others, and of some forgotten ones.
+    busy: Vec<u64>,
 }
 
 impl FetchSession {
@@ -321,6 +351,8 @@ impl FetchSession {
             partitions: BTreeMap::new(),
             positions: HashMap::new(),
             next_position: 0,
+            idle: IdlePartitions::default(),
+            busy: Vec::new(),
         };
         session.update(fetched, &[]);
         for (topic, data) in response {
@@ -340,8 +372,10 @@ impl FetchSession {
     /// positions.
     fn update(&mut self, changed: Vec<FetchPartition>, forgotten: &[(TopicRef, i32)]) {
         for fetch in changed {
+            self.idle.remove(&fetch.topic, fetch.index);
             let key = (fetch.topic.clone(), fetch.index);
             if let Some(position) = self.positions.get(&key) {
+                self.busy.push(*position);
                 self.partitions
                     .get_mut(position)
                     .expect("each position has a partition")
@@ -358,13 +392,31 @@ impl FetchSession {
             }
         }
         for key in forgotten {
+            self.idle.remove(&key.0, key.1);
             if let Some(position) = self.positions.remove(key) {
                 self.partitions.remove(&position);
             }
         }
     }
 
+    /// The partitions that are not idle, in order, and their positions.
+    fn busy_partitions(&mut self) -> (Vec<u64>, Vec<FetchPartition>) {
+        let mut busy = std::mem::take(&mut self.busy);
+        let entry =
+            |(position, cached): (&u64, &CachedPartition)| (*position, cached.fetch.clone());
+        if self.idle.is_empty() {
+            return self.partitions.iter().map(entry).unzip();
+        }
+        busy.sort_unstable();
+        busy.dedup();
+        let found = busy
+            .iter()
+            .filter_map(|it| self.partitions.get_key_value(it));
+        found.map(entry).unzip()
+    }
+
     fn append(&mut self, key: (TopicRef, i32), cached: CachedPartition) {
+        self.busy.push(self.next_position);
         self.partitions.insert(self.next_position, cached);
         self.positions.insert(key, self.next_position);
         self.next_position += 1;
@@ -383,6 +435,9 @@ impl FetchSession {
                 .get_mut(&position)
                 .expect("each position has a partition");
             let has_records = !data.records.is_empty();
+            if !has_records && !self.idle.contains(&key.0, key.1) {
+                self.busy.push(position);
+            }
             if !cached.update(&data) && !has_records {
                 continue;
             }

@@ -56,6 +56,7 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             if release_at <= now {
                 self.received.release();
                 self.unsent.release();
+                self.session.idle_partitions.lock().clear();
                 if self.pipelined.is_empty() {
                     self.pipelined = VecDeque::new();
                 }
