@@ -292,9 +292,9 @@ pub fn link_frames(data: &[u8]) {
                 0,
             ));
         }
-        let mut encoded = Vec::new();
-        codec::encode(&frame, &mut encoded);
-        let mut encoded = BytesMut::from(encoded.concat().as_slice());
+        let mut encoded = BytesMut::new();
+        let payload = codec::encode(&frame, &mut encoded);
+        encoded.extend(payload);
         assert_eq!(
             codec::decode(&mut encoded, codec::MAX_FRAME_BYTES),
             Ok(Some(frame)),

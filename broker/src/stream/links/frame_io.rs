@@ -20,6 +20,9 @@ const BUFFER_GROWTH: usize = 256 << 10;
 /// The buffer grows when less than this is free.
 const MIN_FREE_BUFFER: usize = 16 << 10;
 
+/// Headers and small batches are encoded into blocks of this size.
+const BLOCK_BYTES: usize = 64 << 10;
+
 /// Splits a connection into frames received and frames sent.
 pub(super) fn framed(stream: Box<dyn Stream>) -> (FrameReader, FrameWriter) {
     let (read, write) = tokio::io::split(stream);
@@ -100,7 +103,7 @@ pub(super) struct FrameWriter {
 impl FrameWriter {
     /// Queues a frame.
     pub(super) fn push(&mut self, frame: &Frame) {
-        codec::encode(frame, &mut self.unsent);
+        self.unsent.push(frame);
     }
 
     pub(super) fn queued_bytes(&self) -> usize {
@@ -143,18 +146,34 @@ impl FrameWriter {
     }
 }
 
-/// Encoded frames, written with vectored writes so that batches are not copied.
+/// Encoded frames, written with vectored writes so that large batches are not copied.
 #[derive(Debug, Default)]
 struct ChunkQueue {
     chunks: VecDeque<Bytes>,
+    /// What follows the last chunk.
+    tail: BytesMut,
     remaining: usize,
 }
 
-impl Extend<Bytes> for ChunkQueue {
-    fn extend<I: IntoIterator<Item = Bytes>>(&mut self, chunks: I) {
-        for chunk in chunks {
-            self.remaining += chunk.len();
-            self.chunks.push_back(chunk);
+impl ChunkQueue {
+    fn push(&mut self, frame: &Frame) {
+        if self.tail.capacity() - self.tail.len() < 2 * codec::MAX_COPIED_BYTES {
+            self.finish_tail();
+            self.tail.reserve(BLOCK_BYTES);
+        }
+        let before = self.tail.len();
+        let payload = codec::encode(frame, &mut self.tail);
+        self.remaining += self.tail.len() - before;
+        if let Some(payload) = payload {
+            self.finish_tail();
+            self.remaining += payload.len();
+            self.chunks.push_back(payload);
+        }
+    }
+
+    fn finish_tail(&mut self) {
+        if !self.tail.is_empty() {
+            self.chunks.push_back(self.tail.split().freeze());
         }
     }
 }
@@ -165,11 +184,13 @@ impl Buf for ChunkQueue {
     }
 
     fn chunk(&self) -> &[u8] {
-        self.chunks.front().map_or(&[], |chunk| chunk)
+        self.chunks.front().map_or(&self.tail, |chunk| chunk)
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        let filled = slices.iter_mut().zip(&self.chunks);
+        let tail = (!self.tail.is_empty()).then_some(&self.tail[..]);
+        let chunks = self.chunks.iter().map(Bytes::as_ref).chain(tail);
+        let filled = slices.iter_mut().zip(chunks);
         filled
             .map(|(slice, chunk)| *slice = IoSlice::new(chunk))
             .count()
@@ -181,11 +202,7 @@ impl Buf for ChunkQueue {
             "no more can be written than is queued"
         );
         self.remaining -= bytes;
-        while bytes > 0 {
-            let front = self
-                .chunks
-                .front_mut()
-                .expect("a chunk is left because bytes remain");
+        while let Some(front) = self.chunks.front_mut() {
             if bytes < front.len() {
                 front.advance(bytes);
                 return;
@@ -193,6 +210,7 @@ impl Buf for ChunkQueue {
             bytes -= front.len();
             self.chunks.pop_front();
         }
+        self.tail.advance(bytes);
     }
 }
 

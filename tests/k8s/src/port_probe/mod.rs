@@ -179,11 +179,10 @@ async fn send_hello(
     hello: &Frame,
 ) -> io::Result<Option<Frame>> {
     let mut stream = network.dial(&args.wal).await?.stream;
-    let mut pieces: Vec<Bytes> = Vec::new();
-    codec::encode(hello, &mut pieces);
-    for piece in pieces {
-        stream.write_all(&piece).await?;
-    }
+    let mut encoded = BytesMut::new();
+    let payload = codec::encode(hello, &mut encoded);
+    encoded.extend(payload);
+    stream.write_all(&encoded).await?;
     stream.flush().await?;
     let mut received = BytesMut::new();
     loop {

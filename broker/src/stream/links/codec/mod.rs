@@ -34,44 +34,54 @@ pub const MAX_HANDSHAKE_FRAME_BYTES: usize = 4 << 10;
 /// Entries of one `Ack` or `Progress`. The sender splits longer lists into several frames.
 pub(super) const MAX_ENTRIES: usize = 16_384;
 
-/// Appends a frame to `out`: prefix and header as one chunk, the payload as another, which is not
-/// copied.
-pub fn encode(frame: &Frame, out: &mut impl Extend<Bytes>) {
+/// A payload up to this size is copied behind its header. Then one write and one run of the CRC
+/// cover more.
+pub(super) const MAX_COPIED_BYTES: usize = 4 << 10;
+
+/// Appends a frame to `out`. A large payload is not copied but returned, and must follow it.
+#[must_use]
+pub fn encode(frame: &Frame, out: &mut BytesMut) -> Option<Bytes> {
     let payload = match frame {
-        Frame::Append(_, batch) => batch.bytes.clone(),
-        Frame::ResumePoint(_, point) => {
-            let prefix = point.remote_prefix.as_ref();
-            prefix.map(|it| it.producers.clone()).unwrap_or_default()
-        }
-        _ => Bytes::new(),
+        Frame::Append(_, batch) => Some(&batch.bytes),
+        Frame::ResumePoint(_, point) => point.remote_prefix.as_ref().map(|it| &it.producers),
+        _ => None,
     };
-    let mut head = BytesMut::with_capacity(PREFIX + 128).writer();
-    head.get_mut().put_bytes(0, PREFIX);
-    wire::write_header(frame, &mut head);
-    let mut head = head.into_inner();
-    let header_len = head.len() - PREFIX;
-    let body_len = header_len + payload.len();
+    let start = out.len();
+    out.put_bytes(0, PREFIX);
+    wire::write_header(frame, &mut out.writer());
+    let header_len = out.len() - start - PREFIX;
+    let body_len = header_len + payload.map_or(0, Bytes::len);
     assert!(
         header_len <= MAX_HEADER_BYTES && body_len <= MAX_FRAME_BYTES,
         "every frame fits its limit"
     );
-    head[..4].copy_from_slice(&(body_len as u32).to_le_bytes());
-    head[4..8].copy_from_slice(&(header_len as u32).to_le_bytes());
-    let crc = checksum(&head[..8], &head[PREFIX..], &payload);
-    head[8..PREFIX].copy_from_slice(&crc.to_le_bytes());
-    out.extend(
-        [head.freeze()]
-            .into_iter()
-            .chain((!payload.is_empty()).then_some(payload)),
-    );
+    let large = payload.filter(|payload| payload.len() > MAX_COPIED_BYTES);
+    if let (Some(small), None) = (payload, large) {
+        out.extend_from_slice(small);
+    }
+    let encoded = &mut out[start..];
+    encoded[..4].copy_from_slice(&(body_len as u32).to_le_bytes());
+    encoded[4..8].copy_from_slice(&(header_len as u32).to_le_bytes());
+    let crc = checksum(encoded, large);
+    encoded[8..PREFIX].copy_from_slice(&crc.to_le_bytes());
+    large.cloned()
 }
 
-fn checksum(lengths: &[u8], header: &[u8], payload: &[u8]) -> u32 {
-    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
-    digest.update(lengths);
-    digest.update(header);
-    digest.update(payload);
-    digest.finalize() as u32
+/// The checksum of a frame that ends with `rest`. Overwrites the field of the checksum: the lengths
+/// take its place for a moment, so that all bytes are contiguous.
+fn checksum(frame: &mut [u8], rest: Option<&Bytes>) -> u32 {
+    frame.copy_within(..8, 4);
+    let crc = match rest {
+        None => crc_fast::crc32_iscsi(&frame[4..]),
+        Some(rest) => {
+            let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+            digest.update(&frame[4..]);
+            digest.update(rest);
+            digest.finalize() as u32
+        }
+    };
+    frame.copy_within(8..PREFIX, 4);
+    crc
 }
 
 /// Removes the first frame from `buffer`. Returns `None` while the frame is incomplete. The batch
@@ -91,13 +101,12 @@ pub fn decode(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>, Fram
     if buffer.len() < PREFIX + body_len {
         return Ok(None);
     }
-    let mut lengths = buffer.split_to(PREFIX + body_len).freeze();
-    let mut header = lengths.split_off(PREFIX);
-    let payload = header.split_off(header_len);
-    if checksum(&lengths[..8], &header, &payload) != crc {
+    if checksum(&mut buffer[..PREFIX + body_len], None) != crc {
         return Err(FrameError::Checksum);
     }
-    wire::read_header(&header, payload).map(Some)
+    let frame = buffer.split_to(PREFIX + body_len).freeze();
+    let payload = frame.slice(PREFIX + header_len..);
+    wire::read_header(&frame[PREFIX..][..header_len], payload).map(Some)
 }
 
 fn check_length(bytes: usize, limit: usize) -> Result<(), FrameError> {

@@ -147,9 +147,10 @@ fn a_remote_prefix_is_bounded_and_lies_below_its_start() {
 }
 
 fn encoded(frame: &Frame) -> BytesMut {
-    let mut chunks = Vec::new();
-    encode(frame, &mut chunks);
-    chunks.concat().as_slice().into()
+    let mut bytes = BytesMut::new();
+    let payload = encode(frame, &mut bytes);
+    bytes.extend(payload);
+    bytes
 }
 
 #[test]
@@ -192,14 +193,21 @@ fn each_frame_is_read_as_it_was_written_wherever_the_bytes_are_cut() {
 }
 
 #[test]
-fn the_batch_is_not_copied_on_the_leader() {
-    let frame = one_of_each().swap_remove(7);
-    let Frame::Append(_, batch) = &frame else {
-        panic!("the eighth frame is an Append")
-    };
-    let mut chunks: Vec<Bytes> = Vec::new();
-    encode(&frame, &mut chunks);
-    assert_eq!(chunks[1].as_ptr(), batch.bytes.as_ptr());
+fn a_large_batch_is_not_copied_on_the_leader() {
+    for (len, is_copied) in [(MAX_COPIED_BYTES, true), (MAX_COPIED_BYTES + 1, false)] {
+        let mut frame = one_of_each().swap_remove(7);
+        let Frame::Append(_, batch) = &mut frame else {
+            panic!("the eighth frame is an Append")
+        };
+        batch.bytes = vec![7; len].into();
+        let expected = (!is_copied).then_some(batch.bytes.as_ptr());
+        let payload = encode(&frame, &mut BytesMut::new());
+        assert_eq!(payload.map(|it| it.as_ptr()), expected);
+        assert_eq!(
+            decode(&mut encoded(&frame), MAX_FRAME_BYTES),
+            Ok(Some(frame))
+        );
+    }
 }
 
 #[test]
@@ -235,7 +243,7 @@ fn framed(header: &[u8], payload: &[u8]) -> BytesMut {
     let mut frame = BytesMut::new();
     frame.put_u32_le((header.len() + payload.len()) as u32);
     frame.put_u32_le(header.len() as u32);
-    let crc = checksum(&frame, header, payload);
+    let crc = crc_fast::crc32_iscsi(&[&frame[..], header, payload].concat());
     frame.put_u32_le(crc);
     frame.extend_from_slice(header);
     frame.extend_from_slice(payload);

@@ -204,19 +204,20 @@ impl InboundLink {
         if self.is_rejected(session) {
             return;
         }
-        let (followers, bytes) = (Arc::clone(&self.followers), batch.bytes.len());
-        let mut admission =
-            Box::pin(async move { followers.admit(session.partition, bytes).await });
-        match admission.as_mut().now_or_never() {
-            Some(admission) => self.append_admitted(session, batch, admission),
-            None => {
-                self.waiting_append = Some(WaitingAppend {
-                    session,
-                    batch,
-                    admission,
-                });
-            }
+        let bytes = batch.bytes.len();
+        if let Some(admission) = self
+            .followers
+            .admit(session.partition, bytes)
+            .now_or_never()
+        {
+            return self.append_admitted(session, batch, admission);
         }
+        let followers = Arc::clone(&self.followers);
+        self.waiting_append = Some(WaitingAppend {
+            session,
+            batch,
+            admission: Box::pin(async move { followers.admit(session.partition, bytes).await }),
+        });
     }
 
     fn finish_append(&mut self, admission: Admission) {

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 
 use crate::stream::links::codec::MAX_ENTRIES;
 use crate::stream::links::frame::{Frame, PartitionAck, PartitionSession};
+use crate::stream::links::partition_map::PartitionMap;
 use crate::stream::replication::{AckSink, FollowerOffsets, RejectReason, SessionId};
 
 /// Collects the acknowledgements of all sessions of one link, so that one frame covers all
@@ -23,7 +24,7 @@ pub(super) struct PendingAcks {
 /// The newest answer of each partition.
 #[derive(Debug, Default)]
 struct PendingAnswers {
-    flushed: BTreeMap<TopicPartition, (SessionId, FollowerOffsets)>,
+    flushed: PartitionMap<(SessionId, FollowerOffsets)>,
     rejected: BTreeMap<TopicPartition, (SessionId, RejectReason)>,
 }
 

@@ -1,6 +1,6 @@
 //! The queue between appends and a live lane to one follower.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,6 +8,7 @@ use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::stream::links::partition_map::PartitionMap;
 use crate::stream::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
 
 /// The memory that the live queues to one follower share, so that it does not grow with the number
@@ -52,7 +53,7 @@ struct QueueContent {
     /// In the order of their appends.
     batches: VecDeque<(LedPartition, ReplicatedBatch)>,
     /// The newest of each partition.
-    leader_offsets: BTreeMap<TopicPartition, (LedPartition, LeaderOffsets)>,
+    leader_offsets: PartitionMap<(LedPartition, LeaderOffsets)>,
     overflowed: BTreeSet<TopicPartition>,
     /// Partitions whose subscription has ended, and that may still have batches in the queue.
     unsubscribed: BTreeSet<TopicPartition>,
@@ -100,13 +101,13 @@ impl LiveQueue {
         if !content.batches.is_empty() {
             self.added.notify_one();
         }
-        let leader_offsets = std::mem::take(&mut content.leader_offsets);
+        let leader_offsets = content.leader_offsets.drain(..).map(|(_, it)| it).collect();
         let overflowed = std::mem::take(&mut content.overflowed);
         // The next session of such a partition would see a gap before the records still queued.
         content.drop_records_of(&overflowed, &self.budget);
         LiveUpdates {
             batches,
-            leader_offsets: leader_offsets.into_values().collect(),
+            leader_offsets,
             overflowed,
         }
     }

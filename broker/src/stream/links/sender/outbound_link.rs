@@ -71,6 +71,8 @@ impl OutboundLink {
             Arc::clone(&context.session_numbers),
             Arc::clone(&live_queue),
         );
+        let has_rack =
+            (context.images.borrow().node(follower.node)).is_some_and(|it| it.rack.is_some());
         let now = Instant::now();
         let throttle = FollowerThrottle::new(context.local_broker.node, follower.node, now);
         Self {
@@ -81,7 +83,7 @@ impl OutboundLink {
             writer,
             liveness: Liveness::new(now),
             timer: LinkTimer::new(now),
-            progress_delay: ProgressDelay::default(),
+            progress_delay: ProgressDelay::new(has_rack),
             live_queue,
             sessions,
             log_read: None,

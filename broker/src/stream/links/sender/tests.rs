@@ -66,17 +66,15 @@ async fn answers_are_read_while_there_is_always_more_to_send() {
         session: session(0, 1),
         offsets: FollowerOffsets::flushed_to(Offset::FIRST),
     };
-    let mut answers = Vec::new();
+    let mut answers = bytes::BytesMut::new();
     for frame in [
         Frame::FollowerState(session(0, 1), state),
         Frame::Ready(session(0, 1)),
         Frame::Ack(vec![ack]),
     ] {
-        codec::encode(&frame, &mut answers);
+        assert_eq!(codec::encode(&frame, &mut answers), None);
     }
-    far.write_all(&answers.concat())
-        .await
-        .expect("the link is open");
+    far.write_all(&answers).await.expect("the link is open");
     for _ in 0..2 {
         link.run_once().await.expect("the link is open");
     }

@@ -14,7 +14,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use chronik_base::ids::{Offset, TopicPartition};
@@ -28,6 +28,7 @@ use crate::stream::links::backoff::Backoff;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{BrokerIdentity, Frame, Lane, PartitionAck, PartitionSession};
 use crate::stream::links::metrics::SessionCounts;
+use crate::stream::links::partition_map::PartitionMap;
 use crate::stream::replication::{
     FollowerState, LeaderOffsets, LeaderReplicas, LedPartition, NotLeading, RejectReason, SessionId,
 };
@@ -48,7 +49,7 @@ pub(super) struct SessionManager {
     leaders: Arc<dyn LeaderReplicas>,
     numbers: Arc<SessionNumbers>,
     queue: Arc<LiveQueue>,
-    sessions: BTreeMap<TopicPartition, ReplicationSession>,
+    sessions: PartitionMap<ReplicationSession>,
     /// The sessions in `SessionPhase::BackingOff`, by the end of their delay.
     backing_off: BTreeSet<(Instant, TopicPartition)>,
     /// The sessions in `SessionPhase::ReadingLog`, by their turn.
@@ -57,7 +58,7 @@ pub(super) struct SessionManager {
     /// The sessions in `SessionPhase::ReadingProducers` whose read has not begun.
     producer_reads: BTreeSet<TopicPartition>,
     /// The newest high watermarks and log starts that the follower has not been sent.
-    unsent_offsets: BTreeMap<TopicPartition, LeaderOffsets>,
+    unsent_offsets: PartitionMap<LeaderOffsets>,
     /// Records sent and not acknowledged.
     in_flight: u64,
     counts: SessionCounts,
@@ -77,12 +78,12 @@ impl SessionManager {
             leaders,
             numbers,
             queue,
-            sessions: BTreeMap::new(),
+            sessions: PartitionMap::default(),
             backing_off: BTreeSet::new(),
             read_order: BTreeSet::new(),
             last_turn: 0,
             producer_reads: BTreeSet::new(),
-            unsent_offsets: BTreeMap::new(),
+            unsent_offsets: PartitionMap::default(),
             in_flight: 0,
             counts: SessionCounts::default(),
         }
@@ -116,8 +117,8 @@ impl SessionManager {
 
     /// Ends the session of a partition.
     pub(super) fn close(&mut self, partition: TopicPartition) -> Option<LedPartition> {
-        let session = self.sessions.remove(&partition)?;
-        self.unsent_offsets.remove(&partition);
+        let session = self.sessions.swap_remove(&partition)?;
+        self.unsent_offsets.swap_remove(&partition);
         self.in_flight -= session.in_flight();
         match &session.phase {
             SessionPhase::BackingOff { until } => {
@@ -339,7 +340,7 @@ impl SessionManager {
 
 impl Drop for SessionManager {
     fn drop(&mut self) {
-        while let Some((&partition, _)) = self.sessions.first_key_value() {
+        while let Some((&partition, _)) = self.sessions.last() {
             let led = self.close(partition).expect("the session was just found");
             self.leaders.on_session_end(led, self.follower.node, None);
         }
@@ -349,7 +350,7 @@ impl Drop for SessionManager {
 /// The session that a frame belongs to. `None` if the session has ended: its last frames may still
 /// arrive after the next one has opened.
 fn find_current(
-    sessions: &mut BTreeMap<TopicPartition, ReplicationSession>,
+    sessions: &mut PartitionMap<ReplicationSession>,
     session: PartitionSession,
 ) -> Option<&mut ReplicationSession> {
     sessions

@@ -265,7 +265,7 @@ impl SessionManager {
 
     /// Sends the high watermarks and log starts that have moved.
     pub(crate) fn send_progress(&mut self, output: &mut SessionOutput) {
-        let unsent = std::mem::take(&mut self.unsent_offsets).into_iter();
+        let unsent = self.unsent_offsets.drain(..);
         let progress: Vec<_> = unsent
             .filter_map(|(partition, offsets)| {
                 let id = self.sessions.get(&partition)?.id;
