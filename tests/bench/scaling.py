@@ -4,7 +4,7 @@ machines. docs/internals/profile.md explains the method.
 
 Needs Go and a release build (CHRONIK_BIN). Variables: each batch size is measured for ROUND_SECONDS (7);
 PORT (19092) is the first of 100 ports. The prediction assumes at most MAX_LOOPS (16) event loops, IO_THREADS (8) of
-each WAL, and CONNECTIONS (4) for replication from one node to another, which share as many threads with those of
+each WAL, and CONNECTIONS (7) for replication from one node to another, which share as many threads with those of
 the other nodes.
 """
 
@@ -19,7 +19,7 @@ from harness import Cluster, cluster, print_table, record
 SECONDS = float(os.environ.get("ROUND_SECONDS", "7"))
 MAX_LOOPS = int(os.environ.get("MAX_LOOPS", "16"))
 IO_THREADS = int(os.environ.get("IO_THREADS", "8"))
-CONNECTIONS = int(os.environ.get("CONNECTIONS", "4"))
+CONNECTIONS = int(os.environ.get("CONNECTIONS", "7"))
 
 RECORD_BYTES = 1000
 BATCH_KIB = [1, 4, 16, 64]
@@ -27,7 +27,8 @@ BATCH_KIB = [1, 4, 16, 64]
 REQUEST_KIB = 512
 
 LOOP, COMMIT, IO, LINK, REST = "event loop", "WAL commit", "WAL I/O", "replication", "other threads"
-# A thread belongs to the first stage that matches its name.
+# A thread belongs to the first stage that matches its name. Those that share a round with the commit thread count as
+# I/O. That thread does one of the shares, so its own time includes the wait for them.
 THREADS = {LOOP: r"kafka", COMMIT: r"wal-commit", IO: r"wal-", LINK: r"links", REST: r""}
 ROLES = ["leader", "follower"]
 
@@ -155,8 +156,8 @@ def report(samples: list[Sample]) -> None:
 
 def main() -> None:
     samples = []
-    # With fewer cores, one thread would serve both the producer and the links.
-    with cluster("chronik.cores=4", nodes=3) as nodes:
+    # The threads of a large machine. One connection for replication is enough to measure its cost.
+    with cluster("chronik.cores=16", "num.replica.fetchers=1", nodes=3) as nodes:
         for kib in BATCH_KIB:
             # This creates the partitions and the journals' files.
             measure(nodes, kib, SECONDS / 3)

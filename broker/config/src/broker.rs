@@ -249,7 +249,7 @@ settings! {
         num_recovery_threads_per_data_dir: i32 = Int "num.recovery.threads.per.data.dir", Some("2"), AtLeast(1), ClusterWide,
             "Number of threads that open and recover the logs of a data directory at the start. More than 64 count as 64. If it is not set, the default does not apply: the number follows the machine, from 8 to 32.";
         num_replica_fetchers: i32 = Int "num.replica.fetchers", Some("1"), AtLeast(1), ClusterWide,
-            "Number of connections over which this broker sends new records to each follower. More than 8 count as 8. If it is not set, the default does not apply: the number follows the machine, from 1 to 4.";
+            "Number of connections over which this broker sends new records to each follower. More than 8 count as 8. If it is not set, the default does not apply: the number follows the machine, from 1 to 7.";
         offset_metadata_max_bytes: i32 = Int "offset.metadata.max.bytes", Some("4096"), Any, ReadOnly,
             "Maximum size of the metadata of a committed offset, in bytes.";
         offsets_commit_timeout_ms: i32 = Int "offsets.commit.timeout.ms", Some("5000"), AtLeast(1), ReadOnly,

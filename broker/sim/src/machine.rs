@@ -588,6 +588,7 @@ impl NodeProcess {
                 open_files: 32,
                 durability: Durability::Fsync,
                 inline_commit_time: Duration::ZERO,
+                round_threads: 1,
                 was_clean_shutdown: false,
             },
             raft: if machine.env.scenario.small_raft_limits {

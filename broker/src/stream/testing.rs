@@ -218,6 +218,7 @@ pub(super) fn wal_options() -> WalOptions {
         open_files: 100,
         durability: Durability::Fsync,
         inline_commit_time: std::time::Duration::ZERO,
+        round_threads: 1,
         was_clean_shutdown: false,
     }
 }

@@ -3,13 +3,19 @@
 //! The operations of a file keep their order, and those of different files overtake each other. So
 //! a caller that waits for everything before it gets a *barrier*.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
 use std::sync::{Arc, Weak};
+
+use foldhash::HashMap;
 
 use super::Append;
 use super::file::WalFile;
 use super::file_appends::FileAppends;
 use super::messages::Completion;
+
+const MAX_SPARE_QUEUES: usize = 1024;
+const MAX_SPARE_CAPACITY: usize = 8;
 
 /// Held by an operation until it is complete. All operations between two barriers share one.
 #[derive(Clone, Default)]
@@ -50,6 +56,8 @@ struct FileQueue {
 pub(super) struct Backlog {
     /// By the address of the file.
     queues: HashMap<usize, FileQueue>,
+    /// Empty queues, so that a round allocates none.
+    spare_queues: Vec<FileQueue>,
     arrived: VecDeque<Arc<WalFile>>,
     ticket: Ticket,
     barriers: VecDeque<(Weak<()>, Barrier)>,
@@ -72,7 +80,7 @@ impl Backlog {
     pub(super) fn push(&mut self, file: Arc<WalFile>, operation: FileOperation) {
         let queue = self.queues.entry(key(&file)).or_insert_with(|| {
             self.arrived.push_back(file);
-            FileQueue::default()
+            self.spare_queues.pop().unwrap_or_default()
         });
         if let FileOperation::Append(append) = &operation {
             queue.bytes += append.data.len() as u64;
@@ -101,10 +109,17 @@ impl Backlog {
 
     /// Gives a file back. It arrives again if it has further operations.
     pub(super) fn release(&mut self, file: Arc<WalFile>) {
-        if self.queue(&file).operations.is_empty() {
-            self.queues.remove(&key(&file));
-        } else {
-            self.arrived.push_back(file);
+        let Entry::Occupied(queue) = self.queues.entry(key(&file)) else {
+            unreachable!("a file has a queue until it is released");
+        };
+        if !queue.get().operations.is_empty() {
+            return self.arrived.push_back(file);
+        }
+        let queue = queue.remove();
+        if self.spare_queues.len() < MAX_SPARE_QUEUES
+            && queue.operations.capacity() <= MAX_SPARE_CAPACITY
+        {
+            self.spare_queues.push(queue);
         }
     }
 

@@ -13,12 +13,13 @@ use super::backlog::{Backlog, Barrier, FileOperation, Need};
 use super::context::WalContext;
 use super::direct_sync::{DirectSyncs, SyncedFile};
 use super::disk_load::Pacing;
-use super::file::{Deferral, WalFile};
+use super::file::WalFile;
 use super::job_schedule::JobSchedule;
 use super::journal::ring::JournalRing;
 use super::journal::{ENTRY_BYTES, FileId, REGISTRATION_BYTES};
 use super::messages::{Completion, IoTask, Operation, notify};
 use super::round::CommitRound;
+use super::round_workers::RoundWorkers;
 use super::stats::add;
 use super::{Durability, WalError};
 
@@ -65,6 +66,7 @@ pub(super) struct Committer {
     /// Tasks to run, in any order or at once. They come back through `finish`.
     pub(super) tasks: VecDeque<IoTask>,
     pub(super) jobs: JobSchedule,
+    pub(super) workers: RoundWorkers,
 }
 
 impl Committer {
@@ -85,6 +87,7 @@ impl Committer {
             direct_syncs: DirectSyncs::default(),
             tasks: VecDeque::new(),
             jobs: JobSchedule::new(),
+            workers: RoundWorkers::default(),
         }
     }
 
@@ -206,7 +209,9 @@ impl Committer {
         };
         let mut round = self.spare_rounds.pop().unwrap_or_default();
         round.number = self.reported_rounds + self.rounds.len() as u64 + 1;
-        self.fill_round(&mut round, budget, writable_files)?;
+        self.fill_round(&mut round, budget, writable_files);
+        round.is_shared = self.workers.is_shared(&round.files);
+        self.workers.write(&self.context, &mut round.files)?;
         if round.is_empty() {
             self.spare_rounds.push(round);
             return Ok(StepResult::Progress);
@@ -257,13 +262,8 @@ impl Committer {
         }
     }
 
-    /// Takes waiting files until the round is full, and writes their appends.
-    fn fill_round(
-        &mut self,
-        round: &mut CommitRound,
-        budget: u64,
-        writable_files: usize,
-    ) -> Result<(), WalError> {
+    /// Takes waiting files until the round is full.
+    fn fill_round(&mut self, round: &mut CommitRound, budget: u64, writable_files: usize) {
         let mut cost = 0;
         while cost + ENTRY_BYTES as u64 <= budget
             && let Some(synced) = self.for_retired_entry.pop_front()
@@ -286,13 +286,11 @@ impl Committer {
                 self.for_round.push_front(file);
                 break;
             }
-            let mut appends = self.backlog.take_appends(&file, u64::MAX);
-            appends.write(&self.context, Deferral::Allowed)?;
+            let appends = self.backlog.take_appends(&file, u64::MAX);
             file.commit.lock().last_round = round.number;
             round.files.push(appends);
             self.backlog.release(file);
         }
-        Ok(())
     }
 
     /// Encodes the entries of a round, and gives it a place in the journal if it has any.
@@ -350,9 +348,7 @@ impl Committer {
         if let Some(place) = round.place.take() {
             self.ring.committed(&place);
         }
-        for appends in round.files.drain(..) {
-            appends.report(&self.context);
-        }
+        self.workers.report(&self.context, &mut round.files);
         for synced in round.synced_files.drain(..) {
             synced.file().commit.lock().forget_entries();
             self.report_synced(synced);

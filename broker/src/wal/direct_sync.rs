@@ -29,6 +29,7 @@ const MAX_GROUPS: usize = 2;
 const SHARE_BYTES: u64 = 256 << 10;
 
 /// A file in a group.
+#[expect(clippy::large_enum_variant, reason = "retirements are rare")]
 pub(super) enum SyncedFile {
     Appended(FileAppends),
     Retired { file: Arc<WalFile>, _ticket: Ticket },

@@ -82,6 +82,7 @@ struct Window {
 
 pub(super) struct DiskLoad {
     unmeasured: Pacing,
+    fast_disk_rounds: usize,
     pacing: Pacing,
     window: Window,
     window_start: Instant,
@@ -101,6 +102,7 @@ impl DiskLoad {
         let unmeasured = Pacing::unmeasured(options);
         Self {
             unmeasured,
+            fast_disk_rounds: options.round_threads.clamp(1, 2),
             pacing: unmeasured,
             window: Window::default(),
             window_start: now,
@@ -198,8 +200,12 @@ impl DiskLoad {
         let is_fast = latency < FAST_DISK_LATENCY;
         let mut pacing = Pacing {
             // On a fast disk a round is slow only because of its bytes, which overlapping doesn't
-            // make fewer.
-            rounds: if is_fast { 1 } else { MAX_ROUNDS },
+            // make fewer. But with spare cores, the next one can be prepared meanwhile.
+            rounds: if is_fast {
+                self.fast_disk_rounds
+            } else {
+                MAX_ROUNDS
+            },
             group_bytes: bytes_in((12 * latency).max(Duration::from_millis(10))),
             gathering: (3 * latency).min(Duration::from_millis(20)),
             writeback_bytes: if is_fast { step } else { step / 2 },

@@ -1,21 +1,24 @@
 //! A file that is written through the WAL.
 
 use std::collections::BTreeSet;
+use std::hash::BuildHasher as _;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use chronik_base::io::disk::{DiskFile, OpenMode, ReadAt, is_full_error, is_out_of_descriptors};
+use foldhash::quality::FixedState;
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 
-use super::deferred_writes::{DeferredWrites, Slices, split_at, total_len};
+use super::deferred_writes::{DeferredWrites, Slices, parts};
 use super::handle_cache::{CachedFile, EvictionPolicy, HandleCache};
 use super::journal::{FileId, Position};
 use super::reserve_file::{DeferringFile, ReserveFile, disk_space_for};
 use super::shared_sync::SharedSync;
 use super::writeback_state::WritebackState;
-use super::{FlushListener, IoContext, Refusal, WalError};
+use super::{Append, FlushListener, IoContext, Refusal, WalError};
 
 /// Appends are deferred until they reach the next multiple of this position. The kernel caches a
 /// write between two such positions in one large folio. Any other write needs several, and a third
@@ -36,6 +39,8 @@ type WriteAccess<'a> = RwLockUpgradableReadGuard<'a, DeferredWrites>;
 /// was moved to the path (as a compaction does), register the path again.
 pub struct WalFile {
     path: PathBuf,
+    /// The same for all files of a directory.
+    pub(super) directory_hash: u32,
     pub(super) cache: Arc<HandleCache>,
     weak_self: Weak<WalFile>,
     pub(super) listener: Weak<dyn FlushListener>,
@@ -136,8 +141,11 @@ impl WalFile {
         reserve_file: Arc<ReserveFile>,
         listener: Weak<dyn FlushListener>,
     ) -> Arc<Self> {
+        let directory = path.parent().unwrap_or(&path).as_os_str();
+        let directory_hash = FixedState::default().hash_one(directory) as u32;
         Arc::new_cyclic(|weak_self| Self {
             path,
+            directory_hash,
             cache,
             weak_self: weak_self.clone(),
             listener,
@@ -227,48 +235,46 @@ impl WalFile {
         self.state.lock().handle.clone()
     }
 
-    /// Writes appends that begin at `start`, the end of the file. May defer what does not fill a write
+    /// Writes appends with this range, which begins at the end of the file. May defer what does not fill a write
     /// unit. If there is no space or no file descriptor, the appends are refused. Then the file is
     /// truncated to its old length and synced, because refused appends must not come back after a
     /// crash.
     pub(super) fn write(
         &self,
-        parts: &[IoSlice<'_>],
-        start: u64,
+        appends: &[Append],
+        Range { start, end }: Range<u64>,
         deferral: Deferral,
     ) -> Result<Option<Refusal>, WalError> {
         let _ordinary_write = self.reserve_file.begin_write();
         let mut deferred = self.deferred.upgradable_read();
         if deferral == Deferral::Forbidden {
-            return self.write_now(&mut deferred, parts, start, start);
+            return self.write_now(&mut deferred, appends, start..end, start);
         }
-        let end = start + total_len(parts) as u64;
         let last_unit = end - end % WRITE_UNIT_BYTES;
         if last_unit <= start {
-            if self.defer(&mut deferred, parts, start) {
+            if self.defer(&mut deferred, appends, start..end) {
                 return Ok(None);
             }
-            return self.write_now(&mut deferred, parts, start, start);
+            return self.write_now(&mut deferred, appends, start..end, start);
         }
         let rest_bytes = (end - last_unit) as usize;
         if rest_bytes == 0 || !self.reserve_file.has_room(disk_space_for(rest_bytes)) {
-            return self.write_now(&mut deferred, parts, start, start);
+            return self.write_now(&mut deferred, appends, start..end, start);
         }
-        let (units, rest) = split_at(parts, (last_unit - start) as usize);
-        let refusal = self.write_now(&mut deferred, &units, start, start)?;
-        if refusal.is_some() || self.defer(&mut deferred, &rest, last_unit) {
+        let refusal = self.write_now(&mut deferred, appends, start..last_unit, start)?;
+        if refusal.is_some() || self.defer(&mut deferred, appends, last_unit..end) {
             return Ok(refusal);
         }
-        self.write_now(&mut deferred, &rest, last_unit, start)
+        self.write_now(&mut deferred, appends, last_unit..end, start)
     }
 
-    /// Writes the deferred writes and `parts`, which begin at `start`. A refusal removes everything
-    /// from `refused_from` on.
+    /// Writes the deferred writes, and a range of the appends. A refusal removes everything from
+    /// `refused_from` on.
     fn write_now(
         &self,
         deferred: &mut WriteAccess<'_>,
-        parts: &[IoSlice<'_>],
-        start: u64,
+        appends: &[Append],
+        range: Range<u64>,
         refused_from: u64,
     ) -> Result<Option<Refusal>, WalError> {
         let path = self.path.as_path();
@@ -282,12 +288,12 @@ impl WalFile {
             opened => opened.context("open", path)?,
         };
         let from = if deferred.is_empty() {
-            start
+            range.start
         } else {
             deferred.start()
         };
-        let before = (!deferred.is_empty()).then(|| IoSlice::new(deferred.bytes()));
-        let all: Slices<'_> = before.into_iter().chain(parts.iter().copied()).collect();
+        let new = parts(appends, range).map(|(_, part)| part);
+        let all: Slices<'_> = deferred.slices().chain(new).map(IoSlice::new).collect();
         let written = handle.write_all_at(&all, from);
         drop(all);
         {
@@ -314,20 +320,19 @@ impl WalFile {
     /// Defers a small append, if the reserve file has space for it and the file is open, so that
     /// writing it later needs neither a descriptor nor a new directory entry. Counts as a write,
     /// which keeps the file open until it is synced.
-    fn defer(&self, deferred: &mut WriteAccess<'_>, parts: &[IoSlice<'_>], start: u64) -> bool {
-        let bytes = deferred.len() + total_len(parts);
+    fn defer(&self, deferred: &mut WriteAccess<'_>, appends: &[Append], range: Range<u64>) -> bool {
+        let bytes = deferred.len() + (range.end - range.start) as usize;
+        let space = disk_space_for(bytes) - disk_space_for(deferred.len());
         let mut state = self.state.lock();
-        if state.handle.is_none()
-            || !self.reserve_file.reserve(
-                disk_space_for(bytes) - disk_space_for(deferred.len()),
-                &self.weak_self,
-            )
-        {
+        if state.handle.is_none() || !self.reserve_file.reserve(space) {
             return false;
+        }
+        if deferred.is_empty() && bytes > 0 {
+            self.reserve_file.add_file(&self.weak_self);
         }
         state.writes += 1;
         drop(state);
-        deferred.with_upgraded(|deferred| deferred.extend(parts, start));
+        deferred.with_upgraded(|deferred| deferred.extend(appends, range));
         true
     }
 
@@ -350,7 +355,9 @@ impl WalFile {
         if !deferred.is_empty() {
             let handle = self.handle_if_open();
             let handle = handle.expect("a file with deferred writes stays open until it is synced");
-            handle.write_all_at(&[IoSlice::new(deferred.bytes())], deferred.start())?;
+            let all: Slices<'_> = deferred.slices().map(IoSlice::new).collect();
+            handle.write_all_at(&all, deferred.start())?;
+            drop(all);
             self.clear_deferred(&mut deferred);
         }
         Ok(self.state.lock().writes)

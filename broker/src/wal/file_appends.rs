@@ -1,13 +1,11 @@
 //! Consecutive appends to one file, which are committed or refused together.
 
-use std::io::IoSlice;
 use std::sync::Arc;
 
 use smallvec::{SmallVec, smallvec};
 
 use super::backlog::Ticket;
 use super::context::WalContext;
-use super::deferred_writes::Slices;
 use super::file::{Deferral, WalFile};
 use super::stats::add;
 use super::{Append, Refusal, WalError};
@@ -87,8 +85,8 @@ impl FileAppends {
             if self.start == 0 {
                 context.check_in_place()?;
             }
-            let parts: Slices<'_> = self.data().map(IoSlice::new).collect();
-            self.file.write(&parts, self.start, deferral)?
+            let range = self.start..self.start + self.bytes;
+            self.file.write(&self.appends, range, deferral)?
         };
         let mut commit = self.file.commit.lock();
         if self.is_refused() {

@@ -20,7 +20,7 @@
 //! - `job_schedule`, `background` and `writeback`: syncing journalled files
 //! - `reserve_file`: disk space for deferred writes
 //! - `recovery`: replay, and damage to the journal
-//! - `threads`, `io_threads` and `driver`: what runs the committer
+//! - `threads`, `io_threads`, `round_workers` and `driver`: what runs the committer
 //! - `event_loops` and `inline_commit`: threads of callers that run it themselves for small rounds
 
 mod background;
@@ -45,6 +45,7 @@ mod queue;
 mod recovery;
 mod reserve_file;
 mod round;
+mod round_workers;
 mod shared_sync;
 mod stats;
 #[cfg(test)]
@@ -118,6 +119,8 @@ pub struct WalOptions {
     /// other tasks wait that long. Rounds that take longer are written by other threads, and overlap.
     /// Zero disables inline commits.
     pub inline_commit_time: Duration,
+    /// So many threads share the work of a large round, the committer's included.
+    pub round_threads: usize,
     /// Whether the caller has recorded that the last run ended with [`GroupCommitWal::shutdown`].
     /// Then no damage to the journal has cost an append.
     pub was_clean_shutdown: bool,
@@ -168,7 +171,8 @@ impl<T> IoContext<T> for io::Result<T> {
 }
 
 /// Receives the results of a file's appends. Called on the thread that commits the round, so it
-/// must return at once and never block.
+/// must return at once and never block. Files in different directories may be reported at the same
+/// time.
 pub trait FlushListener: Send + Sync {
     /// All appends up to and including this token are durable and readable. The tokens of a file
     /// increase.
@@ -185,6 +189,9 @@ pub struct Append {
     /// Position in the file. It must be the end of the append before.
     pub position: u64,
     pub data: Bytes,
+    /// Whether `data` has an allocation of its own size. Otherwise it is copied if its write is
+    /// deferred, because it would keep more in memory for that long.
+    pub owns_data: bool,
     /// Identifies the append in `FlushListener`. Increases with each append to a file.
     pub token: u64,
     /// Released when the append is committed.

@@ -98,22 +98,18 @@ impl ReserveFile {
             && self.reserved.load(Ordering::Relaxed) + space <= self.bytes
     }
 
-    /// Reserves `space` more bytes for the deferred writes of `file`. Returns false if there is too
-    /// little left.
-    pub(super) fn reserve<F: DeferringFile + 'static>(&self, space: u64, file: &Weak<F>) -> bool {
+    /// Reserves `space` more bytes for deferred writes. Returns false if there is too little left.
+    pub(super) fn reserve(&self, space: u64) -> bool {
         let add = |reserved: u64| reserved.checked_add(space).filter(|all| *all <= self.bytes);
-        let fits = self.is_ready.load(Ordering::Acquire)
-            && self
-                .reserved
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
-                .is_ok();
-        if fits && space > 0 {
-            self.files
-                .lock()
-                .entry(file.as_ptr().addr())
-                .or_insert_with(|| file.clone());
-        }
-        fits
+        let order = Ordering::Relaxed;
+        self.is_ready.load(Ordering::Acquire)
+            && (space == 0 || self.reserved.fetch_update(order, order, add).is_ok())
+    }
+
+    /// Notes that a file has reserved space, until `release`.
+    pub(super) fn add_file<F: DeferringFile + 'static>(&self, file: &Weak<F>) {
+        let weak: Weak<F> = file.clone();
+        self.files.lock().insert(file.as_ptr().addr(), weak);
     }
 
     /// Releases all `space` that was reserved for `file`, after its deferred writes were written.

@@ -20,6 +20,8 @@ pub(super) struct CommitRound {
     pub(super) files: Vec<FileAppends>,
     /// Files whose earlier entries the round retires.
     pub(super) synced_files: Vec<SyncedFile>,
+    /// Whether it is so large that several threads write and report its files.
+    pub(super) is_shared: bool,
     pub(super) encoder: Encoder,
     /// `None` if the round has no entries.
     pub(super) place: Option<RoundPlace>,

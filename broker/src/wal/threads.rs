@@ -1,5 +1,5 @@
 //! Runs the committer on the commit thread, its tasks on two pools, and its jobs on the background
-//! thread.
+//! thread. `round_workers` has the threads that share its large rounds.
 //!
 //! A context switch costs as much as a small round. So other threads do steps of the committer while
 //! it is idle: an event loop for its own appends, and a pool's thread for the task that it has ended.
@@ -102,6 +102,10 @@ impl WalThreads {
                 load.record_round(0, took);
             }
         }
+        let workers = (1..context.options.round_threads)
+            .map(|_| committer.workers.start_thread(context.clone()))
+            .collect::<Result<Vec<_>, _>>()
+            .context("start a thread for", &context.root)?;
         let (jobs, work) = mpsc::channel();
         let shared = Arc::new_cyclic(|shared: &Weak<SharedState>| {
             let shared = shared.clone();
@@ -137,7 +141,10 @@ impl WalThreads {
             spawn("wal-commit", Box::new(move || committing.run_commits())),
             spawn("wal-sync", Box::new(move || syncing.run_jobs(&work))),
         ];
-        shared.handles.lock().extend(handles);
+        shared
+            .handles
+            .lock()
+            .extend(handles.into_iter().chain(workers));
         Ok(Self { shared })
     }
 
@@ -213,7 +220,10 @@ impl SharedState {
         if let Err(error) = task.run(context) {
             return self.worker.fail(&error);
         }
-        if context
+        if matches!(&task, IoTask::Round(round) if round.is_shared) {
+            // The next step is long, so a context switch costs little, and this thread is soon needed.
+            context.queue.push(Operation::TaskFinished(task));
+        } else if context
             .queue
             .push_and_begin_turn(Operation::TaskFinished(task))
         {
@@ -277,13 +287,14 @@ impl SharedState {
         if result == StepResult::Blocked && committer.is_journal_full() {
             worker.load.record_full_journal();
         }
-        // A round is worth another thread only if it is slow, and something can run beside it.
+        // A round is worth another thread only if it is slow or large, and something can run beside
+        // it.
         let is_written_here = (self.is_disk_fast() || committer.pacing.rounds == 1)
             && committer.running_rounds() == 1
             && committer.direct_syncs.is_empty();
         while let Some(mut task) = worker.committer.tasks.pop_front() {
-            match task {
-                IoTask::Round(_) if is_written_here => {
+            match &task {
+                IoTask::Round(round) if is_written_here && !round.is_shared => {
                     task.run(context)?;
                     self.measure(&mut worker.load, &task);
                     worker.committer.finish(task);

@@ -37,8 +37,8 @@ const MAX_BUSY_THREADS: usize = 16;
 const BYTES_PER_BUSY_THREAD: u64 = 128 * MIB;
 /// The transaction coordinator does little work for a request, so a few threads are enough.
 const MAX_TRANSACTION_THREADS: usize = 4;
-/// A link does less for a record than a network thread, and fewer links make larger commit rounds.
-const BUSY_THREADS_PER_LINK_THREAD: usize = 4;
+/// With fewer, the links have no thread of their own.
+const BUSY_THREADS_FOR_LINK_THREAD: usize = 4;
 
 /// The most threads for blocking work in the process. They start on demand, and each kind of
 /// frequent work has a lower limit of its own. So work that waits for a stalled disk leaves threads
@@ -198,6 +198,8 @@ pub struct PoolSizes {
     pub link_threads: usize,
     /// Connections that carry new records to each follower.
     pub live_lanes: usize,
+    /// Threads that share a large commit round, in each data directory.
+    pub wal_round_threads: usize,
     /// Concurrent reads for consumers that wait for the disk.
     pub disk_read_threads: usize,
     /// Concurrent long computations, such as the decompression of large batches.
@@ -250,7 +252,8 @@ impl PoolSizes {
             to_usize(used)
         };
         let busy_threads = resources.busy_threads();
-        let link_threads = (busy_threads / BUSY_THREADS_PER_LINK_THREAD).max(1);
+        // A link does less for a record than a network thread, and fewer links make larger rounds.
+        let link_threads = (busy_threads / 2).saturating_sub(1).max(1);
         let scaled = |standard| to_usize(resources.scaled(standard));
         let memory_bytes = resources.sizing_bytes();
         let mut sizes = Self {
@@ -270,6 +273,7 @@ impl PoolSizes {
                 LIVE_LANES,
                 link_threads as u64,
             ),
+            wal_round_threads: (busy_threads / 2).max(1),
             // These threads mostly wait. Eight keep an NVMe disk busy.
             disk_read_threads: size(
                 "num.io.threads",
@@ -318,16 +322,17 @@ impl PoolSizes {
     /// Whether the link thread of a node in a cluster is also its first network thread. A small machine
     /// has no core for it, and would spend much of its time switching between the two.
     pub fn shares_link_thread(&self) -> bool {
-        self.resources.busy_threads() < BUSY_THREADS_PER_LINK_THREAD
+        self.resources.busy_threads() < BUSY_THREADS_FOR_LINK_THREAD
     }
 
     /// The name and the number of threads of each pool.
-    pub fn threads(&self) -> [(&'static str, usize); 9] {
+    pub fn threads(&self) -> [(&'static str, usize); 10] {
         [
             ("network", self.network_threads),
             ("runtime", self.runtime_threads),
             ("transaction", self.transaction_threads),
             ("link", self.link_threads),
+            ("wal_round", self.wal_round_threads),
             ("disk_read", self.disk_read_threads),
             ("compute", self.compute_threads),
             ("password", self.password_threads),

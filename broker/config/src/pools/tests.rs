@@ -35,7 +35,7 @@ fn sizes(cores: usize, memory_bytes: u64) -> PoolSizes {
     PoolSizes::new(resources, &UNSET)
 }
 
-fn threads(sizes: &PoolSizes) -> [usize; 9] {
+fn threads(sizes: &PoolSizes) -> [usize; 10] {
     sizes.threads().map(|(_, count)| count)
 }
 
@@ -59,16 +59,16 @@ fn any_cores() -> impl Strategy<Value = usize> {
 #[test]
 fn the_sizes_on_a_small_an_ordinary_and_a_large_machine() {
     let small = sizes(96, 256 * MIB);
-    assert_eq!(threads(&small), [2, 2, 2, 1, 8, 2, 1, 2, 8]);
+    assert_eq!(threads(&small), [2, 2, 2, 1, 1, 8, 2, 1, 2, 8]);
     assert_eq!(mebibytes(&small), [16, 16, 16, 8, 2, 4, 32]);
     let ordinary = sizes(8, 16 * GIB);
-    assert_eq!(threads(&ordinary), [8, 8, 4, 2, 8, 8, 4, 8, 8]);
+    assert_eq!(threads(&ordinary), [8, 8, 4, 3, 4, 8, 8, 4, 8, 8]);
     assert_eq!(mebibytes(&ordinary), [128, 100, 128, 64, 16, 32, 128]);
     let large = sizes(96, 384 * GIB);
-    assert_eq!(threads(&large), [16, 16, 4, 4, 32, 16, 8, 8, 32]);
+    assert_eq!(threads(&large), [16, 16, 4, 7, 8, 32, 16, 8, 8, 32]);
     assert_eq!(mebibytes(&large), [512, 100, 512, 256, 16, 128, 128]);
     assert_eq!(large.threads(), sizes(32, 64 * GIB).threads());
-    assert_eq!(large.live_lanes, 4);
+    assert_eq!(large.live_lanes, 7);
     assert_eq!(large.bytes(), sizes(32, 64 * GIB).bytes());
 }
 
@@ -91,7 +91,7 @@ proptest! {
     fn every_pool_is_usable_and_bounded(cores in any_cores(), memory in any_memory()) {
         let sizes = sizes(cores, memory);
         prop_assert!(threads(&sizes).iter().all(|count| *count >= 1));
-        prop_assert!(threads(&sizes).iter().sum::<usize>() <= 136);
+        prop_assert!(threads(&sizes).iter().sum::<usize>() <= 147);
         prop_assert!(sizes.network_threads.max(sizes.runtime_threads) <= cores.max(1));
         prop_assert!(mebibytes(&sizes).iter().all(|size| (1..=512).contains(size)));
         // The least that `chronik.response.memory.bytes` accepts.
@@ -157,7 +157,7 @@ fn absurd_values_are_capped_with_a_warning() {
         ("queued.max.request.bytes", "1"),
     ];
     let sizes = sizes_on(&SizedMachine(96, Some(384 * GIB)), &settings);
-    assert_eq!(threads(&sizes), [64, 16, 4, 4, 128, 16, 8, 8, 64]);
+    assert_eq!(threads(&sizes), [64, 16, 4, 7, 8, 128, 16, 8, 8, 64]);
     assert_eq!(sizes.request_bytes, 1 << 20);
     assert_eq!(sizes.warnings.len(), 4);
     assert_eq!(

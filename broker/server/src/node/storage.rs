@@ -39,6 +39,7 @@ pub fn wal_options(config: &NodeConfig, open_files: usize) -> WalOptions {
         open_files,
         durability: config.durability,
         inline_commit_time: Duration::from_millis(1),
+        round_threads: sizes.wal_round_threads,
         was_clean_shutdown: false,
     }
 }

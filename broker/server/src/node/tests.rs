@@ -64,6 +64,7 @@ async fn start(disk: &SimDisk) -> Result<Planes, NodeError> {
             open_files: 32,
             durability: Durability::Fsync,
             inline_commit_time: std::time::Duration::ZERO,
+            round_threads: 1,
             was_clean_shutdown: false,
         },
         raft: RaftLimits {

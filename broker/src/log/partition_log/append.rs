@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use chronik_base::record::batch::{self, BatchHeader, NO_TIMESTAMP};
 use parking_lot::MutexGuard;
+use smallvec::SmallVec;
 
 use super::Log;
 use crate::log::broker_topic_stats::TopicCounter;
@@ -117,9 +118,10 @@ impl Log {
             }
         });
         let write = state.append(placed, rules.config.index_interval_bytes, rules.now_ms);
+        let owns_data = batches.iter().all(|valid| valid.is_copy);
         let data = concatenate(batches);
         self.count_appended(data.len(), state.log_end().since(base));
-        self.queue_as_leader(&state, base, &write, data, admission);
+        self.queue_as_leader(&state, base, &write, (data, owns_data), admission);
         Ok(LogAppendInfo {
             base_offset: base,
             end_offset: state.log_end(),
@@ -169,7 +171,7 @@ impl Log {
         });
         let now_ms = self.context.clock.wall_ms();
         let write = state.append(placed, config.index_interval_bytes, now_ms);
-        self.queue_as_leader(state, base, &write, data, admission);
+        self.queue_as_leader(state, base, &write, (data, false), admission);
     }
 
     /// Counts records for the topic's metrics and for balancing.
@@ -186,7 +188,7 @@ impl Log {
         state: &LogState,
         base: Offset,
         write: &WalWrite,
-        data: Bytes,
+        (data, owns_data): (Bytes, bool),
         admission: Admission,
     ) {
         // Consumers read from the leader.
@@ -199,6 +201,7 @@ impl Log {
             Append {
                 position: u64::from(write.position),
                 data,
+                owns_data,
                 token: write.token,
                 admission,
             },
@@ -276,7 +279,7 @@ fn append_size(batches: &[ValidBatch], log_end: Offset) -> AppendSize {
 }
 
 /// One buffer for the WAL. A single batch is not copied.
-fn concatenate(mut batches: Vec<ValidBatch>) -> Bytes {
+fn concatenate(mut batches: SmallVec<[ValidBatch; 1]>) -> Bytes {
     if batches.len() == 1 {
         let only = batches.pop().expect("the length is 1");
         return only.bytes.freeze();

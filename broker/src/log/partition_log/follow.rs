@@ -114,6 +114,7 @@ impl Log {
         self.context.wal.append(
             &write.file,
             Append {
+                owns_data: false,
                 position: u64::from(write.position),
                 data,
                 token: write.token,

@@ -96,6 +96,7 @@ impl PartitionMetadataFile {
 
     fn queue(&self, wal: &GroupCommitWal) {
         let append = Append {
+            owns_data: false,
             position: 0,
             data: self.content.clone(),
             token: 1,

@@ -138,6 +138,7 @@ impl Log {
                     SegmentRead::NoBatch => continue,
                 };
             read.end = Some(end);
+            segment.file().set_next_read(end, stop as u32);
             self.read_ahead_after(CompletedRead {
                 from: request.from,
                 end,

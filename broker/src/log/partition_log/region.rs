@@ -78,13 +78,18 @@ impl Log {
         // If the indexed batch is the first one that is left out, the region ends where it begins.
         let end = end.unwrap_or_else(|| file.base().plus(near_end.relative_offset.into()));
         let region = FileRegion::new(Arc::new(pinned), start, (stop - start) as usize);
-        region.check_cached().map_err(error())?;
+        // This also shows that all of it is in the page cache.
         let mut verified = first;
-        self.verify(segment, source, (&[], 0), &mut verified, stop)?;
+        self.verify(
+            segment,
+            ReadSource::PageCache,
+            (&[], 0),
+            &mut verified,
+            stop,
+        )?;
         if verified.position != stop || verified.offset > end {
             return Ok(None);
         }
-        file.set_next_read(end, stop as u32);
         Ok(Some((region, end, stop)))
     }
 }

@@ -11,6 +11,7 @@ mod snapshots;
 mod takeover;
 mod verification;
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 pub(crate) use check::BatchCheck;
@@ -116,15 +117,17 @@ impl ProducerStateManager {
         marker: Option<EndTransactionMarker>,
     ) -> Option<ProducerUndo> {
         let producer_id = header.producer()?;
-        let before = self.entries.get(&producer_id.get()).cloned();
+        let (before, producer) = match self.entries.entry(producer_id.get()) {
+            Entry::Occupied(known) => (Some(known.get().clone()), known.into_mut()),
+            Entry::Vacant(new) => (
+                None,
+                new.insert(ProducerStateEntry::new(header.producer_epoch)),
+            ),
+        };
         let undo = ProducerUndo {
             producer_id: producer_id.get(),
             before,
         };
-        let producer = self
-            .entries
-            .entry(producer_id.get())
-            .or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
         producer.enter_epoch(header.producer_epoch);
         producer.last_timestamp = header.max_timestamp;
         producer.idle_since = None;

@@ -52,9 +52,9 @@ pub(crate) struct SegmentFile {
     truncations: AtomicU64,
     /// Loaded when it is first needed.
     index: Mutex<Option<SegmentIndex>>,
-    /// Where the last large read ended. A consumer that catches up continues there, and needs no
-    /// search in the index file.
-    next_read: Mutex<Option<(Offset, u32)>>,
+    /// Where the last reads ended, the newest first. Consumers continue there, and need neither the
+    /// index nor the batches between its entry and theirs.
+    next_reads: Mutex<[Option<(Offset, u32)>; 4]>,
     damage: Mutex<SegmentDamage>,
 }
 
@@ -119,7 +119,7 @@ impl SegmentFile {
             listener,
             truncations: AtomicU64::new(0),
             index: Mutex::new(index),
-            next_read: Mutex::new(None),
+            next_reads: Mutex::default(),
             damage: Mutex::default(),
         })
     }
@@ -291,14 +291,18 @@ impl SegmentFile {
 
     /// Notes that the batches before `position` end at this offset.
     pub(crate) fn set_next_read(&self, offset: Offset, position: u32) {
-        *self.next_read.lock() = Some((offset, position));
+        let (mut next_reads, next) = (self.next_reads.lock(), Some((offset, position)));
+        if !next_reads.contains(&next) {
+            next_reads.rotate_right(1);
+            next_reads[0] = next;
+        }
     }
 
-    /// The position of the batch that begins at `offset`, if the last large read ended there. It is
+    /// The position of the batch that begins at `offset`, if a recent read ended there. It is
     /// checked like an index entry, because the segment may have been truncated since.
     pub(crate) fn next_read(&self, source: ReadSource, offset: Offset, size: u32) -> Option<u32> {
-        let next = *self.next_read.lock();
-        let (_, position) = next.filter(|next| next.0 == offset && next.1 < size)?;
+        let mut next_reads = (*self.next_reads.lock()).into_iter().flatten();
+        let (_, position) = next_reads.find(|next| next.0 == offset && next.1 < size)?;
         let entry = IndexEntry {
             relative_offset: offset.since(self.base) as u32,
             position,
@@ -379,6 +383,7 @@ impl SegmentFile {
     /// Notes a truncation to `size`, and removes the index entries from there on, in the file too.
     pub(crate) fn truncate_index(&self, disk: &dyn Disk, size: u32) -> Result<(), LogError> {
         self.truncations.fetch_add(1, Ordering::Relaxed);
+        *self.next_reads.lock() = Default::default();
         let mut loaded = self.index.lock();
         let Some(index) = loaded.as_mut() else {
             return Ok(());

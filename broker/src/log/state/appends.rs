@@ -125,6 +125,10 @@ impl LogState {
                 self.may_have_aborted = true;
             }
             if let Some(undo) = self.producers.apply(&header, marker) {
+                // Most appends have one batch, and a first push would make room for four.
+                if producer_undos.is_empty() {
+                    producer_undos.reserve_exact(1);
+                }
                 producer_undos.push(undo);
                 self.producers_version += 1;
             }

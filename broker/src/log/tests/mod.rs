@@ -102,6 +102,7 @@ pub(super) fn wal_options() -> WalOptions {
         open_files: 16,
         durability: Durability::Fsync,
         inline_commit_time: Duration::ZERO,
+        round_threads: 1,
         was_clean_shutdown: false,
     }
 }

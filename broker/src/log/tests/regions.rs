@@ -68,7 +68,7 @@ fn a_large_read_from_the_disk_is_loaded_into_the_page_cache_and_is_a_region() {
     };
     let read = log.read(blocking).expect("read");
     let region = read.region.expect("a region");
-    region.check_cached().expect("loaded");
+    assert!(log.read(cached).is_ok(), "it is in the page cache");
     assert_eq!(region.read(usize::MAX).ok(), expected.read(usize::MAX).ok());
     assert_eq!(read.end, Some(offset(53)));
 

@@ -19,6 +19,7 @@ pub use mirrored::{BatchRun, MirrorRules, MirrorStop, check_mirrored};
 use parking_lot::Mutex;
 use records::{RecordSummary, check_records, rebuild_batch};
 pub(super) use retry::has_same_records;
+use smallvec::SmallVec;
 
 use super::config::{LogConfig, TopicCompression};
 use super::error::AppendError;
@@ -59,12 +60,14 @@ pub struct ValidBatch {
     pub header: BatchHeader,
     /// Only in control batches.
     pub marker: Option<EndTransactionMarker>,
+    /// Whether `bytes` is a copy, with an allocation of exactly its size.
+    pub is_copy: bool,
 }
 
 /// Batches that are ready to be appended.
 #[derive(Debug)]
 pub struct ValidBatches {
-    pub batches: Vec<ValidBatch>,
+    pub batches: SmallVec<[ValidBatch; 1]>,
     /// The timestamp that `message.timestamp.type=LogAppendTime` gave to the records, ms.
     pub log_append_time_ms: Option<i64>,
 }
@@ -104,7 +107,7 @@ fn validate_batches(
     rules: &ValidationRules<'_>,
 ) -> Result<ValidBatches, CheckError> {
     let sizes = batch_sizes(&records, rules)?;
-    let mut batches = Vec::with_capacity(sizes.len());
+    let mut batches = SmallVec::<[ValidBatch; 1]>::new();
     let mut rest = records;
     let last = sizes.len() - 1;
     for (index, size) in sizes.into_iter().enumerate() {
@@ -139,8 +142,11 @@ const MIN_OLD_LENGTH: i32 = 14;
 
 /// Returns the size of each batch. There must be at least one, and from clients exactly one, all
 /// with magic 2. An incomplete batch at the end is ignored, as in Kafka.
-fn batch_sizes(records: &[u8], rules: &ValidationRules<'_>) -> Result<Vec<usize>, AppendError> {
-    let mut sizes = Vec::with_capacity(1);
+fn batch_sizes(
+    records: &[u8],
+    rules: &ValidationRules<'_>,
+) -> Result<SmallVec<[usize; 1]>, AppendError> {
+    let mut sizes = SmallVec::new();
     let mut left = records;
     while left.len() >= BYTES_TO_MAGIC {
         let magic = left[BYTES_TO_MAGIC - 1] as i8;
@@ -335,6 +341,7 @@ fn check_payload(
         let header = BatchHeader::read(&rebuilt).expect("a whole header because it was just built");
         return Ok(ValidBatch {
             bytes: rebuilt,
+            is_copy: false,
             header,
             marker: summary.marker,
         });
@@ -404,9 +411,10 @@ fn with_topic_timestamps(
     summary: &RecordSummary,
     rules: &ValidationRules<'_>,
 ) -> ValidBatch {
-    let mut bytes = bytes
-        .try_into_mut()
-        .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+    let (mut bytes, is_copy) = match bytes.try_into_mut() {
+        Ok(own) => (own, false),
+        Err(shared) => (BytesMut::from(&shared[..]), true),
+    };
     let max_timestamp = match rules.config.timestamp_type {
         TimestampType::CreateTime => summary.max_timestamp,
         TimestampType::LogAppendTime => rules.now_ms,
@@ -419,6 +427,7 @@ fn with_topic_timestamps(
     }
     ValidBatch {
         bytes,
+        is_copy,
         header,
         marker: summary.marker,
     }

@@ -75,6 +75,7 @@ impl Member {
             open_files: 16,
             durability: Durability::Fsync,
             inline_commit_time: std::time::Duration::ZERO,
+            round_threads: 1,
             was_clean_shutdown: false,
         };
         let folder = PathBuf::from("data/wal/__commit");

@@ -13,6 +13,7 @@ mod faults;
 mod inline_commit;
 mod old_kernel;
 mod overlap;
+mod round_workers;
 mod threads;
 mod writeback;
 
@@ -43,6 +44,7 @@ fn options() -> WalOptions {
         open_files: 16,
         durability: Durability::Fsync,
         inline_commit_time: std::time::Duration::ZERO,
+        round_threads: 1,
         was_clean_shutdown: false,
     }
 }
@@ -80,6 +82,7 @@ fn append(wal: &GroupCommitWal, file: &Arc<WalFile>, position: u64, data: &[u8],
     wal.append(
         file,
         Append {
+            owns_data: token.is_multiple_of(2),
             position,
             data,
             token,

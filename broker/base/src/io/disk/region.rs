@@ -9,10 +9,6 @@ use bytes::{Bytes, BytesMut};
 
 use super::DiskFile;
 
-/// Distance between two bytes that [`FileRegion::check_cached`] tests. The kernel evicts the pages of
-/// a file in the order of their use, so a smaller gap is rare.
-const PROBE_BYTES: usize = 64 << 10;
-
 /// The open file of a region.
 pub trait RegionFile: Send + Sync {
     /// Fails if the file may no longer have the bytes that it had when the region was made.
@@ -56,19 +52,6 @@ impl FileRegion {
         assert!(bytes <= self.len, "a region has the bytes that it skips");
         self.position += bytes as u64;
         self.len -= bytes;
-    }
-
-    /// Returns `WouldBlock` unless the region is in the page cache, and `UnexpectedEof` if the file
-    /// ends within it. Tests samples only.
-    pub fn check_cached(&self) -> io::Result<()> {
-        let file = self.file.unchanged()?;
-        let samples = (0..self.len).step_by(PROBE_BYTES);
-        for at in samples.chain(self.len.checked_sub(1)) {
-            if file.read_cached_at(&mut [0], self.position + at as u64)? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        Ok(())
     }
 
     /// Reads the beginning of the region, `max_bytes` at most.

@@ -54,10 +54,10 @@ pub fn handle(
     body: Bytes,
 ) -> Result<StartedRequest<DelayedProduce>, DecodeError> {
     let bytes = body.len();
-    let request = ProduceRequest::decode(body, context.version)?;
+    let request = ProduceRequest::decode(body.clone(), context.version)?;
     context.throttle.record_produce(bytes, request.acks != 0);
     let transactional_id = request.transactional_id.clone();
-    let mut appender = RequestAppender::new(context, request);
+    let mut appender = RequestAppender::new(context, request, body);
     if let Some(verifier) = transactional_id.and_then(|id| appender.check_transaction(&id)) {
         return Ok(StartedRequest::Deferred(Box::pin(
             appender.verify_and_append(verifier),
@@ -114,6 +114,9 @@ struct RequestAppender {
     countdown: Arc<AckCountdown>,
     forwards: Vec<PendingForward>,
     shared_ids: Vec<SharedIdBatch>,
+    /// The log copies records that have another reference. This is one, unless the request is little
+    /// more than one batch. Otherwise the last batch would keep the whole request in memory.
+    _body: Option<Bytes>,
 }
 
 /// A batch that has passed the checks of the request.
@@ -139,7 +142,7 @@ impl PartitionBatch {
 }
 
 impl RequestAppender {
-    fn new(context: RequestContext, request: ProduceRequest) -> Self {
+    fn new(context: RequestContext, request: ProduceRequest, body: Bytes) -> Self {
         let acks = match request.acks {
             0 => Some(Acks::None),
             1 => Some(Acks::Leader),
@@ -159,6 +162,9 @@ impl RequestAppender {
         };
         let is_unauthorized = request.partitions.iter().any(is_transactional)
             && request.transactional_id.as_deref().is_none_or(is_denied);
+        let is_most = |records: &Bytes| records.len() > body.len() / 8 * 7;
+        let is_one_batch = matches!(&request.partitions[..], [only]
+            if batch::single_batch(version, only.records.as_ref()).is_ok_and(|it| is_most(&it.bytes)));
         let first_topic = request.topics.first().map_or(0, |(_, count)| *count);
         Self {
             context,
@@ -180,6 +186,7 @@ impl RequestAppender {
             countdown: AckCountdown::new(),
             forwards: Vec::new(),
             shared_ids: Vec::new(),
+            _body: (!is_one_batch).then_some(body),
         }
     }
 

@@ -17,6 +17,10 @@ const SIZE_AND_KEY_BYTES: usize = SIZE_BYTES + 2;
 const MIN_BLOCK_BYTES: usize = 4 << 10;
 /// The largest capacity of a block, unless a single frame is longer.
 const MAX_BLOCK_BYTES: usize = 128 << 10;
+/// A frame of this size is left alone in its block, so that its records can be changed in place. The
+/// next block is small, because the next frame is probably large too, and what has arrived of it is
+/// copied to its own block.
+const LARGE_FRAME_BYTES: usize = MAX_BLOCK_BYTES / 2;
 /// A block with less free space than this is replaced.
 const MIN_FREE_BYTES: usize = 512;
 
@@ -87,7 +91,11 @@ impl ReceiveBuffer {
     pub(super) fn take_frame(&mut self, frame: NextFrame) -> Bytes {
         assert!(frame.complete, "only a complete frame can be taken");
         self.buffer.advance(SIZE_BYTES);
-        self.buffer.split_to(frame.len).freeze()
+        let bytes = self.buffer.split_to(frame.len).freeze();
+        if frame.len >= LARGE_FRAME_BYTES && self.buffer.is_empty() {
+            *self = Self::new();
+        }
+        bytes
     }
 
     /// Returns the buffer to read into. It has room for the rest of `frame`, or for a few bytes if

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use super::transport::Transport;
 
 /// The most slices in one vectored write.
-const MAX_SLICES: usize = 64;
+const MAX_SLICES: usize = 256;
 /// The buffer for small responses is kept up to this capacity.
 const MAX_KEPT_CAPACITY: usize = 4 << 10;
 /// Without `sendfile`, a file is read in pieces of this size. A piece is then still in the CPU's
