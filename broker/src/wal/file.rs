@@ -235,8 +235,10 @@ impl WalFile {
         self.state.lock().handle.clone()
     }
 
-    /// Writes appends with this range, which begins at the end of the file. May defer what does not fill a write
-    /// unit. If there is no space or no file descriptor, the appends are refused. Then the file is
+    /// Writes the appends, which cover this range and begin at the end of the file. May defer what does
+    /// not fill a write unit.
+    ///
+    /// If there is no space or no file descriptor, the appends are refused. Then the file is
     /// truncated to its old length and synced, because refused appends must not come back after a
     /// crash.
     pub(super) fn write(

@@ -82,7 +82,8 @@ async fn fetch(
         broker.clock.monotonic(),
         rand::random,
     )?;
-    // Also if the client has asked for a session in vain: it sends its whole list again.
+    // Without a session, the next request lists all partitions again. That includes a client that
+    // asked for one while the session cache was full.
     if let Some(idle) = list_idle.filter(|_| session_id == 0) {
         *context.session.idle_partitions.lock() = idle;
     }
@@ -191,7 +192,7 @@ async fn read(
         }
     }
     idle.count_request();
-    // A consumer that gets records so rarely would gain nothing.
+    // After an empty or a slow response, the entries would probably expire before they are used.
     let now = Instant::now();
     if result.bytes > 0 && now < started + MAX_IDLE_AGE {
         for (target, (_, data)) in targets.found.iter().zip(&result.partitions) {

@@ -114,8 +114,8 @@ struct RequestAppender {
     countdown: Arc<AckCountdown>,
     forwards: Vec<PendingForward>,
     shared_ids: Vec<SharedIdBatch>,
-    /// The log copies records that have another reference. This is one, unless the request is little
-    /// more than one batch. Otherwise the last batch would keep the whole request in memory.
+    /// A second reference to the request, which makes the log copy each batch. Without it, the last
+    /// batch would keep the whole request in memory. `None` if one batch is nearly all of the request.
     _body: Option<Bytes>,
 }
 
