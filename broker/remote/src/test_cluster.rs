@@ -21,7 +21,7 @@ use crate::backup::{
 use crate::check::Checks;
 use crate::deletion::Deletion;
 use crate::ownership::{Ownership, OwnershipOptions, TimelineObject};
-use crate::test_leader::{LeaderSetup, TestLeader, pass};
+use crate::test_leader::{LeaderSetup, TestLeader, local, pass};
 use crate::upload::Uploader;
 
 /// A backup each 10 s, and a check each minute.
@@ -102,6 +102,15 @@ impl TestCluster {
         let new = self.backups.now(None).await.expect("a backup");
         assert_eq!(new.backup.behind, []);
         new.backup.clone()
+    }
+
+    /// Takes a backup, which must have all records of the partitions.
+    pub(crate) async fn assert_backs_up(&self, partitions: &[Arc<Partition>]) {
+        let backup = self.back_up().await;
+        assert_eq!(self.problems(&backup).await, [""; 0]);
+        for partition in partitions {
+            assert_eq!(self.leader.uploaded(partition).await, local(partition).0);
+        }
     }
 
     /// The result of the next check that ends.

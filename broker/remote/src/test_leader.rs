@@ -273,6 +273,17 @@ pub(crate) async fn append(partition: &Arc<Partition>, batch: BatchBuilder, coun
 }
 
 /// Appends a batch of [`records`] in the producer's transaction.
+/// Appends `count` batches to each partition, with a timestamp of its own, while no paused time passes.
+pub(crate) async fn append_to_all(partitions: &[Arc<Partition>], count: usize) {
+    // A blocking task keeps the paused clock still, so no backup becomes due between the appends.
+    let (appending, ended) = std::sync::mpsc::channel::<()>();
+    let clock_hold = tokio::task::spawn_blocking(move || ended.recv());
+    let appends = partitions.iter().zip(1000..);
+    futures::future::join_all(appends.map(|(it, time)| append(it, records(time), count))).await;
+    drop(appending);
+    clock_hold.await.unwrap().unwrap_err();
+}
+
 pub(crate) async fn append_in_transaction(partition: &Arc<Partition>, producer: i64) {
     let batch = records(1000).transactional(ProducerId::new(producer), ProducerEpoch::FIRST, -1);
     let origin = AppendOrigin::TransactionalCoordinator(Verification::Disabled);

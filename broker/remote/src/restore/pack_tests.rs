@@ -15,7 +15,7 @@ use crate::keys;
 use crate::ownership::NotOwner;
 use crate::store::sim::SimStore;
 use crate::test_cluster::{QUICK, TestCluster};
-use crate::test_leader::{LeaderSetup, append, local, pass, records};
+use crate::test_leader::{LeaderSetup, append_to_all, local, pass};
 
 const PARTITIONS: usize = 3;
 
@@ -28,32 +28,13 @@ fn contents(cluster: &TestCluster, topic: &str) -> [Vec<u8>; PARTITIONS] {
     partitions(cluster, topic).map(|it| local(&it).0)
 }
 
-/// Each partition gets other records.
-async fn append_to_all(cluster: &TestCluster, topic: &str, count: usize) {
-    for (timestamp_ms, partition) in (1000..).zip(partitions(cluster, topic)) {
-        append(&partition, records(timestamp_ms), count).await;
-    }
-}
-
-/// Takes a backup, which must have all records of the topic.
-async fn assert_backs_up(cluster: &TestCluster, topic: &str) {
-    let backup = cluster.back_up().await;
-    assert_eq!(cluster.problems(&backup).await, [""; 0]);
-    for partition in partitions(cluster, topic) {
-        assert_eq!(
-            cluster.leader.uploaded(&partition).await,
-            local(&partition).0
-        );
-    }
-}
-
 /// Each partition of topic `t` has an object of its own, and a part of one pack, whose key is returned.
 async fn start() -> (TestCluster, String) {
     let cluster = TestCluster::start(LeaderSetup::packed(), QUICK).await;
     cluster.leader.node.create("t", PARTITIONS);
     for count in [5, 1] {
-        append_to_all(&cluster, "t", count).await;
-        assert_backs_up(&cluster, "t").await;
+        append_to_all(&partitions(&cluster, "t"), count).await;
+        cluster.assert_backs_up(&partitions(&cluster, "t")).await;
     }
     let mut packs = cluster.leader.bucket.keys(keys::PACKS);
     assert_eq!(packs.len(), 1);
@@ -129,7 +110,9 @@ async fn rule_23_the_pack_of_a_deleted_topic_stays_until_the_topic_is_restored()
     pass(QUICK.retention * 4).await;
     assert_eq!(contents(&cluster, "again"), expected);
     assert_eq!(leader.bucket.object(&key), None);
-    assert_backs_up(&cluster, "again").await;
+    cluster
+        .assert_backs_up(&partitions(&cluster, "again"))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,11 +132,11 @@ async fn rule_21_the_packs_of_a_cluster_that_took_its_prefix_back_stay_while_it_
     leader.ownership.send_modify(|it| *it = Ok(timeline));
     pass(QUICK.retention * 4).await;
     assert!(leader.bucket.object(&key).is_some());
-    assert_backs_up(&cluster, "t").await;
+    cluster.assert_backs_up(&partitions(&cluster, "t")).await;
 
-    append_to_all(&cluster, "t", 1).await;
-    assert_backs_up(&cluster, "t").await;
+    append_to_all(&partitions(&cluster, "t"), 1).await;
+    cluster.assert_backs_up(&partitions(&cluster, "t")).await;
     pass(QUICK.retention * 4).await;
     assert_eq!(leader.bucket.object(&key), None);
-    assert_backs_up(&cluster, "t").await;
+    cluster.assert_backs_up(&partitions(&cluster, "t")).await;
 }

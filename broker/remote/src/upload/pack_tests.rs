@@ -11,7 +11,7 @@ use crate::backup::{self, BackupOptions};
 use crate::format::ObjectIndex;
 use crate::store::Operation;
 use crate::test_cluster::{QUICK, TestCluster};
-use crate::test_leader::{LeaderSetup, append, local, pass, records};
+use crate::test_leader::{LeaderSetup, append_to_all, local, pass};
 use crate::{keys, manifest};
 
 /// Objects are tiny, but a pack has room for all.
@@ -27,24 +27,6 @@ async fn start(setup: LeaderSetup, partitions: usize) -> (TestCluster, Vec<Arc<P
     cluster.leader.node.create("many", partitions);
     let partitions = cluster.leader.node.partitions.all();
     (cluster, partitions)
-}
-
-async fn append_to_all(partitions: &[Arc<Partition>]) {
-    // A blocking task keeps the paused clock still, so no backup becomes due between the appends.
-    let (appending, ended) = std::sync::mpsc::channel::<()>();
-    let clock_hold = tokio::task::spawn_blocking(move || ended.recv());
-    futures::future::join_all(partitions.iter().map(|it| append(it, records(1000), 1))).await;
-    drop(appending);
-    clock_hold.await.unwrap().unwrap_err();
-}
-
-/// Takes a backup, which must have all records.
-async fn assert_backs_up(cluster: &TestCluster, partitions: &[Arc<Partition>]) {
-    let backup = cluster.back_up().await;
-    assert_eq!(cluster.problems(&backup).await, [""; 0]);
-    for partition in partitions {
-        assert_eq!(cluster.leader.uploaded(partition).await, local(partition).0);
-    }
 }
 
 async fn assert_kept_backups_are_whole(cluster: &TestCluster) {
@@ -78,7 +60,7 @@ async fn rule_27_a_backup_of_many_partitions_and_its_download_take_few_requests(
     cluster.leader.node.create("many", count);
     let partitions = cluster.leader.node.partitions.all();
     for _ in 0..2 {
-        append_to_all(&partitions).await;
+        append_to_all(&partitions, 1).await;
         let before = requests(&cluster);
         cluster.back_up().await;
         let requests = requests(&cluster) - before;
@@ -110,8 +92,8 @@ async fn rule_27_a_backup_of_many_partitions_and_its_download_take_few_requests(
 async fn rule_27_a_tail_leaves_the_packs_when_it_is_no_longer_small() {
     let (cluster, partitions) = start(setup(), 3).await;
     for packed in [1, 1, 0, 1] {
-        append_to_all(&partitions).await;
-        assert_backs_up(&cluster, &partitions).await;
+        append_to_all(&partitions, 1).await;
+        cluster.assert_backs_up(&partitions).await;
         let manifest = cluster.leader.manifest(&partitions[0]).await.manifest;
         assert_eq!(manifest.packed().count(), packed);
     }
@@ -129,8 +111,8 @@ async fn rule_27_packs_stay_while_a_backup_needs_them_and_go_with_a_deleted_topi
     // A compacted log names many packs, until its manifest needs a page.
     let mut most_packed = 0;
     for _ in 0..14 {
-        append_to_all(&partitions).await;
-        assert_backs_up(&cluster, &partitions).await;
+        append_to_all(&partitions, 1).await;
+        cluster.assert_backs_up(&partitions).await;
         let manifest = cluster.leader.manifest(&partitions[0]).await.manifest;
         most_packed = manifest.packed().count().max(most_packed);
         pass(QUICK.deletion_interval).await;
@@ -148,13 +130,13 @@ async fn rule_27_idle_partitions_leave_their_packs_which_are_then_deleted() {
     let mut setup = setup();
     setup.options.rewrite_interval = Duration::ZERO;
     let (cluster, partitions) = start(setup, 3).await;
-    append_to_all(&partitions).await;
-    assert_backs_up(&cluster, &partitions).await;
+    append_to_all(&partitions, 1).await;
+    cluster.assert_backs_up(&partitions).await;
     assert_eq!(cluster.leader.bucket.keys(keys::PACKS).len(), 1);
     pass(QUICK.retention * 2).await;
     assert_eq!(cluster.leader.bucket.keys(keys::PACKS), [""; 0]);
     assert_eq!(cluster.leader.bucket.keys(keys::LOGS).len(), 3);
-    assert_backs_up(&cluster, &partitions).await;
+    cluster.assert_backs_up(&partitions).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,7 +144,7 @@ async fn rule_27_a_lost_or_damaged_pack_is_replaced() {
     for lost in [3, 1] {
         let (cluster, partitions) = start(setup(), 3).await;
         cluster.next_check().await;
-        append_to_all(&partitions).await;
+        append_to_all(&partitions, 1).await;
         cluster.back_up().await;
         let key = &cluster.leader.bucket.keys(keys::PACKS)[0];
         if lost == 3 {
@@ -171,7 +153,7 @@ async fn rule_27_a_lost_or_damaged_pack_is_replaced() {
             cluster.damage(key, 30);
         }
         assert_eq!(cluster.next_check().await.lost.len(), lost);
-        assert_backs_up(&cluster, &partitions).await;
+        cluster.assert_backs_up(&partitions).await;
     }
 }
 
@@ -180,7 +162,7 @@ async fn a_pack_can_be_read_by_itself_and_any_damage_of_its_lists_is_noticed() {
     let (cluster, partitions) = start(setup(), 3).await;
     // The first backup is due at once.
     cluster.back_up().await;
-    append_to_all(&partitions).await;
+    append_to_all(&partitions, 1).await;
     cluster.back_up().await;
     let bucket = &cluster.leader.bucket;
     let pack = bucket.object(&bucket.keys(keys::PACKS)[0]).unwrap();
