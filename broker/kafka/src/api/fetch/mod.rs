@@ -183,29 +183,12 @@ async fn read(
             *data = unreadable(data.index, error);
         }
     }
-    for (target, (_, data)) in targets.found.iter().zip(&result.partitions) {
-        if let Ok(partition) = &target.replica {
-            count_request(partition, data);
-            if let Some(tracker) = &context.session.tracker {
-                tracker.fetched(partition.topic(), data.size());
-            }
-        }
-    }
+    count_requests(context, &targets, &result.partitions);
     idle.count_request();
     // After an empty or a slow response, the entries would probably expire before they are used.
     let now = Instant::now();
     if result.bytes > 0 && now < started + MAX_IDLE_AGE {
-        for (target, (_, data)) in targets.found.iter().zip(&result.partitions) {
-            let (Ok(partition), fetch) = (&target.replica, &target.requested.fetch) else {
-                continue;
-            };
-            // The leader may have changed since the read.
-            if idle.add_if_idle(&target.requested, partition, data, now)
-                && check_epoch(partition, fetch, &params).is_err()
-            {
-                idle.remove(&fetch.topic, fetch.index);
-            }
-        }
+        add_idle_partitions(idle, &targets, &result.partitions, &params, now);
     }
     let idle_data = |fetch: &FetchPartition| match is_allowed(&fetch.topic) {
         Ok(()) => idle.data(fetch, params.read_committed),
@@ -217,6 +200,39 @@ async fn read(
     context.throttle.record_fetch(result.bytes);
     let reservation = (result.bytes > 0).then_some(result.reservation);
     (partitions, reservation)
+}
+
+/// Adds the targets for which the consumer has read all records to the `idle` partitions.
+fn add_idle_partitions(
+    idle: &mut IdlePartitions,
+    targets: &FetchTargets,
+    read: &FetchedPartitions,
+    params: &FetchParams,
+    now: Instant,
+) {
+    for (target, (_, data)) in targets.found.iter().zip(read) {
+        let (Ok(partition), fetch) = (&target.replica, &target.requested.fetch) else {
+            continue;
+        };
+        // The leader may have changed since the read.
+        if idle.add_if_idle(&target.requested, partition, data, now)
+            && check_epoch(partition, fetch, params).is_err()
+        {
+            idle.remove(&fetch.topic, fetch.index);
+        }
+    }
+}
+
+/// Counts what was read of each target, for its topic and for the client.
+fn count_requests(context: &RequestContext, targets: &FetchTargets, read: &FetchedPartitions) {
+    for (target, (_, data)) in targets.found.iter().zip(read) {
+        if let Ok(partition) = &target.replica {
+            count_request(partition, data);
+            if let Some(tracker) = &context.session.tracker {
+                tracker.fetched(partition.topic(), data.size());
+            }
+        }
+    }
 }
 
 /// Counts the request in the metrics of the partition's topic. As in Kafka, errors that consumers
