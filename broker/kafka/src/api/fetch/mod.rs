@@ -205,7 +205,7 @@ async fn read(
 /// Adds the targets for which the consumer has read all records to the `idle` partitions.
 fn add_idle_partitions(
     idle: &mut IdlePartitions,
-    targets: &FetchTargets,
+    targets: &FetchTargets<'_>,
     read: &FetchedPartitions,
     params: &FetchParams,
     now: Instant,
@@ -224,7 +224,7 @@ fn add_idle_partitions(
 }
 
 /// Counts what was read of each target, for its topic and for the client.
-fn count_requests(context: &RequestContext, targets: &FetchTargets, read: &FetchedPartitions) {
+fn count_requests(context: &RequestContext, targets: &FetchTargets<'_>, read: &FetchedPartitions) {
     for (target, (_, data)) in targets.found.iter().zip(read) {
         if let Ok(partition) = &target.replica {
             count_request(partition, data);
