@@ -9,7 +9,7 @@ use raft::eraftpb::ConfState;
 
 use super::marks::{CatchUp, EndMark};
 use super::replay::{EntryId, ReplayedLog};
-use super::segments::{self, LogPosition, SegmentContents};
+use super::segments::{self, LogPosition, SegmentContents, evict};
 use super::{RaftWalStorage, reserve_file, snapshot_file};
 use crate::raft::error::RaftError;
 
@@ -48,12 +48,6 @@ impl FileList {
         self.snapshot == later.snapshot
             && (self.segments.is_empty() || oldest(self) == oldest(later))
     }
-}
-
-fn evict(disk: &dyn Disk, path: &Path) -> Result<(), RaftError> {
-    disk.open(path, OpenMode::Read)
-        .and_then(|file| file.evict_before(file.len()?))
-        .map_err(RaftError::io("open", path))
 }
 
 impl RaftWalStorage {

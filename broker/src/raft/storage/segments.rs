@@ -321,6 +321,10 @@ fn read_segment(
     is_last: bool,
 ) -> Result<SegmentContents, RaftError> {
     let path = path(dir, number);
+    if is_last {
+        // After a failed sync, Linux keeps pages as clean that the disk does not have.
+        evict(disk, &path)?;
+    }
     let bytes = Bytes::from(read_file(disk, &path)?);
     let scan = record::scan(number, &bytes);
     if scan.log_end == LogEnd::Corrupt || (scan.log_end == LogEnd::Torn && !is_last) {
@@ -361,6 +365,13 @@ pub(super) fn check_segment(
     }
     let what = format!("it has no whole record at byte {found}");
     Err(RaftError::corrupt(&path, what))
+}
+
+/// Makes the next read of a file go to the disk, where the platform allows that.
+pub(super) fn evict(disk: &dyn Disk, path: &Path) -> Result<(), RaftError> {
+    disk.open(path, OpenMode::Read)
+        .and_then(|file| file.evict_before(file.len()?))
+        .map_err(RaftError::io("open", path))
 }
 
 fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, RaftError> {

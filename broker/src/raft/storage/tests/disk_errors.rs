@@ -1,4 +1,4 @@
-//! Disk errors after which a node continues: a full disk, and a snapshot that can't be read.
+//! Disk errors after which a node continues: a full disk, a failed sync, and a snapshot that can't be read.
 
 use std::path::PathBuf;
 
@@ -55,6 +55,30 @@ fn on_a_full_disk_the_log_and_the_leaders_snapshot_get_the_space_of_the_reserve_
         let storage = open(&disk.kill()).expect("whole");
         assert!(holds(&storage, &model), "{first:?}");
     }
+}
+
+#[test]
+fn a_record_whose_sync_has_failed_is_not_taken_from_the_page_cache() {
+    let append = Step::Append {
+        replaced: 0,
+        count: 1,
+        new_term: false,
+        size: 10,
+    };
+    let disk = SimDisk::new();
+    let formed = form(&disk);
+    let first = next(&formed, &append);
+    let storage = open(&disk).expect("whole");
+    let storage = carry_out(&disk, storage, &formed, &first, &append).expect("no faults");
+    disk.fail_writeback("__meta/0", 1);
+    let second = next(&first, &append);
+    assert!(carry_out(&disk, storage, &first, &second, &append).is_err());
+
+    let disk = disk.kill();
+    let storage = open(&disk).expect("a torn record is removed");
+    assert!(holds(&storage, &first));
+    drop(carry_out(&disk, storage, &first, &second, &append).expect("no faults"));
+    assert!(holds(&open(&disk.crash(1)).expect("whole"), &second));
 }
 
 #[test]
