@@ -2,7 +2,9 @@
 //! (KIP-730). An id is never used twice, because the rest of a block is dropped at a restart.
 //!
 //! The ids of a cluster begin at a random point, so they differ from those of a cluster that it
-//! mirrors (mirroring rule 19).
+//! mirrors (mirroring rule 19). There is also a random gap before each block, so metadata that comes
+//! back from an old copy does not repeat the blocks that it has forgotten. A partition would take the
+//! first batches of such a producer for retries, and acknowledge them without storing them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::io::rng::Rng;
 use chronik_core::metadata::mirror::{MirrorCommand, random_first_producer_id};
 use chronik_core::metadata::propose::{CommandError, propose};
-use chronik_core::metadata::{Command, MetadataPlane, Outcome, ProposeError};
+use chronik_core::metadata::{ClusterVersion, Command, MetadataPlane, Outcome, ProposeError};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
@@ -28,6 +30,9 @@ const MAX_QUEUED_REQUESTS: usize = 1024;
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a block is requested at most. Each request may take a block of ids.
 const MAX_REQUESTS: usize = 5;
+/// The largest gap before a block. One of 4,000 blocks then overlaps a forgotten one, and 2⁴⁰ ids are
+/// enough for 130 million producers.
+const MAX_SKIPPED_IDS: u64 = 1 << 24;
 
 /// The reason for which there is no id now. A client can try again.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -127,10 +132,15 @@ async fn allocate(
         let first = random_first_producer_id(rng.u64());
         first_outcome(metadata, &move_ids(first)).await?;
     }
-    let block = allocate_block(node, metadata).await?;
+    let skipped = if image.cluster_version() >= ClusterVersion::INTEGRITY {
+        rng.below(MAX_SKIPPED_IDS) as u32
+    } else {
+        0
+    };
+    let block = allocate_block(node, metadata, skipped).await?;
     if is_from_before_move(&block, metadata) {
         // The ids have moved while the answer was on its way. They move only once.
-        return allocate_block(node, metadata).await;
+        return allocate_block(node, metadata, skipped).await;
     }
     Ok(block)
 }
@@ -138,11 +148,17 @@ async fn allocate(
 async fn allocate_block(
     node: NodeId,
     metadata: &dyn MetadataPlane,
+    skipped: u32,
 ) -> Result<Range<i64>, ProducerIdError> {
     let epoch = metadata.image().node(node).map(|node| node.epoch);
     let epoch =
         epoch.ok_or_else(|| ProducerIdError::Refused("the node is not registered yet".into()))?;
-    match first_outcome(metadata, &Command::AllocateProducerIds { node, epoch }).await? {
+    let command = Command::AllocateProducerIds {
+        node,
+        epoch,
+        skipped,
+    };
+    match first_outcome(metadata, &command).await? {
         Outcome::ProducerIds { first, count } if count > 0 => {
             Ok(first.get()..first.get() + i64::from(count))
         }
@@ -172,7 +188,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use chronik_core::metadata::testing::{InMemoryMetadata, LeaderlessMetadata};
-    use chronik_core::metadata::{ClusterVersion, Image, Proposal};
+    use chronik_core::metadata::{Image, Proposal};
     use tokio::sync::watch;
     use tokio::time::Instant;
 
@@ -245,8 +261,8 @@ mod tests {
 
     #[tokio::test]
     async fn mirror_rule_19_a_node_drops_its_block_when_the_ids_move() {
-        let metadata = InMemoryMetadata::new();
-        let used = allocate_block(NodeId::FIRST, &*metadata).await;
+        let metadata = InMemoryMetadata::at(ClusterVersion::OPERATIONS);
+        let used = allocate_block(NodeId::FIRST, &*metadata, 0).await;
         let ids = ProducerIds::start(NodeId::FIRST, metadata.clone(), Rng::seeded(0));
         assert_eq!(next_of(&ids).await, used.expect("allocated").end);
         let first = random_first_producer_id(5);
@@ -254,6 +270,20 @@ mod tests {
         propose(&*metadata, command).await.expect("moved");
         assert_eq!(next_of(&ids).await, first.get());
         assert_eq!(next_of(&ids).await, first.get() + 1);
+    }
+
+    #[tokio::test]
+    async fn an_old_copy_of_the_metadata_gives_out_other_ids() {
+        let mut firsts = Vec::new();
+        for seed in [1, 2] {
+            let copy = InMemoryMetadata::new();
+            let command =
+                Command::Mirror(MirrorCommand::MoveProducerIds(random_first_producer_id(5)));
+            propose(&*copy, command).await.expect("moved");
+            let ids = ProducerIds::start(NodeId::FIRST, copy, Rng::seeded(seed));
+            firsts.push(next_of(&ids).await);
+        }
+        assert!(firsts[0].abs_diff(firsts[1]) >= 1000, "{firsts:?}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -251,6 +251,8 @@ pub enum Command {
         node: NodeId,
         /// The node's registration. An older registration is refused.
         epoch: BrokerEpoch,
+        /// How many ids are left out before the block, unless the ids are low.
+        skipped: u32,
     },
     /// Gives the operator lease to `holder`. Returns the lease's epoch.
     AcquireOperatorLease {
@@ -332,6 +334,7 @@ impl Command {
         match self {
             Self::UnderLease { command, .. } => command.since(),
             Self::RecordBackupCheck(_)
+            | Self::AllocateProducerIds { skipped: 1.., .. }
             | Self::Restore(_)
             | Self::ReportDamage { .. }
             | Self::HandOver { .. }

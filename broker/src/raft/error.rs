@@ -56,8 +56,9 @@ fn old_copy_remedy(proof: InvalidMessage) -> &'static str {
     if proof == InvalidMessage::MissingAcknowledgedEntries {
         "It is an old copy. Start the node again: at its next start it sets the copy aside, and gets the metadata from the other nodes"
     } else {
-        "One of the two is an old copy. To continue with the cluster as it is, start this node with an empty data \
-         directory: it gets its replicas back from the other nodes"
+        "One of the two is an old copy. To continue with the cluster as it is, move this directory away and start \
+         the node: it gets the metadata from the other nodes. Keep the rest of its data directory, which may have the \
+         only copy of some records"
     }
 }
 

@@ -124,6 +124,24 @@ fn a_standalone_node_refuses_an_older_log_until_it_is_told_to_accept_it() {
 }
 
 #[test]
+fn new_producers_lose_nothing_after_older_metadata_is_accepted() {
+    let mut node = Node::start_default();
+    node.create_topic(TOPIC, 1, 1);
+    node.produce(TOPIC, "first\n");
+    node.kill();
+    let log = node.data_dir().join(LOG);
+    let older = fs::read(&log).unwrap();
+    node.start();
+    node.produce(TOPIC, "before\n");
+    node.kill();
+    fs::write(&log, older).unwrap();
+    fs::remove_file(node.data_dir().join("metadata-end")).unwrap();
+    node.start();
+    node.produce(TOPIC, "after\n");
+    assert_eq!(node.consume_all(TOPIC), "first\nbefore\nafter\n");
+}
+
+#[test]
 fn the_scrub_command_finds_and_repairs_damaged_metadata() {
     let mut node = Node::start_default();
     node.create_topic(TOPIC, 1, 1);

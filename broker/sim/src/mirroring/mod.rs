@@ -223,7 +223,11 @@ impl Run {
     async fn take_producer_ids(&self, cluster: &Cluster) {
         while let Some(first) = cluster.machines[0].serving_node() {
             let (node, epoch) = (NodeId::FIRST, first.epoch);
-            let command = Command::AllocateProducerIds { node, epoch };
+            let command = Command::AllocateProducerIds {
+                node,
+                epoch,
+                skipped: 0,
+            };
             if cluster.propose(command).await.is_some() {
                 return;
             }

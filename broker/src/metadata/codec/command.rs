@@ -99,6 +99,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::AllocateProducerIds(message) => Command::AllocateProducerIds {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
+            skipped: message.skipped,
         },
         Kind::UnfenceNode(message) => Command::UnfenceNode {
             node: message.node.try_into()?,
@@ -332,12 +333,15 @@ fn kind_of(command: &Command) -> proto::command::Kind {
                     .collect(),
             })
         }
-        Command::AllocateProducerIds { node, epoch } => {
-            Kind::AllocateProducerIds(proto::AllocateProducerIds {
-                node: node.get(),
-                epoch: epoch.get(),
-            })
-        }
+        Command::AllocateProducerIds {
+            node,
+            epoch,
+            skipped,
+        } => Kind::AllocateProducerIds(proto::AllocateProducerIds {
+            node: node.get(),
+            epoch: epoch.get(),
+            skipped: *skipped,
+        }),
         Command::UnfenceNode { node, epoch } => Kind::UnfenceNode(proto::UnfenceNode {
             node: node.get(),
             epoch: epoch.get(),

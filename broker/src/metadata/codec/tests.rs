@@ -63,7 +63,11 @@ fn of_nodes() -> Vec<Command> {
         },
         Command::BeginDrain(id),
         Command::CancelDrain(id),
-        Command::AllocateProducerIds { node: id, epoch },
+        Command::AllocateProducerIds {
+            node: id,
+            epoch,
+            skipped: 0,
+        },
         Command::AdmitMember {
             node: id,
             directory,

@@ -6,6 +6,7 @@ use chronik_base::ids::{BrokerEpoch, NodeId, ProducerId};
 use super::State;
 use crate::metadata::command::Command;
 use crate::metadata::features::FeatureUpdate;
+use crate::metadata::mirror::{is_low_producer_id, random_first_producer_id};
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::{ClusterVersion, OperatorLease};
 
@@ -17,16 +18,21 @@ impl State {
         &mut self,
         node: NodeId,
         epoch: BrokerEpoch,
+        skipped: u32,
     ) -> Result<Outcome, Refused> {
         self.registered(node, epoch)?;
-        let first = self.image.next_producer_id;
-        let next = first
-            .get()
-            .checked_add(i64::from(PRODUCER_ID_BLOCK))
+        // A gap among the low ids would make more of them ambiguous (mirroring rule 19).
+        let is_low = is_low_producer_id(self.image.next_producer_id);
+        let (block, skipped) = (
+            i64::from(PRODUCER_ID_BLOCK),
+            if is_low { 0 } else { skipped },
+        );
+        let next = (self.image.next_producer_id.get())
+            .checked_add(i64::from(skipped) + block)
             .ok_or(Refused::ProducerIdsExhausted)?;
         self.image.next_producer_id = ProducerId::new(next);
         Ok(Outcome::ProducerIds {
-            first,
+            first: ProducerId::new(next - block),
             count: PRODUCER_ID_BLOCK,
         })
     }
@@ -71,8 +77,21 @@ impl State {
         let before = std::mem::replace(&mut self.image.cluster_version, version);
         if before < ClusterVersion::INTEGRITY && version >= ClusterVersion::INTEGRITY {
             self.assume_unclean_elections();
+            self.leave_low_producer_ids();
         }
         Ok(Outcome::Done)
+    }
+
+    /// So that the blocks get gaps. The id of a data directory is random, and the same for all nodes.
+    fn leave_low_producer_ids(&mut self) {
+        let random = self
+            .image
+            .nodes()
+            .next()
+            .map(|it| it.directory.as_u64_pair().1);
+        if let Some(random) = random.filter(|_| self.image.has_given_producer_ids()) {
+            self.move_producer_ids(random_first_producer_id(random));
+        }
     }
 
     pub(super) fn update_features(

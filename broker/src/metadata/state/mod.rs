@@ -168,7 +168,11 @@ impl State {
             Command::PlaceRestoredTopics(topics) => self.place_restored_topics(&topics),
             Command::Restore(command) => self.execute_for_restores(command),
             Command::Mirror(command) => self.execute_for_mirrors(command),
-            Command::AllocateProducerIds { node, epoch } => self.allocate_producer_ids(node, epoch),
+            Command::AllocateProducerIds {
+                node,
+                epoch,
+                skipped,
+            } => self.allocate_producer_ids(node, epoch, skipped),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),
             Command::UpdateFeatures(updates) => self.update_features(&updates),

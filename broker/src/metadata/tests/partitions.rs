@@ -144,7 +144,11 @@ fn producer_ids_come_in_blocks_that_never_overlap_and_only_for_the_current_regis
     let node = NodeId::new(1);
     let epoch = cluster.epoch(1);
     for first in [0, 1000, 2000] {
-        let outcome = cluster.apply(Command::AllocateProducerIds { node, epoch });
+        let outcome = cluster.apply(Command::AllocateProducerIds {
+            node,
+            epoch,
+            skipped: 0,
+        });
         assert_eq!(
             outcome,
             Outcome::ProducerIds {
@@ -154,11 +158,16 @@ fn producer_ids_come_in_blocks_that_never_overlap_and_only_for_the_current_regis
         );
     }
     cluster.register(crate::metadata::testing::node(1), false);
-    let outcome = cluster.apply(Command::AllocateProducerIds { node, epoch });
+    let outcome = cluster.apply(Command::AllocateProducerIds {
+        node,
+        epoch,
+        skipped: 0,
+    });
     assert_eq!(outcome.refused(), Some(Refused::StaleBrokerEpoch));
     let outcome = cluster.apply(Command::AllocateProducerIds {
         node: NodeId::new(9),
         epoch,
+        skipped: 0,
     });
     assert_eq!(outcome.refused(), Some(Refused::UnknownNode));
 }

@@ -122,6 +122,7 @@ pub(super) fn command(image: &Image, choice: Choice) -> Command {
         10 => Command::AllocateProducerIds {
             node: id,
             epoch: epoch(image, id, b),
+            skipped: 0,
         },
         11 | 12 => Command::UnfenceNode {
             node: id,

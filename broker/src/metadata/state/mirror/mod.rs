@@ -198,7 +198,7 @@ impl State {
     }
 
     /// Rule 19.
-    fn move_producer_ids(&mut self, first: ProducerId) {
+    pub(super) fn move_producer_ids(&mut self, first: ProducerId) {
         if self.image.has_moved_producer_ids() {
             return;
         }

@@ -134,7 +134,11 @@ fn the_commands_need_version_4_and_keep_their_encoding() {
 fn snapshots_with_mirrors_keep_their_encoding() {
     let mut cluster = Cluster::of(2);
     let (node, epoch) = (NodeId::FIRST, cluster.epoch(0));
-    cluster.apply(Command::AllocateProducerIds { node, epoch });
+    cluster.apply(Command::AllocateProducerIds {
+        node,
+        epoch,
+        skipped: 0,
+    });
     cluster.done(create_mirror("m", ".*"));
     let new = [("t", 1), ("u", 2)].map(|(name, id)| new_mirror_topic(name, id, &[&[0, 1]]));
     done(&mut cluster, MirrorChange::CreateTopics(new.into()));

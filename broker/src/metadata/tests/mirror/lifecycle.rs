@@ -21,7 +21,11 @@ fn create(source: &str, spec: MirrorSpec) -> Command {
 
 fn allocate(cluster: &mut Cluster) -> i64 {
     let (node, epoch) = (NodeId::FIRST, cluster.epoch(0));
-    match cluster.apply(Command::AllocateProducerIds { node, epoch }) {
+    match cluster.apply(Command::AllocateProducerIds {
+        node,
+        epoch,
+        skipped: 0,
+    }) {
         Outcome::ProducerIds { first, .. } => first.get(),
         other => panic!("{other:?}"),
     }
@@ -99,6 +103,29 @@ fn mirror_rule_19_producer_ids_move_once() {
     assert_eq!(allocate(&mut new), 1 << 45);
     new.done(create("source", MirrorSpec::default()));
     assert_eq!(new.image().ambiguous_producer_ids(), None);
+}
+
+#[test]
+fn mirror_rule_19_low_ids_have_no_gaps_and_move_with_cluster_version_5() {
+    let after_gap = |cluster: &mut Cluster| {
+        let (node, epoch, skipped) = (NodeId::FIRST, cluster.epoch(0), 7);
+        cluster.apply(Command::AllocateProducerIds {
+            node,
+            epoch,
+            skipped,
+        });
+        allocate(cluster) - 1000
+    };
+    assert_eq!(after_gap(&mut Cluster::of(1)), 0);
+
+    let mut upgraded = Cluster::at(ClusterVersion::OPERATIONS, 1);
+    assert_eq!(allocate(&mut upgraded), 0);
+    upgraded.done(Command::SetClusterVersion(ClusterVersion::INTEGRITY));
+    let ambiguous = upgraded.image().ambiguous_producer_ids();
+    assert_eq!(ambiguous, Some(ProducerId::new(1000)));
+    let first = allocate(&mut upgraded);
+    assert!(first >= 1 << 40);
+    assert_eq!(after_gap(&mut upgraded), first + 1007);
 }
 
 #[test]

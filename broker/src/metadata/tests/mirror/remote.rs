@@ -83,7 +83,11 @@ fn a_restored_cluster_has_paused_mirrors_and_its_own_epochs_and_ids() {
     cluster.done(create_mirror("new", ""));
     assert!(cluster.image().mirror("new").expect("created").id > promotion.id);
     let (node, epoch) = (NodeId::FIRST, cluster.epoch(0));
-    let outcome = cluster.apply(Command::AllocateProducerIds { node, epoch });
+    let outcome = cluster.apply(Command::AllocateProducerIds {
+        node,
+        epoch,
+        skipped: 0,
+    });
     let far_ahead = (1 << 40) + (1 << 32);
     assert!(matches!(outcome, Outcome::ProducerIds { first, .. } if first.get() == far_ahead));
 }

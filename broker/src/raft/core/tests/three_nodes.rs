@@ -455,5 +455,6 @@ fn allocate(epoch: BrokerEpoch) -> Command {
     Command::AllocateProducerIds {
         node: NodeId::new(0),
         epoch,
+        skipped: 0,
     }
 }
