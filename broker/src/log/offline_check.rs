@@ -16,7 +16,7 @@ use super::local_start_file::LocalStartFile;
 use super::manager::loading::{differ_in_one_byte, has_segments};
 use super::manager::{CHECKPOINT_FILE, is_topic_folder, seal};
 use super::producer_state::ProducerStateManager;
-use super::segment::survey::find_holes;
+use super::segment::survey::survey;
 use super::segment::transaction_index::TransactionIndex;
 use super::segment::{Boundary, Hole, index};
 
@@ -335,7 +335,8 @@ impl Check<'_> {
             other => other?,
         };
         let length = file.len()?;
-        if length > size && known.is_some() && known != log.segments.last() {
+        let sealed = known.filter(|_| known != log.segments.last());
+        if length > size && sealed.is_some() {
             self.add_holes(path, log, &whole, |_| {
                 format!("the file has {length} instead of {size} bytes: it is another version")
             });
@@ -346,13 +347,20 @@ impl Check<'_> {
             let span = span.start..span.end.min(log.recovery_point);
             span.contains(&offset).then_some((epoch, span))
         };
-        let mut holes = find_holes(&*file, start, known_end, &epochs)?;
+        let found = survey(&*file, start, known_end, &epochs)?;
+        if sealed.is_some_and(|it| found.is_other_version(it.max_timestamp)) {
+            self.add_holes(path, log, &whole, |_| {
+                "the file lacks the segment's last batches: it is another version".to_owned()
+            });
+            return Ok(());
+        }
+        let mut holes = found.holes;
         if length > size {
             let end = Boundary {
                 position: length,
                 offset: next.unwrap_or(Offset::new(i64::MAX)),
             };
-            for mut hole in find_holes(&*file, known_end, end, &epochs)? {
+            for mut hole in survey(&*file, known_end, end, &epochs)?.holes {
                 if hole.offsets.end.get() == i64::MAX {
                     // Only the checkpoint can tell how far the lost batches reached.
                     hole.offsets.end = log.recovery_point.max(hole.offsets.start);

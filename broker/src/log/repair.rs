@@ -74,6 +74,23 @@ impl LogPiece {
             .any(|it| it.count > 0 && it.base_offset < offset && offset <= it.last_offset())
     }
 
+    /// The size and the end of the whole batches from `start` on: as many as fit into `max_bytes`, or else
+    /// one. `None` if no batch begins there.
+    pub fn measure(&self, start: Offset, max_bytes: usize) -> Option<(u32, Offset)> {
+        let (mut bytes, mut end) = (0, start);
+        for header in self
+            .headers()
+            .skip_while(|it| it.last_offset() < start.get())
+        {
+            let fits = bytes == 0 || bytes + header.size() <= max_bytes;
+            if header.base_offset != end.get() || header.last_offset() >= self.end.get() || !fits {
+                break;
+            }
+            (bytes, end) = (bytes + header.size(), header.end());
+        }
+        (bytes > 0).then_some((bytes as u32, end))
+    }
+
     fn headers(&self) -> impl Iterator<Item = BatchHeader> {
         let mut rest = &self.batches[..];
         std::iter::from_fn(move || {
@@ -178,6 +195,12 @@ impl Log {
         segments.filter(|it| !it.offsets.is_empty()).collect()
     }
 
+    /// Makes two holes of one. Returns false unless the position and the offset are inside it.
+    pub fn split_hole(&self, base: Offset, hole: &Hole, at: (u32, Offset)) -> bool {
+        let segment = self.segment_at(base);
+        segment.is_ok_and(|it| it.file().damage().split_hole(hole, at))
+    }
+
     /// Writes the batches of a hole's offsets into it. Returns false if they have another size, if
     /// the transaction index lacks one of their entries, or if the disk does not keep them there. Blocks.
     pub fn patch(&self, base: Offset, hole: &Hole, pieces: &[LogPiece]) -> Result<bool, LogError> {
@@ -210,6 +233,11 @@ impl Log {
             handle.sync_all()
         });
         file.note_patch();
+        if hole.bytes.end == segment.size()
+            && batches.last().map(|it| it.0.end()) < Some(segment.end())
+        {
+            file.allow_gap_at(segment.size());
+        }
         for (header, _) in &batches {
             self.state().add_repaired(base, header);
         }

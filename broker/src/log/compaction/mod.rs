@@ -38,7 +38,7 @@ use super::context::{LogContext, LogCounters};
 use super::error::LogError;
 use super::files::{self, CLEANED_SUFFIX};
 use super::partition_log::Log;
-use super::segment::{Segment, finish_swap};
+use super::segment::{Boundary, Segment, finish_swap};
 use super::state::MaintenanceState;
 
 /// Whether a compaction may go on. It ends early if the node shuts down, or if the log is to be
@@ -284,6 +284,10 @@ fn write_compacted(
                 break;
             }
             throttle.add_read(batch.bytes.len());
+            segment.check_end(Boundary {
+                position: batch.position + batch.bytes.len() as u64,
+                offset: batch.header.end(),
+            })?;
             if filter.ends_kept_transaction(&batch.header)
                 && let Some(aborted) = segment.aborted().find(batch.header.base())
             {

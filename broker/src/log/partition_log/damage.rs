@@ -188,7 +188,8 @@ impl Log {
         let (holes, is_unlinked) = if end.position == 0 {
             (Vec::new(), false)
         } else {
-            let holes = file.survey(end, is_sealed, &|offset| self.epoch_span_at(offset))?;
+            let epochs = |offset| self.epoch_span_at(offset);
+            let holes = file.survey(end, segment.max_timestamp(), is_sealed, &epochs)?;
             (holes, file.is_unlinked(&*self.context.disk)?)
         };
         // A truncation changes the file before it counts.
@@ -239,7 +240,8 @@ impl Log {
         BatchVerifier::new(&**file.wal_file(), source, end, &epochs)
             .with_bytes(known.0, known.1)
             .advance(at, until)
-            .map_err(|error| file.scan_error(error))
+            .map_err(|error| file.scan_error(error))?;
+        segment.check_end(*at)
     }
 
     /// Computes the producer state and the aborted transactions again, if they lack the batches of

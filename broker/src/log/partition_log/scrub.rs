@@ -98,6 +98,7 @@ impl Log {
             let verified = verifier.visit(&mut at, until, |position, it| digest.add(position, it));
             verified.map_err(|error| file.scan_error(error))?;
         }
+        segment.check_end(at)?;
         if was_cached.is_err() {
             // Otherwise a pass would push out of the page cache what consumers need.
             let evicted = file.handle()?.evict_before(at.position);

@@ -142,6 +142,7 @@ impl Log {
             .sync_all()
             .map_err(LogError::io("syncing", path))?;
         last.file().damage().truncate(last.size(), last.end());
+        last.file().allow_gap_at(last.size());
         let interval = self.config.load().index_interval_bytes;
         last.file().load_index(disk, last.size(), interval)?;
         last.file().truncate_index(disk, last.size())?;

@@ -98,7 +98,7 @@ impl Recovery<'_> {
                 position: size,
                 offset: known.end,
             };
-            for hole in file.survey(end, is_sealed, &epochs)? {
+            for hole in file.survey(end, known.max_timestamp, is_sealed, &epochs)? {
                 file.add_hole(hole);
             }
         }
@@ -130,7 +130,7 @@ impl Recovery<'_> {
             let span = span.start..span.end.min(self.recovery_point);
             span.contains(&offset).then_some((epoch, span))
         };
-        for mut hole in segment.file().find_holes(from, end, &epochs)? {
+        for mut hole in segment.file().survey_part(from, end, &epochs)?.holes {
             if hole.bytes.end == length && next.is_none() {
                 // Only the checkpoint can tell how far the lost batches reached.
                 hole.offsets.end = self.recovery_point;

@@ -42,6 +42,20 @@ impl SegmentDamage {
         }
     }
 
+    /// Returns false if the hole is not known, or if one of its halves would be empty.
+    pub(crate) fn split_hole(&mut self, hole: &Hole, (position, offset): (u32, Offset)) -> bool {
+        let (mut first, mut second) = (hole.clone(), hole.clone());
+        (first.bytes.end, first.offsets.end) = (position, offset);
+        (second.bytes.start, second.offsets.start) = (position, offset);
+        let is_empty = |it: &Hole| it.bytes.is_empty() || it.offsets.is_empty();
+        let known = self.holes.iter().position(|it| it == hole);
+        let Some(at) = known.filter(|_| !is_empty(&first) && !is_empty(&second)) else {
+            return false;
+        };
+        self.holes.splice(at..=at, [first, second]);
+        true
+    }
+
     /// Splits the bytes into intact parts, each with the hole after it. A part may be empty.
     pub(crate) fn split(&self, bytes: Range<u32>) -> Vec<(Range<u32>, Option<Hole>)> {
         let mut parts = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use chronik_base::ids::Offset;
@@ -14,7 +14,7 @@ use super::damage::{Hole, SegmentDamage};
 use super::index::{IndexEntry, IndexTarget, SegmentIndex};
 use super::read_source::ReadSource;
 use super::scan::{BatchScanner, ScanError};
-use super::survey::find_holes;
+use super::survey::{Survey, survey};
 use super::verify::{Boundary, EpochLookup};
 use crate::log::error::{LogError, is_lost_content};
 use crate::log::files;
@@ -56,6 +56,8 @@ pub(crate) struct SegmentFile {
     /// index nor the batches between its entry and theirs.
     next_reads: Mutex<[Option<(Offset, u32)>; 4]>,
     damage: Mutex<SegmentDamage>,
+    /// With this size, the last batch may end below the segment's end.
+    size_with_gap: AtomicU32,
 }
 
 impl FlushListener for SegmentFile {
@@ -121,6 +123,7 @@ impl SegmentFile {
             index: Mutex::new(index),
             next_reads: Mutex::default(),
             damage: Mutex::default(),
+            size_with_gap: AtomicU32::new(0),
         })
     }
 
@@ -438,35 +441,54 @@ impl SegmentFile {
         self.damage.lock()
     }
 
-    /// The holes between two boundaries. Reads all that is between them.
-    pub(crate) fn find_holes(
+    /// Reads all that is between two boundaries.
+    pub(crate) fn survey_part(
         &self,
         from: Boundary,
         end: Boundary,
         epochs: EpochLookup<'_>,
-    ) -> Result<Vec<Hole>, LogError> {
-        find_holes(&*self.wal_file, from, end, epochs).map_err(LogError::io("reading", self.path()))
+    ) -> Result<Survey, LogError> {
+        survey(&*self.wal_file, from, end, epochs).map_err(LogError::io("reading", self.path()))
     }
 
-    /// The holes up to `end`. If the segment `is_sealed`, the file has to end there.
+    /// The holes up to `end`. If the segment `is_sealed`, the file has to end there. `max_timestamp` is the
+    /// segment's.
     pub(crate) fn survey(
         &self,
         end: Boundary,
+        max_timestamp: i64,
         is_sealed: bool,
         epochs: EpochLookup<'_>,
     ) -> Result<Vec<Hole>, LogError> {
+        // Another version of the segment, as from before a compaction. Its batches look intact.
+        let whole = vec![Hole {
+            bytes: 0..end.position as u32,
+            offsets: self.base..end.offset,
+        }];
         if is_sealed && self.length().is_ok_and(|length| length > end.position) {
-            // Another version of the segment, as from before a compaction. Its batches look intact.
-            return Ok(vec![Hole {
-                bytes: 0..end.position as u32,
-                offsets: self.base..end.offset,
-            }]);
+            return Ok(whole);
         }
         let start = Boundary {
             position: 0,
             offset: self.base,
         };
-        self.find_holes(start, end, epochs)
+        let found = self.survey_part(start, end, epochs)?;
+        if is_sealed && found.is_other_version(max_timestamp) {
+            return Ok(whole);
+        }
+        if found.ends_early {
+            self.allow_gap_at(end.position as u32);
+        }
+        Ok(found.holes)
+    }
+
+    /// Says that the segment may end within a gap of compaction, for as long as it has this size.
+    pub(crate) fn allow_gap_at(&self, size: u32) {
+        self.size_with_gap.store(size, Ordering::Relaxed);
+    }
+
+    pub(super) fn allows_gap_at(&self, size: u32) -> bool {
+        size == 0 || self.size_with_gap.load(Ordering::Relaxed) == size
     }
 
     /// Adds a hole after the known ones.

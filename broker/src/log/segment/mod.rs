@@ -120,6 +120,17 @@ impl Segment {
         Ok(self.file.scanner(from, to)?.ending_by(self.end))
     }
 
+    /// Fails if a read has reached the last byte, but not the last offset. The file may then be an older
+    /// version of a compacted segment, whose batches are all valid. A survey decides that.
+    pub(crate) fn check_end(&self, at: Boundary) -> Result<(), LogError> {
+        let is_early = at.position == u64::from(self.size) && at.offset < self.end;
+        if is_early && !self.file.allows_gap_at(self.size) {
+            let what = format!("its batches end at offset {}, not {}", at.offset, self.end);
+            return Err(self.file.corrupt(at.position, what));
+        }
+        Ok(())
+    }
+
     /// The transactions whose abort markers are in this segment.
     pub(crate) fn aborted(&self) -> &TransactionIndex {
         &self.aborted

@@ -4,7 +4,7 @@ use std::io;
 
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::{BLOCK_BYTES, ReadAt};
-use chronik_base::record::batch::{HEADER_BYTES, MAGIC, MAGIC_AT};
+use chronik_base::record::batch::{BatchHeader, HEADER_BYTES, MAGIC, MAGIC_AT};
 
 use super::ReadSource;
 use super::damage::Hole;
@@ -15,19 +15,40 @@ use crate::log::error::is_lost_content;
 /// Takes the place of bytes that the disk cannot read. Zeros might be what was written.
 const FILLER: u8 = 0xa5;
 
-/// The holes between two boundaries of a file. If its batches end early, the last hole reaches up to
+/// What a file has between two boundaries.
+pub(crate) struct Survey {
+    pub holes: Vec<Hole>,
+    /// Whether the last batch is intact, and ends below the expected offset.
+    pub ends_early: bool,
+    /// Of the intact batches.
+    max_timestamp: i64,
+}
+
+impl Survey {
+    /// Whether the file has other batches than a segment with this largest timestamp, as from before a
+    /// compaction. An early end alone is no proof: a truncation or a repair can end within a gap.
+    pub(crate) fn is_other_version(&self, max_timestamp: i64) -> bool {
+        self.ends_early && self.max_timestamp != max_timestamp
+    }
+}
+
+/// Reads all that is between two boundaries of a file. If its bytes end early, the last hole reaches up to
 /// `end`. Fails only for reasons that say nothing about the file, such as a lack of descriptors.
-pub(crate) fn find_holes(
+pub(crate) fn survey(
     file: &dyn ReadAt,
     from: Boundary,
     end: Boundary,
     epochs: EpochLookup<'_>,
-) -> io::Result<Vec<Hole>> {
+) -> io::Result<Survey> {
     let file = Salvage(file);
     let mut verifier = BatchVerifier::new(&file, ReadSource::Disk, end, epochs);
-    let mut holes = Vec::new();
-    let mut at = from;
-    while intact(verifier.advance(&mut at, end.position))?.is_none() {
+    let (mut holes, mut at, mut max_timestamp) = (Vec::new(), from, i64::MIN);
+    let until = Boundary {
+        offset: Offset::new(i64::MAX),
+        ..end
+    };
+    let mut visit = |_, it: &BatchHeader| max_timestamp = max_timestamp.max(it.max_timestamp);
+    while intact(verifier.visit(&mut at, until, &mut visit))?.is_none() {
         let next = next_intact_batch(&mut verifier, at, end)?.unwrap_or(end);
         holes.push(Hole {
             bytes: at.position as u32..next.position as u32,
@@ -35,7 +56,11 @@ pub(crate) fn find_holes(
         });
         at = next;
     }
-    Ok(holes)
+    Ok(Survey {
+        holes,
+        ends_early: at != from && at.offset < end.offset,
+        max_timestamp,
+    })
 }
 
 fn intact<T>(outcome: Result<T, ScanError>) -> io::Result<Option<T>> {

@@ -2,6 +2,7 @@
 
 use std::sync::mpsc;
 
+use chronik_base::io::disk::sim::Damage;
 use chronik_base::io::disk::{Disk as _, OpenMode};
 use proptest::prelude::*;
 
@@ -48,6 +49,25 @@ fn a_large_read_from_the_page_cache_is_a_region() {
     node.disk.set_cold(true);
     let cold = log.read(request(3, 200, 50 * one, 1000));
     assert!(matches!(cold, Err(ReadError::WouldBlock)), "{cold:?}");
+}
+
+#[test]
+fn a_region_has_no_damaged_batch() {
+    let node = Node::start(SimDisk::new());
+    let log = long_log(&node);
+    let one = batch(&[&"v".repeat(100)]).len();
+    let intact = read(&log, offset(3), offset(30), 50 * one).expect("read");
+    node.wal.sync_all().expect("synced");
+    let path = crate::log::files::segment_path(folder(), Offset::FIRST);
+    let in_a_value = Damage::FlipBit(8 * (31 * one as u64 - 10));
+    node.disk.damage(&path, &in_a_value).expect("there");
+    let request = |from| LogReadRequest {
+        may_block: true,
+        ..request(from, 200, 50 * one, 1000)
+    };
+    let before = log.read(request(3)).expect("read");
+    assert_eq!((before.region, before.data), (None, intact.data));
+    assert!(log.is_damaged() && log.read(request(30)).is_err());
 }
 
 #[test]

@@ -203,6 +203,12 @@ impl Repairs {
             log.set_unrepairable(false);
             return Ok(false);
         };
+        match repair.split_a_hole(&segments).await {
+            Ok(true) => return Ok(true),
+            Ok(false) => {}
+            // The loss has to be reported all the same.
+            Err(error) => tracing::debug!(%error, "a hole was not narrowed"),
+        }
         if log.set_unrepairable(true) {
             tracing::error!(
                 topic = %partition.topic(), partition = %partition.index(), first_offset = %lacking.start, last_offset = lacking.end.get() - 1,
@@ -299,6 +305,60 @@ impl Repair<'_> {
                 .await?;
         }
         Ok(has_patched)
+    }
+
+    /// A segment that lacks records for good is not written anew. So the beginning or the end of a hole
+    /// becomes a hole of its own if a source has it, which `patch` then fills. Returns whether one did.
+    async fn split_a_hole(&self, segments: &[SegmentHoles]) -> Result<bool, RepairError> {
+        // The copies of a compacted log have other sizes.
+        for segment in segments
+            .iter()
+            .filter(|it| !it.is_unlinked && !self.is_compacted)
+        {
+            for hole in &segment.holes {
+                let log = self.partition.log();
+                if let Some(at) = self.split_point(hole).await?
+                    && log.split_hole(segment.offsets.start, hole, at)
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// The position and the offset after the hole's first piece, or else before all that follows its last
+    /// lacking record.
+    async fn split_point(&self, hole: &Hole) -> Result<Option<(u32, Offset)>, RepairError> {
+        let Range { start, end } = hole.offsets;
+        let mut after_lacking = start;
+        while let Some(lacking) = first_lacking(&self.sources, after_lacking..end) {
+            after_lacking = lacking.end;
+        }
+        if after_lacking == start && hole.bytes.len() <= MAX_PATCH_BYTES {
+            return Ok(None);
+        }
+        if source_of(&self.sources, start).is_some() {
+            let piece = self.measure(start..end).await?;
+            return Ok(piece.map(|(bytes, next)| (hole.bytes.start.saturating_add(bytes), next)));
+        }
+        let (mut position, mut next) = (hole.bytes.end, after_lacking);
+        while next < end {
+            let Some((bytes, piece_end)) = self.measure(next..end).await? else {
+                return Ok(None);
+            };
+            (position, next) = (position.saturating_sub(bytes), piece_end);
+        }
+        Ok(Some((position, after_lacking)))
+    }
+
+    /// The size and the end of the first batches of these offsets, which a source must have.
+    async fn measure(&self, offsets: Range<Offset>) -> Result<Option<(u32, Offset)>, RepairError> {
+        let (source, end) = source_of(&self.sources, offsets.start).expect("it is not lacking");
+        let piece = self
+            .copy(source, offsets.start..end.min(offsets.end))
+            .await?;
+        Ok(piece.measure(offsets.start, MAX_PATCH_BYTES))
     }
 
     /// Writes the segment at an index anew, and the others that have to go with it. Returns false if

@@ -396,7 +396,9 @@ async fn rule_25_two_replicas_that_differ_both_keep_their_records() {
 async fn an_accepted_loss_spares_the_records_of_a_replica_that_is_slow_to_answer() {
     let mut cluster = with_30_records(2).await;
     cluster.damage(0, &segment(10), &Damage::Zero(0..1000));
-    flip(&cluster, 1, 14, 80, 1);
+    // The records between these can't be copied before the loss is accepted.
+    flip(&cluster, 1, 10, 80, 1);
+    flip(&cluster, 1, 19, 80, 1);
     (0..2).for_each(|at| cluster.scrub(at));
     let is_known = |it: &Cluster| {
         let damaged = it.registration().damaged;
@@ -408,8 +410,28 @@ async fn an_accepted_loss_spares_the_records_of_a_replica_that_is_slow_to_answer
     cluster.run(|_| false).await;
     cluster.restart(1);
     cluster.until("repair", Cluster::is_intact).await;
-    let expected: Vec<_> = (0..14).chain(15..30).collect();
+    let expected: Vec<_> = (0..10).chain(11..19).chain(20..30).collect();
     assert_eq!(offsets(&cluster, 0, 0).0, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_holes_that_overlap_shrink_to_the_records_that_no_replica_has() {
+    let cluster = with_30_records(3).await;
+    cluster.damage(0, &segment(10), &Damage::Zero(0..1000));
+    cluster.damage(1, &segment(10), &Damage::CutTo(750));
+    cluster.damage(2, &segment(10), &Damage::Zero(0..800));
+    (0..3).for_each(|at| cluster.scrub(at));
+    let lost = Vec::from_iter(Some(Offset::new(17)..Offset::new(18)));
+    let is_known = |it: &Cluster| {
+        let damaged = it.registration().damaged;
+        let is_lost = |it: &crate::metadata::Damage| it.is_unrepairable && it.holes == lost;
+        damaged.len() == 3 && damaged.iter().all(|it| is_lost(&it.damage))
+    };
+    cluster.until("report", is_known).await;
+    for at in 0..3 {
+        assert_eq!(offsets(&cluster, at, 0).0, (0..17).collect::<Vec<_>>());
+        assert_eq!(offsets(&cluster, at, 18).0, (18..30).collect::<Vec<_>>());
+    }
 }
 
 #[tokio::test(start_paused = true)]
