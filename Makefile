@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test-binary test test-long console-test screenshots sim lint check-macos bench figures bench-balance wire-diff avro-diff mirror-test recipes-test minio-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
+.PHONY: help run build test-binary test test-long console-test screenshots sim soak lint check-macos bench figures bench-balance wire-diff avro-diff mirror-test recipes-test minio-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
@@ -45,6 +45,10 @@ screenshots: test-binary ## pictures of every page of the web console, into targ
 sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long; STORE=1: with object storage and a restore; MIRRORS=1: with two clusters that mirror each other; DAMAGE=1: with damaged files
 	RUSTFLAGS="--cfg tokio_unstable" SEED=$(SEED) SEEDS=$(SEEDS) $(CARGO) test -j$(JOBS) --profile sim \
 		-p chronik-sim --lib tests::by_hand -- --exact --ignored --nocapture
+
+soak: ## all features at once under faults, for MINUTES (default 60) with SEED (default: a fresh one); needs root, and more in tests/soak/README.md
+	$(if $(CHRONIK_BIN),,$(CARGO) build --release -j$(JOBS) -p chronik-broker)
+	tests/soak/run
 
 lint: ## format, clippy, links, scripts, dependency licences and bans, unused dependencies
 	$(CARGO) fmt --all --check

@@ -37,8 +37,9 @@ class Proxy:
 
     def cut(self):
         """Ends all connections, and accepts none until there is a new target."""
-        self.target = None
-        for open_socket in self.sockets:
+        # A socket is closed when the threads that copy have dropped it too.
+        self.target, sockets, self.sockets = None, self.sockets, []
+        for open_socket in sockets:
             with contextlib.suppress(OSError):  # It was closed before.
                 open_socket.shutdown(socket.SHUT_RDWR)
         self.drops_responses = False

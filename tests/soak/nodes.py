@@ -1,0 +1,167 @@
+"""Clusters on 127.0.0.1 with TLS, SCRAM and ACLs, whose nodes have a memory limit."""
+
+import json
+import os
+import signal
+import subprocess
+import time
+
+import machine
+from topics import RETENTION_MS
+
+BINARY = os.path.abspath(os.environ["CHRONIK_BIN"])
+PORT = int(os.environ.get("PORT", "19092"))
+MEMORY_MIB = 384
+# In seconds. Only a failing test waits this long.
+PATIENCE = 180
+# The ports of a node, as offsets from its client port.
+OFFSETS = {"http_addr": 10, "grpc_addr": 20, "wal_receiver_addr": 30, "console_addr": 40, "schema_registry_addr": 50}
+
+# All that takes hours or days by default happens many times in a run. Timeouts of nodes keep their defaults.
+SETTINGS = {
+    "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:admin",
+    "auto.create.topics.enable": "false",
+    "log.retention.ms": RETENTION_MS,
+    "log.retention.check.interval.ms": 5000,
+    "log.roll.ms": 30_000,
+    "log.segment.bytes": 1 << 20,
+    "log.segment.delete.delay.ms": 5000,
+    "log.cleaner.backoff.ms": 5000,
+    "leader.imbalance.check.interval.seconds": 20,
+    "connections.max.reauth.ms": 300_000,
+    "chronik.load.window.ms": 30_000,
+    "chronik.scrub.interval.ms": 60_000,
+    "chronik.backup.interval.ms": 20_000,
+    "chronik.backup.retention.ms": 120_000,
+    "chronik.backup.deletion.interval.ms": 60_000,
+    **{
+        f"group.{kind}.{name}session.timeout.ms": 20_000
+        for kind in ("consumer", "share", "streams")
+        for name in ("", "min.")
+    },
+    **{
+        f"{topic}.{name}": value
+        for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+        for name, value in {"num.partitions": 3, "segment.bytes": 1 << 20}.items()
+    },
+}
+
+
+def wait_until(what, condition):
+    """Returns the first true result of `condition`."""
+    deadline = time.monotonic() + PATIENCE
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"waited {PATIENCE} s until {what}"
+        time.sleep(0.5)
+    return result
+
+
+class Node:
+    def __init__(self, cluster, number, cleanup, has_volumes):
+        self.number, self.port, self.folder = number, cluster.port + number, cluster.folder / str(number)
+        self.name, self.process, self.is_wanted = f"{cluster.name} {number}", None, False
+        machine.issue(cluster.ca_file.parent, self.folder / "tls", f"chronik://{cluster.name}/node/{number}")
+        self.disks = [self.folder / "a", self.folder / "b"]
+        for disk in self.disks if has_volumes else ():
+            machine.volume("up", disk, "--size", "2G", "--latency-us", 500)
+            cleanup.callback(machine.volume, "down", disk)
+        self.data_dirs = [disk / "data" for disk in self.disks]
+        self.cgroup = machine.MemoryCgroup(f"{cluster.name}-{number}", MEMORY_MIB)
+        cleanup.callback(self.cgroup.path.rmdir)
+        cleanup.callback(self.kill)
+        for disk in self.disks if has_volumes else ():
+            cleanup.callback(machine.volume, "resume", disk)
+
+    def address(self, name):
+        return f"127.0.0.1:{self.port + OFFSETS[name]}"
+
+    def configure(self, settings):
+        own = {
+            "node_id": self.number,
+            "listeners": f"SASL_SSL://127.0.0.1:{self.port}",
+            "log.dirs": ",".join(map(str, self.data_dirs)),
+            "tls_dir": self.folder / "tls",
+            "ssl.certificate.location": self.folder / "tls/tls.crt",
+            "ssl.key.location": self.folder / "tls/tls.key",
+            **{name: self.address(name) for name in OFFSETS},
+        }
+        self.config = self.folder / "chronik.properties"
+        self.config.write_text("".join(f"{name}={value}\n" for name, value in (SETTINGS | own | settings).items()))
+
+    def start(self):
+        with open(self.folder / "log", "a") as log:
+            command = [*self.cgroup.command_prefix(), BINARY, "start", "--config", self.config]
+            self.process = subprocess.Popen(command, env={}, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.is_wanted = True
+
+    def signal(self, number):
+        """After SIGKILL or SIGTERM, its end is expected."""
+        self.is_wanted &= number not in (signal.SIGKILL, signal.SIGTERM)
+        self.process.send_signal(number)
+
+    def wait(self):
+        return self.process.wait(PATIENCE)
+
+    def kill(self):
+        if self.process:
+            self.signal(signal.SIGKILL)
+            self.wait()
+
+
+class Cluster:
+    """It has 60 ports from `port` on."""
+
+    def __init__(self, folder, name, port, size, settings, cleanup):
+        self.name, self.port, self.folder, self.ca_file = name, port, folder / name, folder / "ca.crt"
+        self.nodes = [Node(self, number, cleanup, has_volumes=size > 1) for number in range(size)]
+        self.bootstrap = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
+        voters = ",".join(f"{node.number}@{node.address('grpc_addr')}" for node in self.nodes)
+        shared = {"cluster_id": name, "initial_voters": voters, "default.replication.factor": size}
+        shared["min.insync.replicas"] = min(size, 2)
+        for node in self.nodes:
+            node.configure(shared | settings)
+            node.start()
+        (self.folder / "admin.properties").write_text(self.properties("admin"))
+        self.variables = {
+            "CHRONIK_BOOTSTRAP": self.bootstrap,
+            "CHRONIK_COMMAND_CONFIG": str(self.folder / "admin.properties"),
+        }
+        wait_until(f"the cluster {name} has formed", self.is_healthy)
+
+    def login(self, user):
+        return user, f"secret-of-{user}"
+
+    def properties(self, user):
+        return (
+            f"bootstrap.servers={self.bootstrap}\nsecurity.protocol=SASL_SSL\nssl.truststore.location={self.ca_file}\n"
+            f"sasl.mechanism=SCRAM-SHA-512\nsasl.username={user}\nsasl.password={self.login(user)[1]}\n"
+        )
+
+    def run(self, command, stdin="", check=True):
+        """Runs `chronik` as the super user. Returns its output, or None if it has failed and may."""
+        arguments = [BINARY, *command.split()]
+        done = subprocess.run(arguments, env=self.variables, input=stdin, capture_output=True, text=True, timeout=600)
+        assert done.returncode == 0 or not check, f"chronik {command}: {done.stdout}{done.stderr}"
+        return done.stdout if done.returncode == 0 else None
+
+    def administer(self, command, stdin="", check=True):
+        """The same through the admin port."""
+        admin = ",".join(node.address("grpc_addr") for node in self.nodes)
+        return self.run(f"{command} --admin {admin} --tls-dir {self.nodes[0].folder}/tls", stdin, check)
+
+    def create_user(self, user, *acls):
+        for acl in acls:
+            self.administer(f"acl add --principal User:{user} {acl}")
+        self.administer(f"user create {user}", self.login(user)[1])
+
+    def status(self):
+        return json.loads(self.administer("cluster status --output json", check=False) or "null")
+
+    def is_healthy(self):
+        """Whether it can take a fault: all nodes vote, and all replicas are intact and in sync."""
+        if not (status := self.status()) or len(status["nodes"]) < len(self.nodes):
+            return False
+        is_whole = all(not it["fenced"] and it["role"] in ("leader", "voter") for it in status["nodes"])
+        return is_whole and not any(status[it] for it in ("offline", "under_replicated", "damaged"))
