@@ -201,7 +201,7 @@ impl Log {
         segment.is_ok_and(|it| it.file().damage().split_hole(hole, at))
     }
 
-    /// Writes the batches of a hole's offsets into it. Returns false if they have another size, if
+    /// Writes the batches of a hole's offsets into it. Returns false if they have another size or end, if
     /// the transaction index lacks one of their entries, or if the disk does not keep them there. Blocks.
     pub fn patch(&self, base: Offset, hole: &Hole, pieces: &[LogPiece]) -> Result<bool, LogError> {
         let mut batches: Vec<(BatchHeader, Bytes)> = Vec::new();
@@ -218,6 +218,11 @@ impl Log {
         if !file.damage().holes.contains(hole) {
             return Err(LogError::Replaced(file.path().to_owned()));
         }
+        let end = batches.last().map(|it| it.0.end());
+        if hole.bytes.end == segment.size() && end < Some(segment.end()) {
+            // The segment would look like an older version of itself.
+            return Ok(false);
+        }
         let mut aborted = pieces.iter().flat_map(|it| &it.aborted);
         let is_unknown = |it: &AbortedTransaction| {
             hole.offsets.contains(&it.last) && segment.aborted().find(it.last).is_none()
@@ -233,11 +238,6 @@ impl Log {
             handle.sync_all()
         });
         file.note_patch();
-        if hole.bytes.end == segment.size()
-            && batches.last().map(|it| it.0.end()) < Some(segment.end())
-        {
-            file.allow_gap_at(segment.size());
-        }
         for (header, _) in &batches {
             self.state().add_repaired(base, header);
         }

@@ -185,6 +185,7 @@ impl Log {
             (segment.clone(), end, is_sealed, truncations)
         };
         let file = segment.file();
+        let had_gap = file.allows_gap_at(segment.size());
         let (holes, is_unlinked) = if end.position == 0 {
             (Vec::new(), false)
         } else {
@@ -193,7 +194,11 @@ impl Log {
             (holes, file.is_unlinked(&*self.context.disk)?)
         };
         // A truncation changes the file before it counts.
-        let _maintenance = self.lock_maintenance_urgently();
+        let mut maintenance = self.lock_maintenance_urgently();
+        if !had_gap && file.allows_gap_at(segment.size()) {
+            // Compaction may have taken the early end for damage.
+            maintenance.is_unreadable = false;
+        }
         if file.truncations() != truncations || !self.state.lock().has_file(file) {
             return Ok(());
         }

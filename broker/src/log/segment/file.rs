@@ -487,7 +487,7 @@ impl SegmentFile {
         self.size_with_gap.store(size, Ordering::Relaxed);
     }
 
-    pub(super) fn allows_gap_at(&self, size: u32) -> bool {
+    pub(crate) fn allows_gap_at(&self, size: u32) -> bool {
         size == 0 || self.size_with_gap.load(Ordering::Relaxed) == size
     }
 

@@ -26,9 +26,10 @@ pub(crate) struct Survey {
 
 impl Survey {
     /// Whether the file has other batches than a segment with this largest timestamp, as from before a
-    /// compaction. An early end alone is no proof: a truncation or a repair can end within a gap.
+    /// compaction. An early end alone is no proof: a truncation can end within a gap.
     pub(crate) fn is_other_version(&self, max_timestamp: i64) -> bool {
-        self.ends_early && self.max_timestamp != max_timestamp
+        let may_be_in_hole = !self.holes.is_empty() && self.max_timestamp < max_timestamp;
+        self.ends_early && self.max_timestamp != max_timestamp && !may_be_in_hole
     }
 }
 
@@ -154,5 +155,25 @@ impl ReadAt for Salvage<'_> {
 
     fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.0.read_cached_at(buffer, position)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timestamp_that_a_hole_may_hide_is_no_sign_of_another_version() {
+        let mut found = Survey {
+            holes: Vec::new(),
+            ends_early: true,
+            max_timestamp: 5,
+        };
+        assert!(found.is_other_version(6) && !found.is_other_version(5));
+        found.holes.push(Hole {
+            bytes: 0..1,
+            offsets: Offset::FIRST..Offset::new(1),
+        });
+        assert!(found.is_other_version(4) && !found.is_other_version(6));
     }
 }

@@ -88,21 +88,29 @@ fn the_check_of_a_stopped_node_finds_it() {
     assert!(findings.any(|it| it.what.contains("another version")));
 }
 
-#[test]
-fn a_segment_that_was_truncated_within_a_gap_is_intact() {
+/// The first segment has the offsets 0 and 1, and ends at 4. The node has restarted since.
+fn with_end_in_a_gap() -> (Node, Arc<Log>) {
     let node = Node::start(SimDisk::new());
     let log = node.log(config());
-    write_segment(&node, &log, "abbb");
+    write_segment(&node, &log, "adbbb");
     compact(&log, None).expect("compacted");
-    log.truncate_to(offset(3)).expect("truncated");
-    assert_eq!(log.offsets().log_end, offset(3));
-    assert_eq!((values(&log).len(), log.is_damaged()), (1, false));
+    log.truncate_to(offset(4)).expect("truncated");
+    assert_eq!(log.offsets().log_end, offset(4));
+    assert_eq!((values(&log).len(), log.is_damaged()), (2, false));
     write_segment(&node, &log, "");
     write_segment(&node, &log, "c");
-
     let node = node.restart();
     let log = node.log(config());
-    log.scrub(Offset::FIRST, 1000).expect("scrubbed");
+    write_segment(&node, &log, "c");
+    (node, log)
+}
+
+#[test]
+fn a_segment_that_was_truncated_within_a_gap_is_intact_and_is_compacted() {
+    let (_node, log) = with_end_in_a_gap();
+    compact(&log, None).expect("the log is skipped");
+    assert!(log.is_damaged(), "it is suspect");
     log.survey_suspects().expect("surveyed");
-    assert_eq!((values(&log).len(), log.is_damaged()), (2, false));
+    compact(&log, None).expect("compacted");
+    assert_eq!((values(&log).len(), log.is_damaged()), (3, false));
 }

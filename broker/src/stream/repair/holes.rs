@@ -203,11 +203,14 @@ impl Repairs {
             log.set_unrepairable(false);
             return Ok(false);
         };
-        match repair.split_a_hole(&segments).await {
-            Ok(true) => return Ok(true),
-            Ok(false) => {}
-            // The loss has to be reported all the same.
-            Err(error) => tracing::debug!(%error, "a hole was not narrowed"),
+        // Only before the verdict, because a hole that can't be split would cost traffic at each retry.
+        if !log.is_unrepairable() {
+            match repair.split_a_hole(&segments).await {
+                Ok(true) => return Ok(true),
+                Ok(false) => {}
+                // The loss has to be reported all the same.
+                Err(error) => tracing::debug!(%error, "a hole was not narrowed"),
+            }
         }
         if log.set_unrepairable(true) {
             tracing::error!(
