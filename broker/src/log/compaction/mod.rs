@@ -388,11 +388,7 @@ pub(super) fn replace_group(
     // with the swap file, so nothing newer may be written there.
     finish_replacement(log, context, &replaced, compacted, purged_end, end)
         .map_err(|error| context.fail_half_done(&error))?;
-    if log.damage().needs_replay {
-        // Its aborted transactions are not known yet, which the next checkpoint notes.
-        return Ok(());
-    }
-    context.checkpoints.add_segment(disk, &log.id(), new)
+    log.add_to_checkpoint(new)
 }
 
 /// The steps after the compacted segment is complete under its swap name.

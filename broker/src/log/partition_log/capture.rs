@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use chronik_base::ids::Offset;
 
 use super::Log;
-use crate::log::checkpoint::{LogCheckpoint, TransactionIndexCheckpoint};
+use crate::log::checkpoint::{LogCheckpoint, SegmentCheckpoint, TransactionIndexCheckpoint};
 use crate::log::checkpoint_policy::{SnapshotLag, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::files;
@@ -36,6 +36,18 @@ impl Log {
         self.maintenance.try_lock().map_or(0, |maintenance| {
             self.state.lock().appended_bytes() - maintenance.checkpointed_bytes
         })
+    }
+
+    /// Saves a synced segment that has replaced others, so that its loss is noticed from now on. Blocks.
+    pub(in crate::log) fn add_to_checkpoint(
+        &self,
+        mut segment: SegmentCheckpoint,
+    ) -> Result<(), LogError> {
+        let hole = self.state.lock().unreplayed_from();
+        if hole.is_some_and(|hole| segment.end > hole) {
+            segment.aborted = TransactionIndexCheckpoint::UNKNOWN;
+        }
+        (self.context.checkpoints).add_segment(&*self.context.disk, &self.id, segment)
     }
 
     pub(crate) fn has_start_moved_since_checkpoint(&self) -> bool {

@@ -84,10 +84,10 @@ impl Log {
         self.reopen(&mut state);
         drop(state);
         self.update_damage();
-        if self.is_damaged() || truncated.size == 0 {
+        if truncated.size == 0 {
             return Ok(());
         }
-        (self.context.checkpoints).add_segment(&*self.context.disk, &self.id, truncated)
+        self.add_to_checkpoint(truncated)
     }
 
     /// Makes sure that `partition.json` is durable. After a truncation everything that is left counts

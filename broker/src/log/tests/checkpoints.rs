@@ -1,7 +1,7 @@
 //! What a checkpoint must contain, and what happens without it.
 
 use chronik_base::io::disk::Disk;
-use chronik_base::io::disk::sim::Operation;
+use chronik_base::io::disk::sim::{Damage, Operation};
 use proptest::prelude::*;
 
 use super::background::ENOSPC;
@@ -134,4 +134,36 @@ fn a_log_matches_a_checkpoint_if_it_has_each_segment_of_it() {
         checkpoint.segments.retain(|_| kept.next() == Some(true));
         prop_assert_eq!(log.matches_checkpoint(&checkpoint), has_each_segment(&checkpoint));
     });
+}
+
+#[test]
+fn a_segment_that_has_changed_before_a_replay_is_missed_after_a_crash() {
+    for is_truncated in [false, true] {
+        let node = Node::start(SimDisk::new());
+        node.manager.write_format_5();
+        let log = node.log(compacted());
+        fill(&node, &log);
+        node.manager.checkpoint(false).expect("checkpointed");
+        log.state().mark_unreplayed(Offset::FIRST);
+        let changed = if is_truncated {
+            log.truncate_to(offset(190)).expect("truncated");
+            let last = log.state().active().base();
+            fill(&node, &log);
+            last
+        } else {
+            compact(&log, None).expect("compacted");
+            let state = log.state();
+            let first = state.segments().iter().find(|it| it.size() > 0);
+            first.expect("the newest value is kept").base()
+        };
+        let disk = node.disk.kill();
+        let path = crate::log::files::segment_path(folder(), changed);
+        disk.damage(&path, &Damage::Delete).expect("it is there");
+        let node = Node::start(disk);
+        let holes = node.log(compacted()).damage().ranges;
+        assert!(
+            holes.iter().any(|it| it.contains(&changed)),
+            "{is_truncated}: {holes:?}"
+        );
+    }
 }
