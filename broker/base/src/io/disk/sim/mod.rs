@@ -448,7 +448,11 @@ impl Disk for SimDisk {
         }
         for folder in missing.into_iter().rev() {
             self.change(Operation::Create, folder, |state| {
-                state.names.make(folder, NodeKind::Dir).map(|_| ())
+                // Another thread may have created it meanwhile.
+                if state.names.find(folder)?.is_none() {
+                    state.names.make(folder, NodeKind::Dir)?;
+                }
+                Ok(())
             })?;
         }
         Ok(())

@@ -157,3 +157,17 @@ fn a_full_disk_takes_what_fits() {
     disk.remove_file(Path::new("/f")).expect("removed");
     assert_eq!(disk.free_bytes(Path::new("/")).expect("free"), 1000);
 }
+
+#[test]
+fn two_threads_that_create_a_directory_get_the_same_one() {
+    let disk = SimDisk::new();
+    let blocked = disk.block(Operation::Create, "/a");
+    std::thread::scope(|scope| {
+        scope.spawn(|| disk.create_dir_all(Path::new("/a")).expect("created"));
+        blocked.wait_until_reached();
+        disk.create_dir_all(Path::new("/a")).expect("created");
+        write(&disk, "/a/file", b"x", 0);
+        drop(blocked);
+    });
+    assert_eq!(read(&disk, "/a/file"), Some(b"x".to_vec()));
+}
