@@ -272,7 +272,6 @@ pub(crate) async fn append(partition: &Arc<Partition>, batch: BatchBuilder, coun
     append_as(partition, vec![batch.build(); count], AppendOrigin::Client).await;
 }
 
-/// Appends a batch of [`records`] in the producer's transaction.
 /// Appends `count` batches to each partition, with a timestamp of its own, while no paused time passes.
 pub(crate) async fn append_to_all(partitions: &[Arc<Partition>], count: usize) {
     // A blocking task keeps the paused clock still, so no backup becomes due between the appends.
@@ -284,6 +283,7 @@ pub(crate) async fn append_to_all(partitions: &[Arc<Partition>], count: usize) {
     clock_hold.await.unwrap().unwrap_err();
 }
 
+/// Appends a batch of [`records`] in the producer's transaction.
 pub(crate) async fn append_in_transaction(partition: &Arc<Partition>, producer: i64) {
     let batch = records(1000).transactional(ProducerId::new(producer), ProducerEpoch::FIRST, -1);
     let origin = AppendOrigin::TransactionalCoordinator(Verification::Disabled);

@@ -32,11 +32,15 @@ fn contents(cluster: &TestCluster, topic: &str) -> [Vec<u8>; PARTITIONS] {
 async fn start() -> (TestCluster, String) {
     let cluster = TestCluster::start(LeaderSetup::packed(), QUICK).await;
     cluster.leader.node.create("t", PARTITIONS);
+    let mut earlier = Vec::new();
     for count in [5, 1] {
+        // An upload may begin before all five batches are flushed, and leave the rest to a pack.
+        earlier = cluster.leader.bucket.keys(keys::PACKS);
         append_to_all(&partitions(&cluster, "t"), count).await;
         cluster.assert_backs_up(&partitions(&cluster, "t")).await;
     }
     let mut packs = cluster.leader.bucket.keys(keys::PACKS);
+    packs.retain(|it| !earlier.contains(it));
     assert_eq!(packs.len(), 1);
     (cluster, packs.remove(0))
 }
