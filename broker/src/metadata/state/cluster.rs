@@ -82,7 +82,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// So that the blocks get gaps. The id of a data directory is random, and the same for all nodes.
+    /// Moves the producer ids to a random range, because low ids get no gaps. The seed is the first node's
+    /// directory id, so every node computes the same range.
     fn leave_low_producer_ids(&mut self) {
         let random = self
             .image

@@ -203,7 +203,7 @@ impl Repairs {
             log.set_unrepairable(false);
             return Ok(false);
         };
-        // Only before the verdict, because a hole that can't be split would cost traffic at each retry.
+        // Skipped once the log is marked unrepairable, or each retry would download the same batches.
         if !log.is_unrepairable() {
             match repair.split_a_hole(&segments).await {
                 Ok(true) => return Ok(true),
@@ -310,8 +310,9 @@ impl Repair<'_> {
         Ok(has_patched)
     }
 
-    /// A segment that lacks records for good is not written anew. So the beginning or the end of a hole
-    /// becomes a hole of its own if a source has it, which `patch` then fills. Returns whether one did.
+    /// Splits a recoverable prefix or suffix off a hole, so that `patch` can repair it in place. This is
+    /// needed because a segment is not rewritten while some of its records have no intact copy. Returns
+    /// whether a hole was split.
     async fn split_a_hole(&self, segments: &[SegmentHoles]) -> Result<bool, RepairError> {
         // The copies of a compacted log have other sizes.
         for segment in segments
