@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::manual_handler::{
-    ECHO, FETCH, JOIN, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, ManualHandler, PRODUCE, Server, frame,
-    with_timeout,
+    ECHO, FETCH, IS_UNIQUE, JOIN, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, ManualHandler, PRODUCE,
+    Server, frame, with_timeout,
 };
 use crate::network::connection::Connection;
 use crate::network::limits::ConnectionLimits;
@@ -29,6 +29,18 @@ async fn a_request_that_does_not_arrive_in_time_ends_the_connection() {
         client.check_works().await;
         client.send(&whole[..part]).await;
         client.wait_for_close().await;
+    }
+}
+
+/// Otherwise the log would copy its batch. The request has a client id, as those of real clients do.
+#[tokio::test]
+async fn the_handler_gets_the_only_reference_to_a_large_produce_request() {
+    let server = Server::start(ConnectionLimits::default());
+    let mut client = server.client().await;
+    let body = [IS_UNIQUE, &vec![0; 200 << 10]].concat();
+    for id in 0..2 {
+        client.send(&frame(PRODUCE, 0, id, &body)).await;
+        assert_eq!(client.response().await, (id, vec![1]));
     }
 }
 

@@ -37,6 +37,9 @@ pub(super) const JOIN: i16 = 11;
 /// A `PRODUCE` request with this prefix is deferred. The test first lets it take effect, and then
 /// completes it.
 pub(super) const DEFERRED: &[u8] = b"deferred";
+/// A `PRODUCE` request with this prefix is answered with one byte: whether the body is the only
+/// reference to its memory.
+pub(super) const IS_UNIQUE: &[u8] = b"is unique";
 /// A serial API whose responses have `LARGE_RESPONSE_BYTES` and reserve all of the response memory.
 pub(super) const LARGE_RESPONSE: i16 = 2;
 /// A serial API that answers with the body of the request. The bodies below have a special effect.
@@ -227,6 +230,10 @@ impl ApiRequestHandler for ManualHandler {
                     handler.start_manual(body.clone()).await;
                     handler.start_manual(body.slice(DEFERRED.len()..))
                 }))
+            }
+            PRODUCE if body.starts_with(IS_UNIQUE) => {
+                let answer = echo(vec![u8::from(body.is_unique())].into());
+                StartedRequest::Serial(Box::pin(std::future::ready(answer)))
             }
             PRODUCE => StartedRequest::Pipelined(self.start_manual(body)),
             // These requests may wait for long, so their handlers do not keep the frame.

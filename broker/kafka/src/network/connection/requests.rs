@@ -184,14 +184,7 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             });
             return Ok(());
         }
-        let client_id = header.client_id.unwrap_or_default();
-        if client_id != self.client_id.as_bytes() {
-            self.client_id = StrBytes::try_from(Bytes::copy_from_slice(&client_id))
-                .expect("the header is only decoded if the client id is UTF-8");
-            if let Some(tracker) = &self.session.tracker {
-                tracker.set_client_id(self.client_id.as_str());
-            }
-        }
+        self.set_client_id(header.client_id.unwrap_or_default());
         let started = self.listener.handler.start(ApiRequest {
             api,
             version,
@@ -222,6 +215,18 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             request,
         });
         Ok(())
+    }
+
+    /// Takes the id by value, because it is a slice of the frame. The log can change a batch in
+    /// place only if nothing else refers to its frame.
+    fn set_client_id(&mut self, client_id: Bytes) {
+        if client_id != self.client_id.as_bytes() {
+            self.client_id = StrBytes::try_from(Bytes::copy_from_slice(&client_id))
+                .expect("the header is only decoded if the client id is UTF-8");
+            if let Some(tracker) = &self.session.tracker {
+                tracker.set_client_id(self.client_id.as_str());
+            }
+        }
     }
 
     /// Answers an `ApiVersions` request of an unsupported version with the supported versions,
