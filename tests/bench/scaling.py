@@ -28,7 +28,7 @@ REQUEST_KIB = 512
 
 LOOP, COMMIT, IO, LINK, REST = "event loop", "WAL commit", "WAL I/O", "replication", "other threads"
 # A thread belongs to the first stage that matches its name. Those that share a round with the commit thread count as
-# I/O. That thread does one of the shares, so its own time includes the wait for them.
+# I/O. That thread does one of the shares, and that time stands for its wait for the others.
 THREADS = {LOOP: r"kafka", COMMIT: r"wal-commit", IO: r"wal-", LINK: r"links", REST: r""}
 ROLES = ["leader", "follower"]
 
