@@ -45,6 +45,7 @@ mod schema_commands;
 mod schema_registry;
 mod secured_commands;
 mod share_groups;
+mod shared_rounds;
 mod silent_broker;
 mod sizing;
 mod soak;

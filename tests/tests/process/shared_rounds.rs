@@ -1,0 +1,101 @@
+//! Nodes that share large commit rounds between threads, as they do with four cores or more.
+
+use chronik_base::record::{BatchBuilder, Compression};
+use chronik_tests::raw_connection::{
+    RawConnection, api_key, encode_bytes, encode_string, read_i16,
+};
+use chronik_tests::{Cluster, Node, skip};
+
+const TOPIC: &str = "wide";
+const PARTITIONS: i32 = 24;
+const REQUESTS: usize = 4;
+/// With a record for each partition of its node, a request has the work of four shares.
+const RECORD_BYTES: usize = 128 << 10;
+
+/// How often the threads that take shares of the node's rounds have waited for the next one.
+fn share_waits(node: &Node) -> u64 {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs");
+    // Other threads may end at any time.
+    let states =
+        threads.filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("status")).ok());
+    let states = states.filter(|it| it.starts_with("Name:\twal-share-"));
+    states
+        .map(|state| {
+            let mut lines = state.lines();
+            let count = lines.find_map(|it| it.strip_prefix("voluntary_ctxt_switches:\t"));
+            count.unwrap().parse::<u64>().unwrap()
+        })
+        .sum()
+}
+
+fn value(partition: i32, offset: usize) -> String {
+    format!("{partition:02} {offset:04} ").repeat(RECORD_BYTES / 8)
+}
+
+/// Writes the record with this offset to each partition, in one request with acks=all.
+fn produce_to_all(client: &mut RawConnection, partitions: &[i32], offset: usize) {
+    let (no_transaction, acks, timeout_ms) = (-1_i16, -1_i16, 60_000_i32);
+    let mut body = [
+        &no_transaction.to_be_bytes()[..],
+        &acks.to_be_bytes(),
+        &timeout_ms.to_be_bytes(),
+        &1_i32.to_be_bytes(),
+        &encode_string(TOPIC),
+        &i32::try_from(partitions.len()).unwrap().to_be_bytes(),
+    ]
+    .concat();
+    for &partition in partitions {
+        let value = value(partition, offset);
+        let batch = BatchBuilder::new(Compression::None).record(1000, None, Some(value.as_bytes()));
+        body.extend_from_slice(&partition.to_be_bytes());
+        body.extend_from_slice(&encode_bytes(&batch.build_vec()));
+    }
+    let response = client.request(api_key::PRODUCE, 3, &body);
+    // After the topic, each partition has its index, an error code, an offset and a timestamp.
+    let results = response[4 + (2 + TOPIC.len()) + 4..].chunks_exact(4 + 2 + 8 + 8);
+    assert_eq!(results.len(), partitions.len());
+    for result in results {
+        assert_eq!(read_i16(result, 4), 0);
+        assert_eq!(result[6..14], (offset as u64).to_be_bytes());
+    }
+}
+
+#[test]
+fn the_records_of_shared_rounds_survive_a_crash_of_all_nodes() {
+    if !cfg!(target_os = "linux") {
+        return skip("only Linux lists threads in /proc");
+    }
+    // The records are dated 1970, so retention would delete them.
+    let mut cluster = Cluster::start(3, &[("chronik.cores", "8"), ("log.retention.ms", "-1")]);
+    cluster[0].create_topic(TOPIC, PARTITIONS, 3);
+    let states = cluster.wait_until_in_sync(0, TOPIC);
+    // This also waits until each leader serves its partitions.
+    assert_eq!(cluster[0].consume_all(TOPIC), "");
+
+    std::thread::scope(|scope| {
+        for (id, node) in cluster.nodes().enumerate() {
+            let led = states.iter().filter(|it| it.leader == Some(id));
+            let partitions: Vec<i32> = led.map(|it| it.partition).collect();
+            scope.spawn(move || {
+                let (mut client, waits) = (RawConnection::open(node), share_waits(node));
+                for offset in 0..REQUESTS {
+                    produce_to_all(&mut client, &partitions, offset);
+                }
+                assert!(share_waits(node) > waits, "node {id} has shared no round");
+            });
+        }
+    });
+    for id in 0..3 {
+        cluster[id].kill();
+    }
+    cluster.start_all();
+
+    let consumed = cluster[0].consume_all(TOPIC);
+    let mut records: Vec<&str> = consumed.lines().collect();
+    // A stable sort by partition keeps the order within each.
+    records.sort_by_key(|it| &it[..2]);
+    let expected =
+        (0..PARTITIONS).flat_map(|it| (0..REQUESTS).map(move |offset| value(it, offset)));
+    assert!(expected.eq(records), "other records than were acknowledged");
+    cluster.stop_and_compare_replicas(TOPIC);
+}
