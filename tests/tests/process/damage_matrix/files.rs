@@ -84,7 +84,16 @@ pub(super) fn wait_for_target(cluster: &mut Supervised, node: usize, target: Tar
 pub(super) struct OlderCopies(TempDir);
 
 impl OlderCopies {
+    /// Compaction can remove the target just before it is copied. Then the next one is copied.
     pub(super) fn take(cluster: &mut Supervised, case: Case, topic: &str) -> Self {
+        let has_target = |copies: &Self| {
+            (0..NODES).all(|node| !candidates(&copies.of(node), case.target, topic).is_empty())
+        };
+        let mut attempts = (0..5).map(|_| Self::copy_now(cluster, case, topic));
+        attempts.find(has_target).expect("a copy has the target")
+    }
+
+    fn copy_now(cluster: &mut Supervised, case: Case, topic: &str) -> Self {
         let copies = Self(TempDir::new().expect("a temporary directory can be created"));
         for node in 0..NODES {
             wait_for_target(cluster, node, case.target, topic);
