@@ -373,6 +373,11 @@ mod tests {
     }
 
     #[test]
+    fn no_sync_fails_after_the_repairs() {
+        assert_holds(419_752, Scenario::with_damage);
+    }
+
+    #[test]
     fn rule_24_a_damaged_leader_that_truncates_its_followers_is_found() {
         let bug = PlantedBug::DamagedLeaderTruncates;
         assert_found_by_pinned_seeds(&[bug], Scenario::with_damage, &[FINDING_SEED]);

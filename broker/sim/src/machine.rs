@@ -195,7 +195,9 @@ impl Machine {
         self.is_damaged.store(true, Ordering::Relaxed);
     }
 
+    /// A sync that was planned to fail would end the node during the final checks.
     pub(super) fn set_repaired(&self) {
+        self.state.lock().disk.cancel_failures();
         self.is_damaged.store(false, Ordering::Relaxed);
     }
 

@@ -287,6 +287,11 @@ impl SimDisk {
         });
     }
 
+    /// Removes the failures that were planned and have not happened.
+    pub fn cancel_failures(&self) {
+        self.state.lock().faults.clear();
+    }
+
     /// Runs `event` before the next read of an open file whose path contains `path`, as if that
     /// read took long.
     pub fn before_next_read(&self, path: &str, event: impl FnOnce() + Send + 'static) {
