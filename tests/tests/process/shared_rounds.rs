@@ -7,10 +7,12 @@ use chronik_tests::raw_connection::{
 use chronik_tests::{Cluster, Node, skip};
 
 const TOPIC: &str = "wide";
-const PARTITIONS: i32 = 24;
-const REQUESTS: usize = 4;
-/// With a record for each partition of its node, a request has the work of four shares.
-const RECORD_BYTES: usize = 128 << 10;
+const PARTITIONS: i32 = 72;
+/// Too small for a direct sync. With a record for each partition of its node, a request has the work
+/// of three shares.
+const RECORD_BYTES: usize = 28 << 10;
+/// A round may begin in the middle of a request, so not each request leads to a shared one.
+const MAX_REQUESTS: usize = 200;
 
 /// How often the threads that take shares of the node's rounds have waited for the next one.
 fn share_waits(node: &Node) -> u64 {
@@ -60,6 +62,18 @@ fn produce_to_all(client: &mut RawConnection, partitions: &[i32], offset: usize)
     }
 }
 
+/// Returns the number of requests.
+fn produce_until_shared(node: &Node, partitions: &[i32]) -> usize {
+    let (mut client, waits) = (RawConnection::open(node), share_waits(node));
+    for offset in 0..MAX_REQUESTS {
+        produce_to_all(&mut client, partitions, offset);
+        if offset >= 2 && share_waits(node) > waits {
+            return offset + 1;
+        }
+    }
+    panic!("the node has shared no round");
+}
+
 #[test]
 fn the_records_of_shared_rounds_survive_a_crash_of_all_nodes() {
     if !cfg!(target_os = "linux") {
@@ -72,18 +86,14 @@ fn the_records_of_shared_rounds_survive_a_crash_of_all_nodes() {
     // This also waits until each leader serves its partitions.
     assert_eq!(cluster[0].consume_all(TOPIC), "");
 
-    std::thread::scope(|scope| {
-        for (id, node) in cluster.nodes().enumerate() {
+    let requests: Vec<usize> = std::thread::scope(|scope| {
+        let writers = cluster.nodes().enumerate().map(|(id, node)| {
             let led = states.iter().filter(|it| it.leader == Some(id));
             let partitions: Vec<i32> = led.map(|it| it.partition).collect();
-            scope.spawn(move || {
-                let (mut client, waits) = (RawConnection::open(node), share_waits(node));
-                for offset in 0..REQUESTS {
-                    produce_to_all(&mut client, &partitions, offset);
-                }
-                assert!(share_waits(node) > waits, "node {id} has shared no round");
-            });
-        }
+            scope.spawn(move || produce_until_shared(node, &partitions))
+        });
+        let writers: Vec<_> = writers.collect();
+        writers.into_iter().map(|it| it.join().unwrap()).collect()
     });
     for id in 0..3 {
         cluster[id].kill();
@@ -94,8 +104,9 @@ fn the_records_of_shared_rounds_survive_a_crash_of_all_nodes() {
     let mut records: Vec<&str> = consumed.lines().collect();
     // A stable sort by partition keeps the order within each.
     records.sort_by_key(|it| &it[..2]);
-    let expected =
-        (0..PARTITIONS).flat_map(|it| (0..REQUESTS).map(move |offset| value(it, offset)));
+    let expected = states.iter().flat_map(|state| {
+        (0..requests[state.leader.unwrap()]).map(|offset| value(state.partition, offset))
+    });
     assert!(expected.eq(records), "other records than were acknowledged");
     cluster.stop_and_compare_replicas(TOPIC);
 }
