@@ -33,6 +33,9 @@ class MemoryCgroup:
     def command_prefix(self):
         return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', self.path / "cgroup.procs"]
 
+    def is_empty(self):
+        return not (self.path / "cgroup.procs").read_text()
+
     def has_killed(self):
         return "oom_kill 0" not in (self.path / self.events).read_text().splitlines()
 

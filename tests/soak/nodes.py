@@ -70,6 +70,7 @@ class Node:
         self.data_dirs = [disk / "data" for disk in self.disks]
         self.cgroup = machine.MemoryCgroup(f"{cluster.name}-{number}", MEMORY_MIB)
         cleanup.callback(self.cgroup.path.rmdir)
+        cleanup.callback(wait_until, f"the schema workers of {self.name} have ended too", self.cgroup.is_empty)
         cleanup.callback(self.kill)
         for disk in self.disks if has_volumes else ():
             cleanup.callback(machine.volume, "resume", disk)
