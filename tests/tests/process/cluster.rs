@@ -2,10 +2,13 @@
 //! and wiped. Every acknowledged record is stored once and in order on all replicas.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use chronik_tests::cluster::CLUSTER_ID;
 use chronik_tests::command::ANY_PORTS;
+use chronik_tests::console::CONSOLE;
 use chronik_tests::metrics_reference::assert_documented;
 use chronik_tests::write_load::{ACKS_BETWEEN_FAULTS, TOPIC, Victim, WriteLoad};
 use chronik_tests::{Cluster, NodeBuilder, SeededRng, env_number, run_chronik, wait_for};
@@ -191,4 +194,36 @@ fn a_node_logs_that_its_seeds_belong_to_another_cluster() {
         line.contains("this node belongs to cluster test-cluster, not to cluster another-cluster"),
         "{line}"
     );
+}
+
+#[test]
+fn a_node_refuses_clients_until_it_is_ready() {
+    let mut cluster = Cluster::build(3, |_, node| {
+        node.set_all(&[CONSOLE, ("schema_registry_addr", "127.0.0.1:0")])
+    });
+    cluster.start_all();
+    let node = &mut cluster[0];
+    let (console, registry) = (node.console_address(), node.registry_address());
+    node.change_setting("console_addr", &console);
+    node.change_setting("schema_registry_addr", &registry);
+    let addresses = [node.bootstrap(), console, registry];
+    for id in 0..3 {
+        cluster[id].kill();
+    }
+
+    // Alone it can't register. Its gRPC port is the last that it binds.
+    cluster[0].spawn();
+    wait_for("the gRPC port", || {
+        TcpStream::connect(cluster[0].grpc_address()).ok()
+    });
+    for address in &addresses {
+        let error = TcpStream::connect(address).expect_err(address);
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused, "{address}");
+    }
+
+    cluster[1].start();
+    cluster[0].wait_until_ready();
+    for address in &addresses {
+        TcpStream::connect(address).expect(address);
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use chronik_base::io::net::listen::{ListenOptions, listen};
+use chronik_base::io::net::listen::ListenOptions;
 use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_config::BrokerConfig;
@@ -57,36 +57,10 @@ pub fn listen_options(settings: &BrokerConfig) -> ListenOptions {
     }
 }
 
-/// A socket that is bound and not served yet.
+/// A socket that listens and is not served yet.
 pub struct Listener {
-    socket: TcpListener,
-    addr: SocketAddr,
-    pub(crate) handshake: Arc<Handshake>,
-}
-
-impl Listener {
-    /// Binds the address. With port 0 the system chooses a free port.
-    pub fn bind(
-        addr: SocketAddr,
-        options: &ListenOptions,
-        handshake: Handshake,
-    ) -> io::Result<Self> {
-        let socket = listen(addr, options)?;
-        Ok(Self {
-            addr: socket.local_addr()?,
-            socket,
-            handshake: Arc::new(handshake),
-        })
-    }
-
-    pub fn handshake(&self) -> &Arc<Handshake> {
-        &self.handshake
-    }
-
-    /// The bound address.
-    pub fn local_addr(&self) -> SocketAddr {
-        self.addr
-    }
+    pub socket: TcpListener,
+    pub handshake: Arc<Handshake>,
 }
 
 /// The event loops that serve connections.
@@ -203,9 +177,7 @@ async fn accept(
     std::future::poll_fn(|cx| {
         for _ in 0..listeners.len() {
             listeners.rotate_left(1);
-            let Listener {
-                socket, handshake, ..
-            } = &listeners[0];
+            let Listener { socket, handshake } = &listeners[0];
             if let Poll::Ready((stream, peer)) = socket.poll_accept(cx)? {
                 // An IPv4 client of an IPv6 socket has a mapped address.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());

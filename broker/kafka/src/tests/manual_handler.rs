@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::io::net::listen::ListenOptions;
+use chronik_base::io::net::listen::{ListenOptions, listen};
 use chronik_protocol::response_memory::ResponseMemory;
 use chronik_protocol::{DecodeError, ResponseBody};
 use futures::future::BoxFuture;
@@ -286,9 +286,12 @@ impl Server {
 
     pub(super) fn with_handshake(limits: ConnectionLimits, handshake: Handshake) -> Self {
         let local = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listener = Listener::bind(local, &ListenOptions::default(), handshake).unwrap();
+        let listener = Listener {
+            socket: listen(local, &ListenOptions::default()).unwrap(),
+            handshake: Arc::new(handshake),
+        };
         let (addr, handler, stop) = (
-            listener.local_addr(),
+            listener.socket.local_addr().unwrap(),
             ManualHandler::default(),
             CancellationToken::new(),
         );

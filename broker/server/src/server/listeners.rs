@@ -1,10 +1,13 @@
 //! The ports for Kafka clients, HTTP, the console and the schema registry, and the addresses that Kafka clients use.
+//!
+//! All are bound first, so that a wrong address is refused before anything has changed. Only the HTTP port listens
+//! before the node is ready: a client that is refused asks another node, while one that is accepted would wait.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::io::net::listen::{ListenOptions, listen};
+use chronik_base::io::net::listen::{BoundSocket, ListenOptions, listen};
 use chronik_base::io::net::tls::CertificateSource;
 use chronik_base::io::net::tls::acceptor::{AcceptorConfig, ReloadingAcceptor};
 use chronik_config::{ConfigLayers, HostPort, ListenerConfig, NodeConfig};
@@ -15,13 +18,33 @@ use tokio::net::{TcpListener, lookup_host};
 
 use super::web_port::WebPort;
 use crate::node::tasks::TaskGroup;
-use crate::node::{NodeError, refused};
+use crate::node::{NodeError, failed, refused};
 
 /// How long to wait for the address of this machine's own host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A port for Kafka clients that does not listen yet.
+pub(super) struct KafkaPort {
+    socket: BoundSocket,
+    handshake: Arc<Handshake>,
+}
+
+impl KafkaPort {
+    pub(super) fn local_addr(&self) -> SocketAddr {
+        self.socket.local_addr()
+    }
+
+    pub(super) fn listen(self) -> Result<Listener, NodeError> {
+        let (address, handshake) = (self.local_addr(), self.handshake);
+        let socket = self.socket.listen();
+        let socket =
+            socket.map_err(|error| failed(format!("cannot listen on {address}: {error}")))?;
+        Ok(Listener { socket, handshake })
+    }
+}
+
 /// Binds all listeners, in the order of the configuration, and reads their certificates.
-pub(super) async fn bind_kafka(config: &NodeConfig) -> Result<Vec<Listener>, NodeError> {
+pub(super) async fn bind_kafka(config: &NodeConfig) -> Result<Vec<KafkaPort>, NodeError> {
     let options = listen_options(&ConfigLayers::from_static(config).broker_config());
     let mut listeners = Vec::new();
     for listener in &config.listeners {
@@ -32,8 +55,10 @@ pub(super) async fn bind_kafka(config: &NodeConfig) -> Result<Vec<Listener>, Nod
         let handshake = Handshake::open(listener).await;
         let handshake = handshake.map_err(|error| refused(format!("{setting}: {error}")))?;
         let address = resolve(&setting, &listener.address).await?;
-        let bound = Listener::bind(address, &options, handshake);
-        listeners.push(bound.map_err(|error| bind_error(&setting, &listener.address, &error))?);
+        let socket = BoundSocket::bind(address, &options)
+            .map_err(|error| bind_error(&setting, &listener.address, &error))?;
+        let handshake = Arc::new(handshake);
+        listeners.push(KafkaPort { socket, handshake });
     }
     Ok(listeners)
 }
@@ -51,15 +76,12 @@ pub(super) async fn bind_web(
     address: &HostPort,
     listener: usize,
     config: &NodeConfig,
-    bound: &[Listener],
+    bound: &[KafkaPort],
 ) -> Result<WebPort, NodeError> {
-    let socket = listen(resolve(setting, address).await?, &ListenOptions::default())
+    let socket = BoundSocket::bind(resolve(setting, address).await?, &ListenOptions::default())
         .map_err(|error| bind_error(setting, address, &error))?;
-    WebPort::new(
-        socket,
-        &config.listeners[listener],
-        bound[listener].handshake(),
-    )
+    let handshake = &bound[listener].handshake;
+    Ok(WebPort::new(socket, &config.listeners[listener], handshake))
 }
 
 /// Reads the certificate of the HTTP port, if it has one, and starts the task that reloads it.
@@ -112,7 +134,7 @@ fn bind_error(setting: &str, address: &HostPort, error: &std::io::Error) -> Node
 /// With `advertised_listeners_file`, the file provides the ones that the settings lack.
 pub(super) async fn advertised_addresses(
     config: &NodeConfig,
-    bound: &[Listener],
+    bound: &[KafkaPort],
 ) -> (HostPort, ListenerEndpoints) {
     let first = advertised_addr(&config.listeners[0], bound[0].local_addr()).await;
     let mut endpoints = ListenerEndpoints::new();

@@ -164,10 +164,10 @@ impl Server {
         let disk = real::from_environment().map_err(refused)?;
         let dirs = open_data_dirs(&disk, &config).await?;
         let dir = &dirs.metadata;
-        let kafka_listeners = listeners::bind_kafka(&config).await?;
+        let kafka_ports = listeners::bind_kafka(&config).await?;
         let http_listener = listeners::bind_http(&config).await?;
         let bind = |setting, address, listener| {
-            listeners::bind_web(setting, address, listener, &config, &kafka_listeners)
+            listeners::bind_web(setting, address, listener, &config, &kafka_ports)
         };
         let console = match &config.console {
             Some(it) => Some((
@@ -184,8 +184,8 @@ impl Server {
             .as_ref()
             .map(|(port, config)| (port.address, console::url(port, config)));
         let registry_addr = registry_port.as_ref().map(|it| it.address);
-        let kafka_addr = kafka_listeners[0].local_addr();
-        let listeners = config.listeners.iter().zip(&kafka_listeners);
+        let kafka_addr = kafka_ports[0].local_addr();
+        let listeners = config.listeners.iter().zip(&kafka_ports);
         let listeners =
             listeners.map(|(it, bound)| format!("{}://{}", it.name(), bound.local_addr()));
         let listeners = listeners.collect::<Vec<_>>().join(",");
@@ -223,7 +223,7 @@ impl Server {
         let settings = Arc::new(Settings::new(config));
         let files = system::FileBudget::for_process();
         let (advertised_addr, endpoints) =
-            listeners::advertised_addresses(settings.config(), &kafka_listeners).await;
+            listeners::advertised_addresses(settings.config(), &kafka_ports).await;
         let sizes = settings.config().pool_sizes();
         let transaction_threads =
             wal::EventLoops::start("txn", sizes.transaction_threads).map_err(failed)?;
@@ -297,6 +297,8 @@ impl Server {
                 Ok(())
             },
         );
+        let kafka_listeners = kafka_ports.into_iter().map(listeners::KafkaPort::listen);
+        let kafka_listeners = kafka_listeners.collect::<Result<_, _>>()?;
         kafka_tasks.spawn("serve Kafka clients", |stop| {
             serve_kafka(
                 kafka_listeners,

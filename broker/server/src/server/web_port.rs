@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::Extensions;
 use chronik_base::io::net::Stream;
+use chronik_base::io::net::listen::BoundSocket;
 use chronik_base::security::Principal;
 use chronik_config::ListenerConfig;
 use chronik_console::Browser;
@@ -33,9 +34,9 @@ const USE_HTTPS: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
     This port uses TLS. Open it with https://.\n";
 
-/// A port that is bound, and not served yet.
+/// A port that is bound, and does not listen yet.
 pub(super) struct WebPort {
-    socket: std::net::TcpListener,
+    socket: BoundSocket,
     pub(super) address: SocketAddr,
     pub(super) listener: ListenerConfig,
     pub(super) handshake: Arc<Handshake>,
@@ -51,16 +52,16 @@ pub(super) struct Site {
 
 impl WebPort {
     pub(super) fn new(
-        socket: TcpListener,
+        socket: BoundSocket,
         listener: &ListenerConfig,
         handshake: &Arc<Handshake>,
-    ) -> Result<Self, NodeError> {
-        Ok(Self {
-            address: socket.local_addr().map_err(failed)?,
-            socket: socket.into_std().map_err(failed)?,
+    ) -> Self {
+        Self {
+            address: socket.local_addr(),
+            socket,
             listener: listener.clone(),
             handshake: Arc::clone(handshake),
-        })
+        }
     }
 
     pub(super) fn is_loopback(&self) -> bool {
@@ -97,12 +98,15 @@ impl WebPort {
         build: impl FnOnce(Handle) -> Site,
     ) -> Result<(), NodeError> {
         let cannot_start = |error| failed(format!("cannot {task}: {error}"));
+        let (acceptor, stop) = (self.acceptor(), tasks.stop_token());
+        // The port listens when the node reports that it is ready, whether or not its thread runs by then.
+        let socket = self.socket.listen().and_then(TcpListener::into_std);
+        let socket = socket.map_err(cannot_start)?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
         let runtime = runtime.map_err(cannot_start)?;
         let site = build(runtime.handle().clone());
-        let (acceptor, socket, stop) = (self.acceptor(), self.socket, tasks.stop_token());
         let serve = async move {
             let socket = TcpListener::from_std(socket)?;
             // Requests are not waited for at the end. The runtime drops them.

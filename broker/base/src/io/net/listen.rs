@@ -31,21 +31,53 @@ impl Default for ListenOptions {
     }
 }
 
-/// Listens on an address. With port 0 the system chooses a free port.
-///
-/// `[::]` stands for all addresses of the machine, IPv6 and IPv4. On a machine without IPv6 it
-/// stands for all IPv4 addresses.
-pub fn listen(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpListener> {
-    match bind(addr, options) {
-        Err(error) if is_any_ipv6(addr) && is_ipv6_missing(&error) => {
-            let any_ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, addr.port()));
-            bind(any_ipv4, options)
-        }
-        bound => bound,
+/// A socket that holds its address, and refuses connections until it listens.
+#[derive(Debug)]
+pub struct BoundSocket {
+    socket: TcpSocket,
+    addr: SocketAddr,
+    backlog: u32,
+}
+
+impl BoundSocket {
+    /// With port 0 the system chooses a free port.
+    ///
+    /// `[::]` stands for all addresses of the machine, IPv6 and IPv4. On a machine without IPv6 it
+    /// stands for all IPv4 addresses.
+    pub fn bind(addr: SocketAddr, options: &ListenOptions) -> io::Result<Self> {
+        let socket = match bind(addr, options) {
+            Err(error) if is_any_ipv6(addr) && is_ipv6_missing(&error) => {
+                let any_ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, addr.port()));
+                bind(any_ipv4, options)
+            }
+            bound => bound,
+        }?;
+        // Linux lets sockets with this option share an address until one of them listens.
+        socket.set_reuseaddr(false)?;
+        Ok(Self {
+            addr: socket.local_addr()?,
+            socket,
+            backlog: options.backlog,
+        })
+    }
+
+    pub fn local_addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    pub fn listen(self) -> io::Result<TcpListener> {
+        // Linux checks the address again, which connections of an earlier process may still have.
+        self.socket.set_reuseaddr(true)?;
+        self.socket.listen(self.backlog)
     }
 }
 
-fn bind(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpListener> {
+/// Binds an address as [`BoundSocket::bind`] does, and listens at once.
+pub fn listen(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpListener> {
+    BoundSocket::bind(addr, options)?.listen()
+}
+
+fn bind(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpSocket> {
     let socket = if addr.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
@@ -66,7 +98,7 @@ fn bind(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpListener> {
         socket.set_send_buffer_size(bytes)?;
     }
     socket.bind(addr)?;
-    socket.listen(options.backlog)
+    Ok(socket)
 }
 
 fn is_any_ipv6(addr: SocketAddr) -> bool {
@@ -104,6 +136,23 @@ mod tests {
             let (_, peer) = accepted.expect("a client has connected");
             assert_eq!(peer.ip().to_canonical(), client);
         }
+    }
+
+    #[tokio::test]
+    async fn a_bound_socket_holds_an_address_that_still_has_a_connection() {
+        let options = ListenOptions::default();
+        let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let earlier = listen(local, &options).expect("a port is free");
+        let addr = earlier.local_addr().expect("it is bound");
+        let (client, accepted) = tokio::join!(TcpStream::connect(addr), earlier.accept());
+        let _connection = (client.expect("it listens"), accepted.expect("it listens"));
+        drop(earlier);
+
+        let socket = BoundSocket::bind(addr, &options).expect("nobody listens");
+        let error = BoundSocket::bind(addr, &options).expect_err("the address is held");
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
+        let _listener = socket.listen().expect("the address was held");
+        TcpStream::connect(addr).await.expect("it listens");
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! `connection_creation_rate`, with a real listener.
 
-use chronik_base::io::net::listen::ListenOptions;
+use chronik_base::io::net::listen::{ListenOptions, listen};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
@@ -19,9 +19,10 @@ async fn a_connection_beyond_the_quota_of_its_address_is_held_and_closed() {
     let throttler = &test.broker.throttler;
     assert!((0..2000).any(|_| throttler.admit_connection(local.ip()).is_err()));
 
-    let listener = Listener::bind(local, &ListenOptions::default(), Handshake::plaintext());
-    let listener = listener.unwrap();
-    let (addr, stop) = (listener.local_addr(), CancellationToken::new());
+    let socket = listen(local, &ListenOptions::default()).unwrap();
+    let (addr, stop) = (socket.local_addr().unwrap(), CancellationToken::new());
+    let handshake = Arc::new(Handshake::plaintext());
+    let listener = Listener { socket, handshake };
     let (broker, metrics) = (Arc::clone(&test.broker), Arc::default());
     let serving = crate::serve(vec![listener], broker, 10, None, metrics, stop.clone());
     let clients = async {
