@@ -206,16 +206,13 @@ fn to_text(status: &ClusterStatus) -> String {
         count_of(status.topics.into(), "topic"),
         count_of(status.partitions.into(), "partition"),
     )];
-    let has_leader = status.metadata.leader.is_some();
-    if !has_leader {
+    if status.metadata.leader.is_none() {
         let node = status.answered_by;
         lines.push(format!(
             "THE METADATA HAS NO LEADER: the state below is the last that node {node} knew"
         ));
     }
-    lines.extend(
-        partition_problems(status).or(has_leader.then(|| "all partitions are in sync".to_owned())),
-    );
+    lines.extend(partition_summary(status));
     lines.extend(status.available_cluster_version.map(|version| {
         format!("all nodes support cluster version {version}: `chronik cluster upgrade` enables it")
     }));
@@ -333,8 +330,8 @@ fn rows_left(total: usize, shown: usize) -> String {
     }
 }
 
-/// The number of partitions with each problem, the most severe first. `None` if all are healthy.
-fn partition_problems(status: &ClusterStatus) -> Option<String> {
+/// The number of partitions with each problem, the most severe first. `None` if nothing is known.
+fn partition_summary(status: &ClusterStatus) -> Option<String> {
     let storage = status.object_storage.as_ref();
     let counts = [
         (status.offline, "offline"),
@@ -353,13 +350,23 @@ fn partition_problems(status: &ClusterStatus) -> Option<String> {
         ),
         (status.under_replicated, "under-replicated"),
         (status.reassigning, "moving"),
-        (status.not_preferred, "not led by their preferred node"),
     ];
-    let problems: Vec<String> = counts
+    let mut problems: Vec<String> = counts
         .iter()
         .filter(|(count, _)| *count > 0)
         .map(|(count, what)| format!("{count} {what}"))
         .collect();
+    // Without a leader of the metadata, the counts may be outdated.
+    if problems.is_empty() && status.metadata.leader.is_some() {
+        if status.not_preferred == 0 {
+            return Some("all partitions are in sync".to_owned());
+        }
+        problems.push("all in sync".to_owned());
+    }
+    if status.not_preferred > 0 {
+        let count = status.not_preferred;
+        problems.push(format!("{count} not led by their preferred node"));
+    }
     (!problems.is_empty()).then(|| format!("partitions: {}", problems.join(", ")))
 }
 
@@ -504,6 +511,22 @@ mod tests {
         assert_eq!(
             summary,
             ["THE METADATA HAS NO LEADER: the state below is the last that node 1 knew"]
+        );
+    }
+
+    #[test]
+    fn partitions_with_another_leader_are_in_sync() {
+        let after_failover = DescribeClusterResponse {
+            partitions: Some(PartitionCounts {
+                partitions: 9,
+                not_preferred: 3,
+                ..Default::default()
+            }),
+            ..answer()
+        };
+        assert_eq!(
+            to_text(&healthy(after_failover)).lines().nth(1),
+            Some("partitions: all in sync, 3 not led by their preferred node")
         );
     }
 
