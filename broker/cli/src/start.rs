@@ -19,9 +19,10 @@ const STACK_BYTES: usize = 1 << 20;
 /// The flag with which `chronik dev` starts its nodes, so that they stop when it ends.
 pub(super) const STOP_WITH_STDIN: &str = "stop-with-stdin";
 
-/// Settings are read from the file, from `CHRONIK_*` environment variables and from these flags. A
-/// later source overrides an earlier one.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Settings are read from the file, from CHRONIK_* environment variables and from these flags. A later source overrides an \
+earlier one.")]
 pub(super) struct StartArgs {
     /// File with settings: YAML, or Kafka's server.properties
     #[arg(long, value_name = "FILE", env = "CHRONIK_CONFIG")]

@@ -537,6 +537,8 @@ fn usage_errors_exit_with_code_2_and_help_with_code_0() {
         assert!(failed.stderr.contains("HOST:PORT"), "{failed:?}");
     }
     assert_eq!(run_chronik(&["--help"]).code, 0);
+    let help = run_chronik(&["dev", "--help"]).expect_success();
+    assert!(help.contains("gRPC"), "the other ports: {help}");
     assert!(
         run_chronik(&["completions", "bash"])
             .expect_success()

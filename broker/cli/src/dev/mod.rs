@@ -39,10 +39,12 @@ const UNOPTIMISED_NOTE: &str = if cfg!(debug_assertions) {
     ""
 };
 
-/// The nodes have the ids 0, 1, … and serve Kafka clients on the ports P, P+1, …. A node's other
-/// ports are higher than its Kafka port: replication by 199, gRPC by 299, HTTP by 399, the web
-/// console by 499, the schema registry by 599. The properties files of mirrors go into `mirrors` in the data directory.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+The nodes have the ids 0, 1, … and serve Kafka clients on the ports P, P+1, …. A node's other ports are higher than its \
+Kafka port: replication by 199, gRPC by 299, HTTP by 399, the web console by 499, and the schema registry by 599.
+
+The properties files of mirrors go into the folder `mirrors` of the data directory.")]
 pub(super) struct DevArgs {
     /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_NODES)))]
