@@ -4,6 +4,7 @@ mod backups;
 mod console;
 mod drills;
 mod object_lock;
+mod previous_release;
 mod replicas;
 mod restore;
 mod store_faults;

@@ -36,7 +36,7 @@ pub(super) fn back_up(node: &Node) {
 }
 
 /// What users have made, apart from records.
-fn definitions(node: &Node) -> Vec<Value> {
+pub(super) fn definitions(node: &Node) -> Vec<Value> {
     let settings = [
         "topic list",
         "topic config orders",
@@ -82,7 +82,7 @@ pub(super) fn wait_for_log_line(node: &Node, text: &str) {
     wait_until(text, || !node.log_lines_containing(text).is_empty());
 }
 
-fn define_everything(node: &Node) {
+pub(super) fn define_everything(node: &Node) {
     run(
         node,
         "topic create orders --partitions 100 --replication-factor 3 --config min.insync.replicas=2",

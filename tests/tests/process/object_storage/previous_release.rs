@@ -1,0 +1,114 @@
+//! Backups and tiered segments that the previous release has written.
+
+use chronik_tests::clients::create_transactional_producer;
+use chronik_tests::command::released_binary;
+use chronik_tests::object_store::TestStore;
+use chronik_tests::{Cluster, Node, WAIT_TIMEOUT, run_chronik, wait_until};
+use rdkafka::producer::{FutureRecord, Producer};
+
+use super::restore::{
+    FEW_OFFSET_PARTITIONS, LATEST, READ_ONLY, TAKE_OVER, back_up, builder, define_everything,
+    definitions, group_offsets, produce_with_keys, records, run,
+};
+use super::{QUICK, create_tiered_topic, lines, local_bytes};
+
+/// What consumers get: the records of each topic, and the offsets of the group.
+fn contents(node: &Node) -> ([Vec<String>; 3], Vec<(i64, i64)>) {
+    let topics = ["orders", "prices", "tiered"].map(|topic| records(node, topic));
+    (topics, group_offsets(node, "billing"))
+}
+
+fn write_transactions(cluster: &Cluster, topic: &str) {
+    let producer = create_transactional_producer(cluster, "shop");
+    for value in ["aborted", "committed"] {
+        producer.begin_transaction().unwrap();
+        let record = FutureRecord::to(topic).key("transaction").payload(value);
+        // The end of the transaction reports errors.
+        assert!(producer.send_result(record).is_ok());
+        producer.flush(WAIT_TIMEOUT).unwrap();
+        match value {
+            "aborted" => producer.abort_transaction(WAIT_TIMEOUT).unwrap(),
+            _ => producer.commit_transaction(WAIT_TIMEOUT).unwrap(),
+        }
+    }
+}
+
+/// Three nodes of the previous release, with a backup. Most of the topic `tiered` is only in the store.
+fn start_previous_release(store: &TestStore) -> Option<Cluster> {
+    let previous = released_binary("CHRONIK_PREVIOUS_BIN")?;
+    let mut cluster = Cluster::build(3, |_, node| {
+        node.set_all(&store.settings_with(QUICK))
+            .set_all(&[FEW_OFFSET_PARTITIONS])
+    });
+    for id in 0..3 {
+        cluster[id].change_binary(Some(previous.clone()));
+    }
+    cluster.start_all();
+    let node = &cluster[0];
+    define_everything(node);
+    create_tiered_topic(node, "tiered", 1, 3, &[]);
+    for topic in ["orders", "tiered"] {
+        write_transactions(&cluster, topic);
+    }
+    produce_with_keys(node, "orders", &lines(0..2000, 100));
+    produce_with_keys(node, "prices", &lines(0..100, 100));
+    node.produce("tiered", &lines(0..400, 10_000));
+    run(node, "group reset billing -t orders --to-latest");
+    wait_until("the old segments to leave the disks", || {
+        cluster
+            .nodes()
+            .all(|it| local_bytes(it, "tiered") < 2 << 20)
+    });
+    back_up(node);
+    let counts = contents(node).0.map(|records| records.len());
+    assert_eq!(counts, [2001, 100, 401]);
+    Some(cluster)
+}
+
+#[test]
+fn a_backup_of_the_previous_release_is_restored() {
+    let store = TestStore::directory();
+    let Some(source) = start_previous_release(&store) else {
+        return;
+    };
+    let (defined, written) = (definitions(&source[0]), contents(&source[0]));
+    drop(source);
+    let flags = store.flags();
+    let mut verify = vec!["backup", "verify", "latest", "--records"];
+    verify.extend(flags.iter().map(String::as_str));
+    run_chronik(&verify).expect_success();
+
+    // These backups lack the nodes' defaults for topics.
+    let retention = ("log.retention.hours", "168");
+    let settings = store.settings_with(&[LATEST, TAKE_OVER, retention, ("cluster_id", "restored")]);
+    let restored = Cluster::start(3, &settings);
+    restored.wait_until_in_sync(0, "orders");
+    assert_eq!(definitions(&restored[1]), defined);
+    assert!(contents(&restored[2]) == written);
+}
+
+#[test]
+fn after_an_upgrade_backups_build_on_the_objects_of_the_previous_release() {
+    let store = TestStore::directory();
+    let Some(mut cluster) = start_previous_release(&store) else {
+        return;
+    };
+    let written = contents(&cluster[0]);
+    for id in 0..3 {
+        cluster[id].change_binary(None);
+        cluster.restart(id);
+        for topic in ["orders", "prices", "tiered"] {
+            cluster.wait_until_in_sync(id, topic);
+        }
+        assert!(contents(&cluster[id]) == written, "after node {id}");
+    }
+    cluster.administer(&["upgrade"]).expect_success();
+    produce_with_keys(&cluster[0], "orders", &lines(2000..2500, 100));
+    cluster[0].produce("tiered", &lines(400..600, 10_000));
+    back_up(&cluster[0]);
+
+    let restored = builder(&store, &[LATEST, READ_ONLY, ("cluster_id", "restored")]).start();
+    let found = contents(&restored);
+    assert_eq!(found.0.each_ref().map(Vec::len), [2501, 100, 601]);
+    assert!(found == contents(&cluster[0]));
+}
