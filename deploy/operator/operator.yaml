@@ -9,9 +9,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 ---
 # Source: chronik-operator/templates/rbac.yaml
 # Cluster-scoped resources: the zones of Kubernetes nodes, whether a storage class allows volume expansion, and the custom
@@ -23,9 +23,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -42,9 +42,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 rules:
   - apiGroups: [chronik.io]
     resources: [chronikclusters, chronikusers]
@@ -105,9 +105,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -127,9 +127,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -148,9 +148,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -168,9 +168,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -190,9 +190,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -211,9 +211,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -232,9 +232,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: chronik
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.2.0
+    helm.sh/chart: chronik-operator-0.3.0
 spec:
   replicas: 1
   selector:
@@ -246,9 +246,9 @@ spec:
       labels:
         app.kubernetes.io/name: chronik-operator
         app.kubernetes.io/instance: chronik
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: chronik-operator-0.2.0
+        helm.sh/chart: chronik-operator-0.3.0
     spec:
       serviceAccountName: chronik-operator
       enableServiceLinks: false
@@ -260,7 +260,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: chronik-operator:0.2.0
+          image: chronik-operator:0.3.0
           imagePullPolicy: IfNotPresent
           args: [run]
           env:
@@ -275,7 +275,7 @@ spec:
             - name: CHRONIK_OPERATOR_LEASE
               value: chronik-operator
             - name: CHRONIK_OPERATOR_IMAGE
-              value: chronik:0.2.0
+              value: chronik:0.3.0
             - name: CHRONIK_OPERATOR_LOG
               value: "info"
           ports:
