@@ -28,6 +28,7 @@ SUITES = (
     "recipes",
     "release",
     "schema",
+    "soak",
     "tests",
     "wire-diff",
 )
@@ -163,6 +164,13 @@ def kubernetes_steps(lab: str) -> Iterator[Step]:
     yield from rust_steps(e2e, KUBERNETES_GROUPS)
 
 
+def soak_steps() -> Iterator[Step]:
+    yield Step("build-soak", "cargo build --release -p chronik-broker", inputs())
+    for seed in (1, 2):
+        command, records = f"make soak SEED={seed} MINUTES=60", r"^acknowledged records: (\d+)"
+        yield Step(f"soak-{seed}", command, inputs("tests/soak"), records, limit_minutes=80)
+
+
 def with_its_scripts(step: Step) -> Step:
     scripts = tuple(word for word in split(step.command) if word.startswith(("tests/", ".ci/")))
     return replace(step, inputs=replace(step.inputs, kept=step.inputs.kept + scripts))
@@ -184,6 +192,7 @@ def all_steps(root: Path, cache: Path, lab: str) -> list[Step]:
         *kubernetes_steps(lab),
         *simulation_steps(),
         *fuzz_steps(root, cache),
+        *soak_steps(),
         Step("packages", "make package-test", inputs("deploy", "tests/package"), PASSED),
         Step("release", f"{HERE}/in-cluster make release-test", release_inputs, PASSED, {"CHRONIK_LAB": lab}),
         Step(
