@@ -21,12 +21,17 @@ from typing import Any
 
 from harness import HTTP_PORT, Cluster, cluster, http_request, print_table, record, run
 
-SECONDS = os.environ.get("ROUND_SECONDS", "2")
+SECONDS = float(os.environ.get("ROUND_SECONDS", "2"))
+# Longer, because its clients need about a second to connect.
+APPLICATIONS = f"roundtrip --producers 20 --linger-ms 1 --size 1024 --keyed --window 1000 --seconds {3 * SECONDS}"
 LOADS = {
     "128 tasks": f"produce --acks 1 --tasks 128 --seconds {SECONDS} --topic tasks",
     "flood 256 B": f"produce --acks 1 --linger-ms 5 --seconds {SECONDS} --topic flood",
     "flood 1 KiB": f"produce --acks 1 --linger-ms 5 --seconds {SECONDS} --topic flood --size 1024",
     "consume": "consume --topic fill",
+    "applications 2,000/s": f"{APPLICATIONS} --topic few --partitions 100 --sessions=false --rate 2000",
+    "applications flood": f"{APPLICATIONS} --topic few --partitions 100 --sessions=false",
+    "1,000 partitions": f"{APPLICATIONS} --topic many --partitions 1000",
 }
 FILL = "produce --acks 1 --linger-ms 5 --size 1024 --count 600000 --topic fill"
 # A sample belongs to the first part that matches its stack in the kernel, or else its innermost function.

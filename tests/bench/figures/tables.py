@@ -27,6 +27,8 @@ one_node = matrix("one-node", "standalone")
 three_nodes = matrix("three-nodes", "3 nodes")
 volume = matrix("volume", "volume")
 two_volumes = matrix("two-volumes", "2 volumes of 60 MB/s")
+applications = matrix("applications", "applications on 1 node")
+replicated_applications = matrix("replicated-applications", "applications on 3 nodes")
 
 FAILOVER = Measurement("failover", "tests/bench/failover", "ROUNDS=6", "ROUNDS=1", runs=3)
 KAFKA_FAILOVER = Measurement(
@@ -51,6 +53,7 @@ SCALING = Measurement("scaling", "tests/bench/scaling.py", "ROUND_SECONDS=7", "R
 TASKS, PING = "128 tasks acks=all, 256 B", "ping acks=all, 256 B"
 FLOOD, BULK, DURABLE_FLOOD = "flood acks=1, 256 B", "flood acks=1, 1 KiB", "flood acks=all, 256 B"
 RATE, CPU, P50, P99 = "records/s", "CPU µs/record", "p50 ms", "p99 ms"
+CONSUMER_P99 = "p99 ms to the consumer"
 
 
 def with_kafka(series: Series) -> list[Series]:
@@ -69,6 +72,32 @@ def failover(case: str) -> list[Series]:
     return [Series(FAILOVER, case, "longest wait ms"), Series(KAFKA_FAILOVER, case, "longest wait ms", "kafka")]
 
 
+APPLICATION_RATES = Table(
+    ["load", "CPU per record, µs", "to Kafka", "p99 to the consumer, ms", "Kafka"],
+    {
+        label: [*with_ratio(setup(case, CPU)), *with_kafka(setup(case, CONSUMER_P99))]
+        for label, setup, case in [
+            ("2,000 records/s", applications, "2000/s, 100 partitions, 1 group, no sessions"),
+            ("… with four groups", applications, "2000/s, 100 partitions, 4 groups, no sessions"),
+            ("8,000 records/s", applications, "8000/s, 100 partitions, 1 group, no sessions"),
+            ("three nodes: 2,000 records/s", replicated_applications, "2000/s, 100 partitions, 1 group, no sessions"),
+        ]
+    },
+    names_machine=True,
+)
+
+APPLICATION_FLOODS = Table(
+    ["flood", "records/s", "to Kafka", "CPU per record, µs", "to Kafka"],
+    {
+        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU))]
+        for label, setup, case in [
+            ("100 partitions", applications, "flood, 100 partitions, 1 group, no sessions"),
+            ("1,000 partitions, with fetch sessions", applications, "flood, 1000 partitions, 1 group"),
+            ("three nodes: 100 partitions", replicated_applications, "flood, 100 partitions, 1 group, no sessions"),
+        ]
+    },
+)
+
 THROUGHPUT = Table(
     ["load", "records/s", "to Kafka", "CPU per record, µs", "to Kafka"],
     {
@@ -82,7 +111,6 @@ THROUGHPUT = Table(
             ("three nodes: flood", three_nodes, DURABLE_FLOOD),
         ]
     },
-    names_machine=True,
 )
 
 LATENCY = Table(
@@ -167,7 +195,15 @@ TIERED_READS = Table(
     },
 )
 
-LOADS = ["128 tasks", "flood 256 B", "flood 1 KiB", "consume"]
+LOADS = [
+    "128 tasks",
+    "flood 256 B",
+    "flood 1 KiB",
+    "consume",
+    "applications 2,000/s",
+    "applications flood",
+    "1,000 partitions",
+]
 CPU_PROFILE = Table(
     ["", *LOADS],
     {
@@ -248,6 +284,8 @@ HEADLINES = Table(
 # For each page, its tables by the name in their marker.
 PAGES = {
     "docs/operate/performance.md": {
+        "application-rates": APPLICATION_RATES,
+        "application-floods": APPLICATION_FLOODS,
         "throughput": THROUGHPUT,
         "latency": LATENCY,
         "volumes": VOLUMES,
