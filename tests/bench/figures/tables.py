@@ -92,7 +92,7 @@ APPLICATION_FLOODS = Table(
         label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU))]
         for label, setup, case in [
             ("100 partitions", applications, "flood, 100 partitions, 1 group, no sessions"),
-            ("1,000 partitions, with fetch sessions", applications, "flood, 1000 partitions, 1 group"),
+            ("… with four groups and fetch sessions", applications, "flood, 100 partitions, 4 groups"),
             ("three nodes: 100 partitions", replicated_applications, "flood, 100 partitions, 1 group, no sessions"),
         ]
     },
