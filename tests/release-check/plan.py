@@ -166,9 +166,10 @@ def kubernetes_steps(lab: str) -> Iterator[Step]:
 
 def soak_steps() -> Iterator[Step]:
     yield Step("build-soak", "cargo build --release -p chronik-broker", inputs())
+    soak_inputs = inputs("tests/soak", files=("tests/mirror/proxy.py",))
     for seed in (1, 2):
         command, records = f"make soak SEED={seed} MINUTES=60", r"^acknowledged records: (\d+)"
-        yield Step(f"soak-{seed}", command, inputs("tests/soak"), records, limit_minutes=80)
+        yield Step(f"soak-{seed}", command, soak_inputs, records, limit_minutes=80)
 
 
 def with_its_scripts(step: Step) -> Step:

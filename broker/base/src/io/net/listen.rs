@@ -52,8 +52,6 @@ impl BoundSocket {
             }
             bound => bound,
         }?;
-        // Linux lets sockets with this option share an address until one of them listens.
-        socket.set_reuseaddr(false)?;
         Ok(Self {
             addr: socket.local_addr()?,
             socket,
@@ -87,7 +85,6 @@ fn bind(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpSocket> {
         // The system's default may be IPv6 only.
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
-    socket.set_reuseaddr(true)?;
     socket.set_keepalive(options.keepalive)?;
     // The size of the receive buffer decides about the TCP window scale, which is fixed when a
     // connection is established. Therefore it must be set before.
@@ -97,7 +94,13 @@ fn bind(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpSocket> {
     if let Some(bytes) = options.send_buffer_bytes {
         socket.set_send_buffer_size(bytes)?;
     }
-    socket.bind(addr)?;
+    // Sockets with SO_REUSEADDR share an address until one of them listens, and Linux remembers if a port's first
+    // socket had it. So it is set only to pass the connections that an earlier process has left.
+    if socket.bind(addr).is_err() {
+        socket.set_reuseaddr(true)?;
+        socket.bind(addr)?;
+        socket.set_reuseaddr(false)?;
+    }
     Ok(socket)
 }
 
@@ -136,6 +139,15 @@ mod tests {
             let (_, peer) = accepted.expect("a client has connected");
             assert_eq!(peer.ip().to_canonical(), client);
         }
+    }
+
+    #[test]
+    fn a_bound_socket_holds_a_fresh_address() {
+        let options = ListenOptions::default();
+        let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let socket = BoundSocket::bind(local, &options).expect("a port is free");
+        let error = BoundSocket::bind(socket.local_addr(), &options).expect_err("it is held");
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     }
 
     #[tokio::test]
