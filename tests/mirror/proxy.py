@@ -17,10 +17,11 @@ class Proxy:
         with contextlib.suppress(OSError):  # The listener is closed.
             while True:
                 client, _ = self.listener.accept()
-                if self.target is None:
+                # `cut` may take the target away at any time.
+                if (target := self.target) is None:
                     client.close()
                     continue
-                server = socket.create_connection(("127.0.0.1", self.target))
+                server = socket.create_connection(("127.0.0.1", target))
                 self.sockets += [client, server]
                 for ends in [(client, server, False), (server, client, True)]:
                     ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -18,6 +18,7 @@ from typing import NamedTuple
 from ledger import TOMBSTONE, checksum, events
 from topics import (
     COMPACTED,
+    COMPACTION_LAG_MS,
     CONSUMER_GROUPS,
     COPIES,
     ORDERS,
@@ -27,6 +28,8 @@ from topics import (
 )
 
 SHOWN_OF_A_KIND = 5
+# A client notes a record a little after it has received it.
+NOTING_MS = 2000
 
 
 class Sent(NamedTuple):
@@ -152,19 +155,24 @@ class Checker:
 
     def check_reader(self, path, may_lack, topic=None):
         """`may_lack` gets a `Sent`, and whether the reader has read a later record of that partition."""
-        seen, last, newest = defaultdict(set), {}, {}
-        for _, partition, offset, record in reads(path):
+        seen, last, newest = defaultdict(dict), {}, {}
+        for time, partition, offset, record in reads(path):
             if offset <= last.get(partition, -1):
                 self.report("repeated read", f"{path.name} has read {partition} {offset} after {last[partition]}")
             last[partition] = offset
-            seen[partition].add(offset)
+            seen[partition][offset] = time
             if partition[0] == COMPACTED and record in self.sent:
                 newest[partition, self.sent[record].key] = offset
+        ended = max((time for time, _, _ in events(path)), default=0)
         for partition, log in self.logs.items():
+            offsets = sorted(seen[partition])
             for offset, record in log.items() if topic in (None, partition[0]) else ():
                 if offset in seen[partition] or may_lack(self.sent[record], offset < last.get(partition, -1)):
                     continue
-                if not self.may_be_compacted(partition, offset, record, newest):
+                following = bisect.bisect(offsets, offset)
+                passed = seen[partition][offsets[following]] if following < len(offsets) else ended
+                is_young = passed < self.sent[record].time + COMPACTION_LAG_MS
+                if is_young or not self.may_be_compacted(partition, offset, record, newest):
                     self.report("lost record", f"{path.name} lacks {record} at {partition} {offset}")
 
     def may_be_compacted(self, partition, offset, record, newest_read):
@@ -183,10 +191,15 @@ class Checker:
             return self.report("unfinished read", path.name)
         is_final = path.name.startswith("final")
 
-        def may_lack(sent, has_passed):
-            has_expired = sent.topic != COMPACTED and sent.time + RETENTION_MS <= finished[0]
-            return has_expired or not (is_final or has_passed)
+        def has_expired(sent):
+            return sent.topic != COMPACTED and sent.time + RETENTION_MS <= finished[0]
 
+        def may_lack(sent, has_passed):
+            return has_expired(sent) or not (is_final or has_passed)
+
+        for partition, log in self.logs.items() if is_final else ():
+            if log and has_expired(self.sent[next(reversed(log.values()))]):
+                self.report("nothing to compare", f"all records of {partition} had expired when {path.name} ended")
         self.check_reader(path, may_lack, None if is_final else path.name.split(".")[1])
 
     def check_group(self, group):
@@ -195,6 +208,7 @@ class Checker:
         for path in members:
             for time, event, fields in events(path):
                 if event == "saved":
+                    self.counts["committed offsets"] += 1
                     saved[fields[0], int(fields[1])].append((time, int(fields[2])))
         for commits in saved.values():
             commits.sort()
@@ -221,7 +235,10 @@ class Checker:
                     if fields[0] in accepted:
                         self.report("repeated read", f"the share group has accepted {fields[0]} twice")
                     accepted[fields[0]] = time
-            for _, partition, offset, _ in reads(path):
+        for path in members:
+            for time, partition, offset, record in reads(path):
+                if time > accepted.get(record, time) + NOTING_MS:
+                    self.report("repeated read", f"{path.name} has read {record} at {time}, after it was accepted")
                 seen[partition].add(offset)
         self.counts["accepted by the share group"] = len(accepted)
         self.check_all_seen(SHARE_GROUP, (ORDERS,), seen)

@@ -29,6 +29,8 @@ PROGRAMS = {
     "franz-go": [os.environ["SOAK_FRANZ_GO"]],
 }
 KEYS_PER_PARTITION = 25
+# Each writer keeps so many keys that have one value, and then a tombstone that gets old enough to be removed.
+SHORT_LIVED_KEYS = 40
 
 
 class Client:
@@ -74,7 +76,7 @@ class Writer(Client):
         self.kind = f"{library}-{'transactions' if has_transactions else 'idempotent'}"
         super().__init__(folder, f"write.{self.kind}", library, cluster, "write", *[self.kind] * has_transactions)
         self.rng, self.rate, self.has_transactions, self.count = rng, rate, has_transactions, 0
-        self.stopping = threading.Event()
+        self.stopping, self.short_lived = threading.Event(), []
         self.feeder = threading.Thread(target=self.feed, daemon=True)
         self.feeder.start()
 
@@ -106,7 +108,12 @@ class Writer(Client):
             partition = rng.randrange(PARTITIONS)
             key = f"{partition}/{self.kind}/{rng.randrange(KEYS_PER_PARTITION)}"
             value = rng.randbytes(rng.randrange(1, 100_000 if rng.random() < 0.005 else 400)).hex()
-            if topic == COMPACTED and rng.random() < 0.2:
+            if topic == COMPACTED and not self.has_transactions and rng.random() < 0.2:
+                if len(self.short_lived) < SHORT_LIVED_KEYS:
+                    self.short_lived.append((partition, key := f"{key}/{number}"))
+                else:
+                    (partition, key), value = self.short_lived.pop(0), TOMBSTONE
+            elif topic == COMPACTED and rng.random() < 0.2:
                 value = TOMBSTONE
             send = f"send {writer}-{number} {topic} {partition} {key}"
             entries.append(f"{now_ms()} {send} {checksum(key, value)} {transaction} {intent}\n")

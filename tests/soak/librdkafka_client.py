@@ -124,7 +124,12 @@ def copy(source, destination):
             producer.commit_transaction()
             positions.clear()
 
-    consumer.subscribe([source], on_revoke=commit)
+    def abort(*_):
+        if positions:
+            producer.abort_transaction()
+            positions.clear()
+
+    consumer.subscribe([source], on_revoke=commit, on_lost=abort)
     for it in messages(consumer, commit):
         if not positions:
             producer.begin_transaction()

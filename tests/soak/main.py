@@ -20,6 +20,7 @@ from clients import Client, Writer
 from faults import Faults
 from ledger import events, now_ms
 from nodes import PORT, Cluster, wait_until
+from replicas import compare_replicas
 from resources import Resources
 from store import Store
 from topics import CONSUMER_GROUPS, COPIES, LIBRARIES, ORDERS, PARTITIONS, READ_BY_GROUPS, SHARE_GROUP, TOPICS
@@ -35,6 +36,13 @@ MIRROR_ACLS = (
     "--group * --operation describe,describe-configs",
     "--cluster --operation describe,describe-configs",
 )
+# Steps may fail during faults. A run of MINUTES_FOR_ALL in which one of these has never happened has not tested it.
+REQUIRED_COUNTS = (
+    *("aborted transactions", "committed transactions", "committed offsets", "accepted by the share group"),
+    *("console pages with status 200", "registrations with status 200", "temporary topics", "topics read again"),
+    *("rebalances", "moves between volumes", "batches compared between replicas"),
+)
+MINUTES_FOR_ALL = 10
 
 
 def rng(purpose):
@@ -155,6 +163,7 @@ class Soak:
             if time.monotonic() > end:
                 break
         self.end_chores()
+        chores.counts["moves between volumes"] = faults.moves
 
     def end_chores(self):
         self.ending.set()
@@ -196,6 +205,15 @@ class Soak:
             if "panicked" in (node.folder / "log").read_text():
                 self.report(f"{node.name} has panicked")
 
+    def compare_replicas(self):
+        nodes = self.cluster.nodes
+        wait_until("the cluster is healthy", self.cluster.is_healthy)
+        for node in nodes:
+            node.stop()
+        count, problems = compare_replicas([folder for node in nodes for folder in node.data_dirs])
+        self.chores.counts["batches compared between replicas"] = count
+        self.problems += problems
+
     def check(self):
         checker = Checker(self.ledgers)
         self.problems += checker.run() + check_waits(self.ledgers, self.faults) + self.resources.check(MINUTES)
@@ -205,6 +223,8 @@ class Soak:
             it[1] == "warning" for log in self.ledgers.glob("*.log") for it in events(log)
         )
         print(*(f"{name}: {count}" for name, count in sorted(counts.items())), sep="\n")
+        if MINUTES >= MINUTES_FOR_ALL:
+            self.problems += [f"not tested: {name}" for name in REQUIRED_COUNTS if not counts[name]]
 
 
 def main():
@@ -215,7 +235,8 @@ def main():
     with contextlib.ExitStack() as cleanup:
         soak = Soak(folder, cleanup)
         try:
-            for phase in (soak.prepare, soak.start_clients, soak.cause_faults, soak.stop_clients, soak.read_all_copies):
+            load = (soak.prepare, soak.start_clients, soak.cause_faults, soak.stop_clients)
+            for phase in (*load, soak.read_all_copies, soak.compare_replicas):
                 note(f"== {phase.__name__.replace('_', ' ')}")
                 phase()
         except Exception:

@@ -105,6 +105,10 @@ class Node:
     def wait(self):
         return self.process.wait(PATIENCE)
 
+    def stop(self):
+        self.signal(signal.SIGTERM)
+        assert self.wait() == 0, f"{self.name} has not stopped cleanly"
+
     def kill(self):
         if self.process:
             self.signal(signal.SIGKILL)

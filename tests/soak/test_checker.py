@@ -7,7 +7,7 @@ from pathlib import Path
 
 from checker import Checker
 from ledger import checksum
-from topics import CONSUMER_GROUPS, COPIES, RETENTION_MS
+from topics import COMPACTION_LAG_MS, CONSUMER_GROUPS, COPIES, RETENTION_MS
 
 # The id, topic, offset, key, value, transaction and intent of each record. The outcome of t3 is not noted.
 RECORDS = [
@@ -88,13 +88,20 @@ class CheckerTest(unittest.TestCase):
 
     def test_only_expired_records_may_be_gone(self):
         removal = ("final", ".* orders 0 0 .*\n", "")
-        self.expect([], removal, ("final", "9 finished", f"{RETENTION_MS + 1} finished"))
-        self.expect(["lost record"], removal, ("final", "9 finished", f"{RETENTION_MS} finished"))
+        older = ("write", "1 send w-0", "0 send w-0")
+        self.expect([], removal, older, ("final", "9 finished", f"{RETENTION_MS} finished"))
+        self.expect(["lost record"], removal, older, ("final", "9 finished", f"{RETENTION_MS - 1} finished"))
+        self.expect(["nothing to compare"], ("final", "9 finished", f"{RETENTION_MS + 1} finished"))
 
     def test_compaction_keeps_the_newest_value_and_brings_none_back(self):
-        self.expect([], ("final", ".* w-[346] .*\n", ""))
-        self.expect(["lost record"], ("final", ".* w-5 .*\n", ""))
-        self.expect(["lost record"], ("final", ".* w-6 .*\n", ""))
+        later = ("final", "(?m)^[59] ", f"{1 + COMPACTION_LAG_MS} ")
+        self.expect([], later, ("final", ".* w-[346] .*\n", ""))
+        self.expect(["lost record"], later, ("final", ".* w-5 .*\n", ""))
+        self.expect(["lost record"], later, ("final", ".* w-6 .*\n", ""))
+
+    def test_compaction_removes_no_young_record(self):
+        for ledger in ("follow", "final"):
+            self.expect(["lost record"], (ledger, ".* w-3 .*\n", ""))
 
     def test_changes_are_found(self):
         self.expect(["wrong record"], ("final", r"(orders 0 1 w-1) \d+", r"\1 7"))
@@ -115,3 +122,4 @@ class CheckerTest(unittest.TestCase):
         self.expect([], ("classic", r"\Z", read_again("w-2")))
         self.expect(["repeated read"], ("classic", r"\Z", read_again("w-1")))
         self.expect(["repeated read"], ("share", r"\Z", "7 accepted w-0\n"))
+        self.expect(["repeated read"], ("share", r"\Z", read_again("w-0").replace("5 read", "9000 read")))

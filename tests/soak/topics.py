@@ -2,6 +2,7 @@
 
 PARTITIONS = 4
 RETENTION_MS = 240_000
+COMPACTION_LAG_MS = 30_000
 LIBRARIES = ("java", "librdkafka", "franz-go")
 
 # Has no transactions, so an open one delays none of its readers. Each library copies it to a topic of its own.
@@ -15,7 +16,7 @@ TOPICS = {
     "payments": "",
     "events": "-c remote.storage.enable=true -c local.retention.ms=20s",
     "pairs": "-r 2 -c min.insync.replicas=1",
-    COMPACTED: "-c cleanup.policy=compact -c min.compaction.lag.ms=30s -c delete.retention.ms=120s",
+    COMPACTED: f"-c cleanup.policy=compact -c min.compaction.lag.ms={COMPACTION_LAG_MS} -c delete.retention.ms=120s",
     **dict.fromkeys(COPIES, ""),
 }
 WRITTEN = (ORDERS, "payments", "events", "pairs", COMPACTED)
