@@ -80,7 +80,8 @@ fn a_backup_of_the_previous_release_is_restored() {
 
     // These backups lack the nodes' defaults for topics.
     let retention = ("log.retention.hours", "168");
-    let settings = store.settings_with(&[LATEST, TAKE_OVER, retention, ("cluster_id", "restored")]);
+    let mut settings = store.settings_with(QUICK);
+    settings.extend([LATEST, TAKE_OVER, retention, ("cluster_id", "restored")]);
     let restored = Cluster::start(3, &settings);
     restored.wait_until_in_sync(0, "orders");
     assert_eq!(definitions(&restored[1]), defined);
