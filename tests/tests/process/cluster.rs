@@ -10,6 +10,7 @@ use chronik_tests::cluster::CLUSTER_ID;
 use chronik_tests::command::ANY_PORTS;
 use chronik_tests::console::CONSOLE;
 use chronik_tests::metrics_reference::assert_documented;
+use chronik_tests::registry::REGISTRY;
 use chronik_tests::write_load::{ACKS_BETWEEN_FAULTS, TOPIC, Victim, WriteLoad};
 use chronik_tests::{Cluster, NodeBuilder, SeededRng, env_number, run_chronik, wait_for};
 use tokio::task::block_in_place;
@@ -198,10 +199,7 @@ fn a_node_logs_that_its_seeds_belong_to_another_cluster() {
 
 #[test]
 fn a_node_refuses_clients_until_it_is_ready() {
-    let mut cluster = Cluster::build(3, |_, node| {
-        node.set_all(&[CONSOLE, ("schema_registry_addr", "127.0.0.1:0")])
-    });
-    cluster.start_all();
+    let mut cluster = Cluster::start(3, &[&[CONSOLE][..], &REGISTRY].concat());
     let node = &mut cluster[0];
     let (console, registry) = (node.console_address(), node.registry_address());
     node.change_setting("console_addr", &console);

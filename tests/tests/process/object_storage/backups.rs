@@ -17,7 +17,7 @@ use tokio::task::block_in_place;
 use super::{QUICK, lines};
 
 /// Runs a command of `chronik backup` that needs only the store.
-fn on_store(store: &TestStore, arguments: &[&str]) -> CommandOutput {
+pub(super) fn on_store(store: &TestStore, arguments: &[&str]) -> CommandOutput {
     let flags = store.flags();
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     run_chronik(&[&["backup"], arguments, &flags].concat())

@@ -3,9 +3,10 @@
 use chronik_tests::clients::create_transactional_producer;
 use chronik_tests::command::released_binary;
 use chronik_tests::object_store::TestStore;
-use chronik_tests::{Cluster, Node, WAIT_TIMEOUT, run_chronik, wait_until};
+use chronik_tests::{Cluster, Node, WAIT_TIMEOUT, wait_until};
 use rdkafka::producer::{FutureRecord, Producer};
 
+use super::backups::on_store;
 use super::restore::{
     FEW_OFFSET_PARTITIONS, LATEST, READ_ONLY, TAKE_OVER, back_up, builder, define_everything,
     definitions, group_offsets, produce_with_keys, records, run,
@@ -73,10 +74,7 @@ fn a_backup_of_the_previous_release_is_restored() {
     };
     let (defined, written) = (definitions(&source[0]), contents(&source[0]));
     drop(source);
-    let flags = store.flags();
-    let mut verify = vec!["backup", "verify", "latest", "--records"];
-    verify.extend(flags.iter().map(String::as_str));
-    run_chronik(&verify).expect_success();
+    on_store(&store, &["verify", "latest", "--records"]).expect_success();
 
     // These backups lack the nodes' defaults for topics.
     let retention = ("log.retention.hours", "168");
