@@ -30,31 +30,32 @@ def waits(path, answers):
                 yield began, time
 
 
-def deliveries(ledgers):
+def deliveries(ledgers, since_ms):
     """From the acknowledgement of each record that no transaction holds back, until the cluster's follower has it."""
     writers = ledgers.glob("write.*-idempotent.log")
     acknowledged = {fields[0]: time for path in writers for time, event, fields in events(path) if event == "ack"}
     for time, event, fields in events(ledgers / "follow.main.log"):
-        if event == "read" and fields[0] == ORDERS and fields[3] in acknowledged:
+        if event == "read" and fields[0] == ORDERS and acknowledged.get(fields[3], -1) >= since_ms:
             yield acknowledged[fields[3]], time
 
 
-def clients(ledgers):
+def clients(ledgers, first_fault_ms):
     """The name of each client, its waits, and the seconds that it may add itself."""
     for library in LIBRARIES:
         yield library, waits(ledgers / f"write.{library}-idempotent.log", ("ack",)), CLIENT_SECONDS
         # It looks for new leaders and for a new coordinator, one after the other.
         transactions = waits(ledgers / f"write.{library}-transactions.log", ("committed", "aborted"))
         yield f"{library} transactions", transactions, 2 * CLIENT_SECONDS
-    yield "consumer", deliveries(ledgers), CLIENT_SECONDS
+    # Before the faults it may still be starting.
+    yield "consumer", deliveries(ledgers, first_fault_ms), CLIENT_SECONDS
 
 
 def check_waits(ledgers, faults):
     """Prints the longest wait for each kind of fault, and returns the problems."""
     longest, problems = defaultdict(dict), {}
-    for client, its_waits, own_seconds in clients(ledgers):
+    for client, its_waits, own_seconds in clients(ledgers, faults[0].began_ms):
         for began, ended in its_waits:
-            if (seconds := (ended - began) / 1000) < 0.1 or began < faults[0].began_ms:
+            if (seconds := (ended - began) / 1000) < 0.1:
                 continue
             during = [it for it in faults if it.began_ms <= ended and began <= it.ended_ms]
             worst = max(during, key=lambda it: it.promised_seconds, default=Fault("no fault", 0, 0, 0))
