@@ -59,6 +59,8 @@ class Checker:
         # For each partition, the id at each offset that anybody has seen. Later only those that are committed.
         self.logs = defaultdict(dict)
         self.committed, self.superseded = set(), set()
+        # The time of the last event of each ledger.
+        self.ended = defaultdict(int)
 
     def report(self, kind, text):
         self.kinds[kind] += 1
@@ -93,7 +95,8 @@ class Checker:
                 self.sent[record] = Sent(time, topic, int(partition), key, int(crc), transaction, intent)
 
     def load_observations(self, path):
-        for _, event, fields in events(path):
+        for time, event, fields in events(path):
+            self.ended[path] = max(time, self.ended[path])
             if event == "ack":
                 self.counts["acknowledged records"] += 1
                 sent = self.sent[fields[0]]
@@ -163,14 +166,13 @@ class Checker:
             seen[partition][offset] = time
             if partition[0] == COMPACTED and record in self.sent:
                 newest[partition, self.sent[record].key] = offset
-        ended = max((time for time, _, _ in events(path)), default=0)
         for partition, log in self.logs.items():
             offsets = sorted(seen[partition])
             for offset, record in log.items() if topic in (None, partition[0]) else ():
                 if offset in seen[partition] or may_lack(self.sent[record], offset < last.get(partition, -1)):
                     continue
                 following = bisect.bisect(offsets, offset)
-                passed = seen[partition][offsets[following]] if following < len(offsets) else ended
+                passed = seen[partition][offsets[following]] if following < len(offsets) else self.ended[path]
                 is_young = passed < self.sent[record].time + COMPACTION_LAG_MS
                 if is_young or not self.may_be_compacted(partition, offset, record, newest):
                     self.report("lost record", f"{path.name} lacks {record} at {partition} {offset}")
