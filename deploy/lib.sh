@@ -16,6 +16,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 target_dir=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 workspace_version=$(sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' Cargo.toml)
+released_packages=(chronik-broker chronik-operator kubectl-chronik)
 
 # Architectures have the names that images and Debian use.
 case $(uname -m) in

@@ -1,5 +1,6 @@
 """The steps of the release check. Those that share a build follow each other."""
 
+import platform
 import re
 from collections.abc import Iterator
 from dataclasses import replace
@@ -33,6 +34,10 @@ SUITES = (
     "wire-diff",
 )
 SEPARATE = ("broker/fuzz", *DEPLOYMENT, *(f"tests/{suite}" for suite in SUITES))
+
+# Prints the directory with the binaries that a release has for this machine.
+DIST = "$(deploy/compile host dist)"
+HOST, OTHER = ("arm64", "amd64") if platform.machine() == "aarch64" else ("amd64", "arm64")
 
 RUST_TESTS = r"^test result: ok\. (\d+) passed"
 PASSED = r"^(\d+) passed"  # The summaries of pytest and of tests/clients/lib.sh.
@@ -165,11 +170,31 @@ def kubernetes_steps(lab: str) -> Iterator[Step]:
 
 
 def soak_steps() -> Iterator[Step]:
-    yield Step("build-soak", "cargo build --release -p chronik-broker", inputs())
-    soak_inputs = inputs("tests/soak", files=("tests/mirror/proxy.py",))
+    files = ("tests/mirror/proxy.py", "deploy/compile", "deploy/lib.sh", "deploy/static-resolver.c")
     for seed in (1, 2):
-        command, records = f"make soak SEED={seed} MINUTES=60", r"^acknowledged records: (\d+)"
-        yield Step(f"soak-{seed}", command, soak_inputs, records, limit_minutes=80)
+        command = f"make soak SEED={seed} MINUTES=60 CHRONIK_BIN={DIST}/chronik"
+        records = r"^acknowledged records: (\d+)"
+        yield Step(f"soak-{seed}", command, inputs("tests/soak", files=files), records, limit_minutes=80)
+
+
+def release_steps(lab: str) -> Iterator[Step]:
+    """What users get: the optimised binaries, and `cargo install` with its own profile."""
+    yield Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT))
+    yield from soak_steps()
+    packages = f"make package-test PROFILE=release BINARIES={DIST}"
+    yield Step("packages", packages, inputs("deploy", "tests/package"), PASSED)
+    release_inputs = inputs(*DEPLOYMENT, "tests/package", "tests/release", files=("CHANGELOG.md",))
+    variables = {"PROFILE": "dist", "ARCHITECTURES": HOST, "CHRONIK_LAB": lab}
+    yield Step("release", f"{HERE}/in-cluster make release-test", release_inputs, PASSED, variables)
+    yield Step(
+        "release-cross",
+        "make release-test",
+        release_inputs,
+        PASSED,
+        {"PROFILE": "dist", "ARCHITECTURES": f"{HOST} {OTHER}"},
+        expected_skip="KUBECONFIG is not set",
+        outside_need=("the internet for `rustup target add`", "Rust has no standard library"),
+    )
 
 
 def with_its_scripts(step: Step) -> Step:
@@ -179,7 +204,6 @@ def with_its_scripts(step: Step) -> Step:
 
 def all_steps(root: Path, cache: Path, lab: str) -> list[Step]:
     """`lab` is the directory CHRONIK_LAB, or empty."""
-    release_inputs = inputs(*DEPLOYMENT, "tests/package", "tests/release", files=("CHANGELOG.md",))
     mirror_inputs = inputs("tests/mirror", "tests/clients")
     recipe_pages = ("docs/use/ecosystem.md", "docs/kubernetes/applications.md")
     recipe_inputs = inputs("deploy", "tests/recipes", "tests/mirror", "tests/clients", files=recipe_pages)
@@ -193,9 +217,7 @@ def all_steps(root: Path, cache: Path, lab: str) -> list[Step]:
         *kubernetes_steps(lab),
         *simulation_steps(),
         *fuzz_steps(root, cache),
-        *soak_steps(),
-        Step("packages", "make package-test", inputs("deploy", "tests/package"), PASSED),
-        Step("release", f"{HERE}/in-cluster make release-test", release_inputs, PASSED, {"CHRONIK_LAB": lab}),
+        *release_steps(lab),
         Step(
             "macos",
             "make check-macos",

@@ -39,7 +39,7 @@ def check_clean(root: Path, pages: Collection[str]) -> None:
 
 
 def dist_path(root: Path, variables: Mapping[str, str]) -> Path:
-    return root / variables.get("CARGO_TARGET_DIR", "target") / "dist/chronik"
+    return root / variables.get("CARGO_TARGET_DIR", "target") / f"{platform.machine()}-unknown-linux-gnu/dist/chronik"
 
 
 def named_binary(root: Path, variables: Mapping[str, str]) -> Binary | None:
@@ -57,10 +57,9 @@ def named_binary(root: Path, variables: Mapping[str, str]) -> Binary | None:
 
 
 def build(root: Path, variables: Mapping[str, str], pages: Collection[str]) -> Binary:
+    """Builds the binary that a release has."""
     commit = short_commit(root, "HEAD")
-    jobs = [f"-j{variables['JOBS']}"] if variables.get("JOBS") else []
-    command = ["cargo", "build", "--locked", "--profile", "dist", "-p", "chronik-broker", *jobs]
-    if subprocess.run(command, cwd=root, env=variables, check=False).returncode:
+    if subprocess.run(["deploy/compile", "host", "dist"], cwd=root, env=variables, check=False).returncode:
         raise FiguresError("the build failed")
     check_clean(root, pages)
     if short_commit(root, "HEAD") != commit:

@@ -80,11 +80,16 @@ class RunTest(unittest.TestCase):
         self.assertEqual(self.figures(), [])
 
     def test_without_a_binary_dist_is_built(self) -> None:
-        write_program(self.home / "cargo", '#!/bin/sh\nmkdir -p "target/$4" && echo built >"target/$4/chronik"\n')
+        def compile_with(script: str) -> None:
+            write_program(self.root / "deploy/compile", f"#!/bin/sh\n{script}\n")
+            self.commit()
+
+        (self.root / "deploy").mkdir()
+        compile_with('install -D "$0" "target/$(uname -m)-unknown-linux-gnu/$2/chronik"')
         self.figures(CHRONIK_BIN="", COMMIT="", PROFILE="")
         self.assertIn("profile `dist`", self.page("one.md"))
         for script, message in [("exit 1", "build failed"), ("touch edited", "edited")]:
-            write_program(self.home / "cargo", f"#!/bin/sh\n{script}\n")
+            compile_with(script)
             with self.assertRaisesRegex(FiguresError, message):
                 self.figures(CHRONIK_BIN="", COMMIT="", PROFILE="")
 
