@@ -61,11 +61,12 @@ impl Log {
         start > saved.map_or(first_base, |saved| saved.max(first_base))
     }
 
-    /// Captures the log's state. `None` if the checkpoint has the same already, or while the log's
-    /// files are being changed. Without a `policy`, every change of the producers gets a snapshot.
+    /// Captures the log's state. `None` if there is nothing to store, or while the log's files are
+    /// being changed. Without a `policy`, every change of the producers gets a snapshot.
     pub(in crate::log) fn capture_checkpoint(
         &self,
         policy: Option<&mut SnapshotPolicy>,
+        is_closing: bool,
     ) -> Option<CheckpointCapture> {
         let maintenance = self.maintenance.try_lock()?;
         let checkpoints = &self.context.checkpoints;
@@ -113,7 +114,10 @@ impl Log {
             unsaved_producers,
         };
         // An index that was rebuilt is the same as in the checkpoint, but has no file yet.
-        let are_indexes_stored = state.segments().iter().all(|it| it.aborted().is_stored());
+        // And the last checkpoint has left the end of the offset index in memory.
+        let are_indexes_stored = state.segments().iter().all(|it| {
+            it.aborted().is_stored() && (!is_closing || it.file().unstored_index_entries() == 0)
+        });
         drop(state);
         let is_unchanged = are_indexes_stored
             && capture.unsaved_producers.is_none()

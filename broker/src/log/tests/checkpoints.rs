@@ -95,6 +95,22 @@ fn index_entries_leave_the_memory_however_many_segments_begin_between_two_checkp
 }
 
 #[test]
+fn a_shutdown_writes_the_index_of_a_log_that_has_not_changed_since_its_checkpoint() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(LogConfig {
+        index_interval_bytes: 1000,
+        ..LogConfig::default()
+    });
+    fill(&node, &log);
+    node.manager.checkpoint(false).expect("checkpointed");
+    let index = crate::log::files::index_path(folder(), Offset::FIRST);
+    let has_index = || node.disk.exists(&index).expect("no faults");
+    assert!(!has_index(), "its entries fill less than a page");
+    node.manager.close().expect("closed");
+    assert!(has_index());
+}
+
+#[test]
 fn a_log_matches_a_checkpoint_if_it_has_each_segment_of_it() {
     let node = Node::start(SimDisk::new());
     let log = node.log(small_segments());
