@@ -38,14 +38,29 @@ def test_a_retention_that_deletes_records_shows_how_many(
     assert retention() == "2"
 
 
-def test_every_setting_that_deletes_records_needs_the_topics_name(cluster: Cluster, topic: str) -> None:
-    with pytest.raises(urllib.error.HTTPError, match="400"):
-        cluster.post("/topic/create", topic=f"{topic}-new", settings="retention.ms=7")
+def test_the_api_changes_a_retention_without_a_unit_or_a_confirmation(cluster: Cluster, topic: str) -> None:
+    cluster.post("/topic/create", topic=f"{topic}-new", settings="retention.ms=60000")
+    change = {"topic": topic, "name": "retention.ms", "value": "1"}
+    assert cluster.get("/topic/configure", **change)["deletion"] == {"records": "120", "of_records": "120"}
+    cluster.post("/topic/configure", **change)
+    assert cluster.get("/topic/configure", **change)["setting"]["value"] == "1"
+
+
+def test_every_setting_that_deletes_records_needs_the_topics_name(
+    person: Person, page: Page, cluster: Cluster, topic: str
+) -> None:
+    page.goto(cluster.url("/topic/create"))
+    person.type("Name", f"{topic}-new")
+    person.type("Settings", "retention.ms=7")
+    person.press("Create topic")
+    expect(page.get_by_role("alert")).to_contain_text("7ms, 7s, 7h or 7d")
     for name, value, records in [("retention.bytes", "0", "120"), ("cleanup.policy", "compact", None)]:
         change = {"topic": topic, "name": name, "value": value}
         assert cluster.get("/topic/configure", **change)["deletion"] == {"records": records, "of_records": "120"}
-        with pytest.raises(urllib.error.HTTPError, match="400"):
-            cluster.post("/topic/configure", **change)
+        page.goto(cluster.url("/topic/configure", topic=topic, name=name))
+        person.type(name, value)
+        person.press("Change setting")
+        expect(page.get_by_role("alert")).to_contain_text("confirm it with the topic's name")
 
     cluster.post("/topic/configure", topic=topic, name="retention.ms", value="-1")
     old = {"value": "old", "timestamp": 1_000_000}

@@ -256,7 +256,7 @@ impl Action for Set {
                 Some("") if params.flag("existing") && is_for_entity => changes.push((key, None)),
                 None | Some("") => {}
                 Some(limit) => {
-                    let limit = plain_value(name, name, limit)?.parse();
+                    let limit = plain_value(cx, name, name, limit)?.parse();
                     changes.push((
                         key,
                         Some(limit.map_err(|_| Failure::invalid(name, "must be a number"))?),

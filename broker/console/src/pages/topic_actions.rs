@@ -66,7 +66,7 @@ impl Action for Create {
             configs: params.pairs("settings")?,
         };
         for (name, value) in &mut spec.configs {
-            *value = plain_value("settings", name, value)?;
+            *value = plain_value(cx, "settings", name, value)?;
         }
         let partitions = admin::create_topic(&cx.viewer.client, &spec).await?;
         Ok(Outcome::from(topic_url("/topic", &spec.name)).with("partitions", partitions))

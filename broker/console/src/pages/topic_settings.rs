@@ -16,7 +16,7 @@ use crate::components::{Level, nothing, notice, state, text, topic_url};
 use crate::failure::Failure;
 use crate::listing::Words;
 use crate::params::Params;
-use crate::view::{Action, Context, Outcome, Page, View};
+use crate::view::{Action, Context, Format, Outcome, Page, View};
 
 #[derive(Serialize)]
 struct SettingRow {
@@ -49,11 +49,17 @@ async fn settings(cx: &Context<'_>, topic: &str) -> Result<Vec<SettingRow>, Fail
     Ok(rows)
 }
 
-/// The value that brokers take for one with a unit, such as `7d`. A retention of less than an hour needs one.
-pub(super) fn plain_value(field: &str, name: &str, value: &str) -> Result<String, Failure> {
+/// The value that brokers take for one with a unit, such as `7d`. In a form, a retention of less than an hour needs one.
+pub(super) fn plain_value(
+    cx: &Context<'_>,
+    field: &str,
+    name: &str,
+    value: &str,
+) -> Result<String, Failure> {
     let is_retention = matches!(name, "retention.ms" | "local.retention.ms");
     if let Ok(number @ 1..3_600_000) = value.trim().parse::<i64>()
         && is_retention
+        && cx.format == Format::Html
     {
         return Err(Failure {
             message: format!(
@@ -144,10 +150,11 @@ pub(crate) struct Configure {
 }
 
 /// The new value in the parameters. `None` resets the setting.
-fn new_value(params: &Params) -> Result<Option<String>, Failure> {
+fn new_value(cx: &Context<'_>) -> Result<Option<String>, Failure> {
+    let params = cx.params();
     match params.raw("value") {
         _ if params.flag("reset") => Ok(None),
-        Some(value) => plain_value("value", params.name("name")?, value).map(Some),
+        Some(value) => plain_value(cx, "value", params.name("name")?, value).map(Some),
         None => Err(Failure::invalid("value", "is missing")),
     }
 }
@@ -170,7 +177,7 @@ impl View for Configure {
             .find(|it| it.name == name);
         let setting =
             setting.ok_or_else(|| Failure::not_found(format!("Topics have no setting {name}.")))?;
-        let deletion = match new_value(cx.params()) {
+        let deletion = match new_value(cx) {
             Ok(value) => deletion(cx, value.as_deref()).await?,
             // The action reports a wrong value.
             Err(_) => None,
@@ -225,8 +232,11 @@ impl Action for Configure {
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
         let params = cx.params();
         let (topic, name) = (params.name("topic")?, params.name("name")?);
-        let value = new_value(params)?;
-        if let Some(deletion) = deletion(cx, value.as_deref()).await? {
+        let value = new_value(cx)?;
+        // Scripts that were written for earlier releases send no confirmation.
+        if cx.format == Format::Html
+            && let Some(deletion) = deletion(cx, value.as_deref()).await?
+        {
             let is_previewed = params
                 .get("previewed")
                 .is_none_or(|it| it == change(params));
