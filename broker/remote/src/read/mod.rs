@@ -36,7 +36,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::cache::{BlockCache, Priority, ReadCursor};
+use self::cache::{BlockCache, LogKey, Priority, ReadCursor};
 use self::indexes::IndexCache;
 use self::timestamps::BlockWaiter;
 pub use self::timestamps::SearchRange;
@@ -178,7 +178,7 @@ impl RemoteReader {
     pub fn read(&self, request: &RemoteReadRequest) -> Result<RemoteRead, RemoteReadError> {
         let now = Instant::now();
         let mut cursor = ReadCursor {
-            partition: request.partition,
+            log: self.log_key(request.partition),
             offset: request.from,
             local_start: request.local_start,
             priority: Priority::Fetch,
@@ -234,7 +234,14 @@ impl RemoteReader {
         offset: Offset,
         waiter: Weak<dyn DataWaiter>,
     ) {
-        self.cache.lock().when_ready(partition, offset, waiter);
+        let log = self.log_key(partition);
+        self.cache.lock().when_ready(log, offset, waiter);
+    }
+
+    fn log_key(&self, partition: TopicPartition) -> LogKey {
+        let image = self.metadata.image();
+        let epoch = image.partition(&partition).map(|it| it.leader_epoch);
+        LogKey { partition, epoch }
     }
 
     pub fn stats(&self) -> ReadStats {

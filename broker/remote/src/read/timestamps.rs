@@ -223,7 +223,7 @@ impl RemoteReader {
         offset: Offset,
     ) -> Result<CacheHit, RemoteReadError> {
         let cursor = ReadCursor {
-            partition: range.partition,
+            log: self.log_key(range.partition),
             offset,
             local_start: range.local_start,
             priority: Priority::Lookup,
@@ -236,7 +236,7 @@ impl RemoteReader {
                     return Ok(hit);
                 }
                 let weak: Weak<BlockWaiter> = Arc::downgrade(&waiter);
-                cache.when_ready(range.partition, offset, weak);
+                cache.when_ready(cursor.log, offset, weak);
             }
             waiter.0.notified().await;
         }

@@ -2,7 +2,7 @@
 //! here. `schedule` turns the state into jobs, and their outcomes come back.
 //!
 //! The cache is keyed by offsets, not by objects. The records below a replica's local start never
-//! change, so an entry stays valid when an upload replaces its object or the manifest.
+//! change within a leader epoch, so an entry stays valid when an upload replaces its object or the manifest.
 
 mod schedule;
 mod slot;
@@ -10,7 +10,7 @@ mod slot;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use chronik_base::ids::{Offset, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use chronik_core::stream::DataWaiter;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -34,10 +34,19 @@ const PINNED_DIVISOR: usize = 4;
 /// Read-ahead may hold one of so many bytes.
 const READ_AHEAD_DIVISOR: usize = 2;
 
+/// A partition in one leader epoch. The reset of a mirror partition begins an epoch, in which other
+/// records may have the same offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogKey {
+    pub(super) partition: TopicPartition,
+    /// `None` if the topic was deleted.
+    pub(super) epoch: Option<LeaderEpoch>,
+}
+
 /// The offset that a reader needs next.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReadCursor {
-    pub(super) partition: TopicPartition,
+    pub(super) log: LogKey,
     pub(super) offset: Offset,
     /// Nothing is cached from here on.
     pub(super) local_start: Offset,
@@ -48,8 +57,8 @@ pub(super) struct BlockCache {
     options: ReadOptions,
     /// By their ids, which grow. So this is also the order of the queue.
     slots: BTreeMap<u64, Slot>,
-    /// The ids by the first offsets. The slots of a partition don't overlap.
-    ids: BTreeMap<(TopicPartition, Offset), u64>,
+    /// The ids by the first offsets. The slots of a log don't overlap.
+    ids: BTreeMap<(LogKey, Offset), u64>,
     next_id: u64,
     memory: Arc<MemoryPool>,
     /// The part of `memory` that responses refer to.
@@ -102,7 +111,7 @@ impl BlockCache {
         cursor: &ReadCursor,
         now: Instant,
     ) -> Result<Option<CacheHit>, RemoteReadError> {
-        let mut found = self.find(cursor.partition, cursor.offset);
+        let mut found = self.find(cursor.log, cursor.offset);
         if let Some(id) = found.filter(|id| self.slots[id].needs_retry(now)) {
             self.remove(id);
             found = None;
@@ -162,14 +171,9 @@ impl BlockCache {
         }
     }
 
-    pub(super) fn when_ready(
-        &mut self,
-        partition: TopicPartition,
-        offset: Offset,
-        waiter: Weak<dyn DataWaiter>,
-    ) {
+    pub(super) fn when_ready(&mut self, log: LogKey, offset: Offset, waiter: Weak<dyn DataWaiter>) {
         let is_full = self.is_full();
-        let found = self.find(partition, offset);
+        let found = self.find(log, offset);
         match found.and_then(|id| self.slots.get_mut(&id)) {
             Some(slot) if slot.is_pending() => slot.add_waiter(waiter),
             // Another read would get no slot either. The fetch ends at its timeout, and is repeated.
@@ -192,10 +196,10 @@ impl BlockCache {
         now: Instant,
     ) {
         self.stats.read_bytes += bytes as u64;
-        let (partition, total_bytes) = (cursor.partition, self.max_read_ahead_bytes());
+        let (log, total_bytes) = (cursor.log, self.max_read_ahead_bytes());
         let window = self
             .readers
-            .window_after(partition, cursor.offset..end, bytes, total_bytes, now)
+            .window_after(log.partition, cursor.offset..end, bytes, total_bytes, now)
             .min(self.options.read_ahead_bytes);
         // A quarter of a download is about one block.
         if window < self.options.download_bytes.div_ceil(4) || self.starved_since.is_some() {
@@ -207,7 +211,7 @@ impl BlockCache {
             download_bytes: self.options.download_bytes.min(window / 2),
         };
         let mut next = end;
-        while let Some(slot) = self.find(partition, next).map(|id| &self.slots[&id]) {
+        while let Some(slot) = self.find(log, next).map(|id| &self.slots[&id]) {
             if !slot.is_located() || ahead.bytes == 0 {
                 return;
             }
@@ -227,7 +231,7 @@ impl BlockCache {
         if ahead.bytes >= ahead.download_bytes.max(1)
             && cursor.offset < cursor.local_start
             && !self.is_full()
-            && self.find(cursor.partition, cursor.offset).is_none()
+            && self.find(cursor.log, cursor.offset).is_none()
         {
             let cursor = ReadCursor {
                 priority: Priority::ReadAhead,
@@ -259,18 +263,18 @@ impl BlockCache {
     /// Gives a slot the offsets of its blocks, as far as no other download has them. It takes over
     /// the readers that have asked for any of these meanwhile.
     fn widen(&mut self, slot: &mut Slot, location: &mut Location) {
-        let (partition, wanted) = (slot.partition, slot.offsets.start);
+        let (log, wanted) = (slot.log, slot.offsets.start);
         let mut offsets = location.offsets.clone();
         offsets.end = offsets.end.min(slot.local_start);
-        let before = self.ids.range(..(partition, wanted)).rev();
+        let before = self.ids.range(..(log, wanted)).rev();
         let mut before = before
             .map(|(_, id)| &self.slots[id])
-            .take_while(|it| it.partition == partition && it.offsets.end > offsets.start);
+            .take_while(|it| it.log == log && it.offsets.end > offsets.start);
         if let Some(other) = before.find(|it| !it.is_unlocated()) {
             offsets.start = other.offsets.end;
         }
         let mut merged = Vec::new();
-        let within = (partition, offsets.start)..(partition, offsets.end);
+        let within = (log, offsets.start)..(log, offsets.end);
         for ((_, start), id) in self.ids.range(within) {
             if !self.slots[id].is_unlocated() {
                 offsets.end = *start;
@@ -317,10 +321,10 @@ impl BlockCache {
     }
 
     /// The id of the slot that has an offset.
-    fn find(&self, partition: TopicPartition, offset: Offset) -> Option<u64> {
-        let (_, id) = self.ids.range(..=(partition, offset)).next_back()?;
+    fn find(&self, log: LogKey, offset: Offset) -> Option<u64> {
+        let (_, id) = self.ids.range(..=(log, offset)).next_back()?;
         let slot = &self.slots[id];
-        (slot.partition == partition && offset < slot.offsets.end).then_some(*id)
+        (slot.log == log && offset < slot.offsets.end).then_some(*id)
     }
 
     fn insert(&mut self, slot: Slot) {
@@ -330,7 +334,7 @@ impl BlockCache {
     }
 
     fn put(&mut self, id: u64, slot: Slot) {
-        let other = self.ids.insert((slot.partition, slot.offsets.start), id);
+        let other = self.ids.insert((slot.log, slot.offsets.start), id);
         assert!(
             other.is_none() && !slot.offsets.is_empty(),
             "slots have offsets, and don't overlap"
@@ -340,7 +344,7 @@ impl BlockCache {
 
     fn take(&mut self, id: u64) -> Option<Slot> {
         let slot = self.slots.remove(&id)?;
-        self.ids.remove(&(slot.partition, slot.offsets.start));
+        self.ids.remove(&(slot.log, slot.offsets.start));
         Some(slot)
     }
 

@@ -170,13 +170,13 @@ impl BlockCache {
         self.quota.charge(location.block_bytes());
         let job = Job::Download {
             slot: id,
-            partition: slot.partition,
+            partition: slot.log.partition,
             location,
             memory: self.memory.lease(slot.bytes),
         };
         if let Some(ahead) = slot.read_ahead {
             let next = ReadCursor {
-                partition: slot.partition,
+                log: slot.log,
                 offset: slot.offsets.end,
                 local_start: slot.local_start,
                 priority: Priority::ReadAhead,
@@ -197,7 +197,7 @@ impl BlockCache {
             self.locating += 1;
             jobs.push(Job::Locate {
                 slot: id,
-                partition: slot.partition,
+                partition: slot.log.partition,
                 offset: slot.offsets.start,
                 max_bytes: slot.read_ahead.map_or(0, |it| it.download_bytes),
             });

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::ids::{Offset, TopicPartition};
+use chronik_base::ids::Offset;
 use chronik_core::stream::DataWaiter;
 use tokio::time::Instant;
 
-use super::ReadCursor;
+use super::{LogKey, ReadCursor};
 use crate::format::{AbortedTransaction, Block};
 use crate::manifest::ObjectEntry;
 use crate::read::RemoteReadError;
@@ -93,7 +93,7 @@ pub(super) struct ReadyChunk {
 }
 
 pub(super) struct Slot {
-    pub(super) partition: TopicPartition,
+    pub(super) log: LogKey,
     pub(super) offsets: Range<Offset>,
     pub(super) local_start: Offset,
     pub(super) priority: Priority,
@@ -108,7 +108,7 @@ pub(super) struct Slot {
 impl Slot {
     pub(super) fn new(cursor: &ReadCursor, read_ahead: Option<ReadAhead>, now: Instant) -> Self {
         Self {
-            partition: cursor.partition,
+            log: cursor.log,
             offsets: cursor.offset..cursor.offset.next(),
             local_start: cursor.local_start,
             priority: cursor.priority,
