@@ -24,7 +24,7 @@ pub fn markdown() -> String {
 
 /// Describes a command and its subcommands. `inherited` are the global flags of its parents.
 fn describe(command: &Command, path: &str, inherited: &[&str], page: &mut String) {
-    if command.get_name() == "help" {
+    if command.get_name() == "help" || command.is_hide_set() {
         return;
     }
     let about = command
