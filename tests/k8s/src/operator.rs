@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::kube::{Namespace, is_condition_true, wait_until};
+use crate::kube::{Namespace, is_condition_true, kubectl, wait_until};
 use crate::tool::{path, run};
 
 /// The name of the helm release.
@@ -48,9 +48,8 @@ impl Release {
         Some(Self { commit, checkout })
     }
 
-    fn chart(&self) -> String {
-        let chart = self.checkout.join("charts/chronik-operator");
-        chart.to_string_lossy().into_owned()
+    fn path(&self, relative: &str) -> String {
+        self.checkout.join(relative).to_string_lossy().into_owned()
     }
 }
 
@@ -71,7 +70,19 @@ impl Operator {
     /// Installs a released version, or downgrades to it, and waits until it is ready.
     pub fn install_release(release: &Release) -> Self {
         let operator = Self::create_namespaces();
-        helm_upgrade(&release.chart(), release.commit, &[]);
+        // Neither helm nor an operator replaces the newer definitions that an earlier test has left.
+        let apply = ["apply", "--server-side", "--force-conflicts"];
+        let crds = [
+            "--field-manager=chronik-operator",
+            "-k",
+            &release.path("crds"),
+        ];
+        kubectl(&[&apply[..], &crds].concat(), "").expect("applying the release's CRDs");
+        helm_upgrade(
+            &release.path("charts/chronik-operator"),
+            release.commit,
+            &[],
+        );
         operator
     }
 

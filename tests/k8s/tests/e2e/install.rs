@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use chronik_k8s_tests::cluster::cluster_spec;
-use chronik_k8s_tests::kube::is_condition_true;
+use chronik_k8s_tests::kube::{is_condition_true, kubectl};
 use chronik_k8s_tests::operator::{Release, image, image_tag};
 use chronik_k8s_tests::tool::path;
 use chronik_k8s_tests::{ClientPod, Cluster, Operator, PodWatch, api_server, wait_until};
@@ -201,7 +201,14 @@ fn an_upgrade_of_the_operator_from_the_previous_release_restarts_no_node_either(
     spec["listeners"] = json!([{ "name": "kafka" }, secure]);
     spec["console"] = json!({ "listener": "secure", "url": "https://kafka.example.com/" });
     let cluster = Cluster::start(&operator.cluster_namespace(), "previous", &spec);
+    assert_eq!(crd_version(), "0.2.0");
     assert_upgrade_changes_nothing(&operator, &cluster, "chronik:f23af196");
+    assert_eq!(crd_version(), env!("CARGO_PKG_VERSION"));
+}
+
+fn crd_version() -> String {
+    let version = r"--output=jsonpath={.metadata.annotations.chronik\.io/version}";
+    kubectl(&["get", "crd", "chronikclusters.chronik.io", version], "").expect("kubectl get crd")
 }
 
 /// Upgrades the operator and its default image.
