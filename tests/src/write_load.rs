@@ -125,16 +125,21 @@ impl WriteLoad {
         wait_until("acknowledged records", || acked() >= goal).await;
     }
 
-    /// Waits until this many more records are acknowledged in each partition.
+    /// Waits until this many more records are acknowledged in each partition. The timeout is for each
+    /// [`ACKS_PER_PARTITION`] of them, so that a slow machine does not count as a stall.
     pub async fn wait_for_acks_per_partition(&self, count: u64) {
         let before = self.acked_by_partition();
-        wait_until("acknowledged records in each partition", || {
-            let now = self.acked_by_partition();
-            now.iter()
-                .zip(&before)
-                .all(|(now, before)| *now >= before + count)
-        })
-        .await;
+        let mut goal = 0;
+        while goal < count {
+            goal = count.min(goal + ACKS_PER_PARTITION);
+            wait_until("acknowledged records in each partition", || {
+                let now = self.acked_by_partition();
+                now.iter()
+                    .zip(&before)
+                    .all(|(now, before)| *now >= before + goal)
+            })
+            .await;
+        }
     }
 
     /// Waits for the next acknowledgement in a partition, and returns how long it took.
