@@ -195,9 +195,7 @@ impl Machine {
         self.is_damaged.store(true, Ordering::Relaxed);
     }
 
-    /// A sync that was planned to fail would end the node during the final checks.
     pub(super) fn set_repaired(&self) {
-        self.state.lock().disk.cancel_failures();
         self.is_damaged.store(false, Ordering::Relaxed);
     }
 
@@ -222,6 +220,7 @@ impl Machine {
         self.set_clock_offset(0);
         self.state.lock().disk.set_speed(Speed::Normal);
         self.state.lock().disk.cancel_crash();
+        self.state.lock().disk.cancel_failures();
         self.state.lock().further.end_faults();
         let has_failed = |node: Arc<ServingNode>| {
             node.broker

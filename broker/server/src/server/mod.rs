@@ -182,8 +182,8 @@ impl Server {
         };
         let console_addresses = console
             .as_ref()
-            .map(|(port, config)| (port.address, console::url(port, config)));
-        let registry_addr = registry_port.as_ref().map(|it| it.address);
+            .map(|(port, config)| (port.address(), console::url(port, config)));
+        let registry_addr = registry_port.as_ref().map(|it| it.address());
         let kafka_addr = kafka_ports[0].local_addr();
         let listeners = config.listeners.iter().zip(&kafka_ports);
         let listeners =

@@ -37,7 +37,6 @@ const USE_HTTPS: &[u8] =
 /// A port that is bound, and does not listen yet.
 pub(super) struct WebPort {
     socket: BoundSocket,
-    pub(super) address: SocketAddr,
     pub(super) listener: ListenerConfig,
     pub(super) handshake: Arc<Handshake>,
 }
@@ -57,15 +56,18 @@ impl WebPort {
         handshake: &Arc<Handshake>,
     ) -> Self {
         Self {
-            address: socket.local_addr(),
             socket,
             listener: listener.clone(),
             handshake: Arc::clone(handshake),
         }
     }
 
+    pub(super) fn address(&self) -> SocketAddr {
+        self.socket.local_addr()
+    }
+
     pub(super) fn is_loopback(&self) -> bool {
-        self.address.ip().to_canonical().is_loopback()
+        self.address().ip().to_canonical().is_loopback()
     }
 
     /// Loopback traffic stays on the host, and the certificate rarely names `localhost`.
@@ -83,10 +85,11 @@ impl WebPort {
         } else {
             "https"
         };
-        if self.address.ip().is_unspecified() {
-            format!("{scheme}://localhost:{}", self.address.port())
+        let address = self.address();
+        if address.ip().is_unspecified() {
+            format!("{scheme}://localhost:{}", address.port())
         } else {
-            format!("{scheme}://{}", self.address)
+            format!("{scheme}://{address}")
         }
     }
 

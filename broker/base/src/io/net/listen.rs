@@ -160,7 +160,7 @@ mod tests {
         let _connection = (client.expect("it listens"), accepted.expect("it listens"));
         drop(earlier);
 
-        let socket = BoundSocket::bind(addr, &options).expect("nobody listens");
+        let socket = BoundSocket::bind(addr, &options).expect("the earlier listener is closed");
         let error = BoundSocket::bind(addr, &options).expect_err("the address is held");
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         let _listener = socket.listen().expect("the address was held");
