@@ -152,7 +152,7 @@ impl NodeReports {
         let topics = topics_of(image, &mirror.name)
             .into_iter()
             .map(|(topic, state)| {
-                let mut described = self.topic(mirror, topic, state);
+                let mut described = self.topic(image, mirror, topic, state);
                 described.late_records = late_records.get(&described.name).copied().unwrap_or(0);
                 described.partitions.retain(|it| {
                     let (has_error, has_gap) = (!it.error.is_empty(), it.missed_offsets > 0);
@@ -225,7 +225,13 @@ impl NodeReports {
     }
 
     /// With all its partitions.
-    fn topic(&self, mirror: &Mirror, topic: &Topic, state: &MirrorTopic) -> proto::MirrorTopic {
+    fn topic(
+        &self,
+        image: &Image,
+        mirror: &Mirror,
+        topic: &Topic,
+        state: &MirrorTopic,
+    ) -> proto::MirrorTopic {
         let mut described = proto::MirrorTopic {
             name: topic.name.to_string(),
             partition_count: topic.partitions.len() as u32,
@@ -237,6 +243,10 @@ impl NodeReports {
         for (id, registration) in topic.indexed() {
             let leader = self.leaders.get(&id).filter(|_| !state.is_stopped());
             let failure = state.failed_partitions.get(&id.partition);
+            let diverged_at = match failure {
+                Some(PartitionFailure::Diverged(offset)) => Some(*offset),
+                _ => None,
+            };
             let partition = proto::MirrorPartition {
                 index: id.partition.get(),
                 leader: registration.leader.map(NodeId::get),
@@ -246,10 +256,9 @@ impl NodeReports {
                 lag_records: leader.and_then(|it| it.lag_records),
                 lag_ms: leader.and_then(|it| it.lag_ms),
                 failure: failure.map(line).unwrap_or_default(),
-                diverged_at: match failure {
-                    Some(PartitionFailure::Diverged(offset)) => Some(offset.get()),
-                    _ => None,
-                },
+                diverged_at: diverged_at.map(|it| it.get()),
+                has_tiered_divergence: diverged_at
+                    .is_some_and(|it| image.has_tiered_records_around(&id, it)),
                 error: leader.map(|it| it.error.clone()).unwrap_or_default(),
                 missed_offsets: state
                     .missed_offsets

@@ -206,9 +206,7 @@ pub enum Refused {
     /// Mirroring rule 8.
     #[error("the leader has not yet reset its log")]
     ResetPending,
-    #[error(
-        "the topic is tiered, and its uploads reach beyond that offset; turn tiering off, or delete the topic to copy it again"
-    )]
+    #[error("the topic is tiered, and its uploads reach beyond that offset")]
     TruncationOfTieredRecords,
     #[error("no replica of the partition is known to be damaged")]
     NotDamaged,

@@ -204,6 +204,17 @@ impl Image {
             .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
+    /// Whether the uploads of a tiered topic have records on both sides of `offset`. The partition can't be
+    /// truncated there, because objects are only given up all together.
+    pub fn has_tiered_records_around(&self, partition: &TopicPartition, offset: Offset) -> bool {
+        let (topic, remote) = (
+            self.topic_by_id(partition.topic),
+            self.remote_log(partition),
+        );
+        topic.is_some_and(|it| self.is_tiered(&it.name))
+            && remote.is_some_and(|it| it.log_start < offset && offset < it.end)
+    }
+
     /// The names of the tiered topics, in order.
     pub fn tiered_topics(&self) -> impl Iterator<Item = &str> {
         let tiered = self.topics().filter(|topic| self.is_tiered(&topic.name));

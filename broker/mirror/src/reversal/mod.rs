@@ -184,7 +184,9 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
             let why = "a promotion of other topics is running; wait for its end";
             return Err(objection(why.to_owned()));
         }
-        if let Some(topic) = self.names(&mirror, |it| !it.has_source_id).first() {
+        let has_other_id =
+            |it: &MirrorTopic| !it.has_source_id && it.state() != TopicState::Stopped;
+        if let Some(topic) = self.names(&mirror, has_other_id).first() {
             return Err(objection(format!(
                 "topic {topic} has another id than at the source, so it can't be mirrored back; promote it instead"
             )));

@@ -126,11 +126,17 @@ impl MirrorService {
                     leader.log_end, truncation.saved_end
                 )));
             }
+            let is_tiered = current.image.has_tiered_records_around(&id, offset);
+            if is_tiered && !request.copy_again {
+                return Err(current.refused(format!(
+                    "the divergent records of {name} are in tiered storage, so it has to be emptied and copied again; pass --copy-again"
+                )));
+            }
             // Each replica may have removed older values in favour of the dropped records.
             let settings = &self.context().settings;
             let config = settings.topic(&current.image, &truncation.topic);
             let is_compacted = config.cleanup_policy.iter().any(|it| it == "compact");
-            let reset = if is_compacted && !config.remote_storage_enable {
+            let reset = if is_tiered || (is_compacted && !config.remote_storage_enable) {
                 LogReset::RestartAt(Offset::FIRST)
             } else {
                 LogReset::TruncateTo(offset)

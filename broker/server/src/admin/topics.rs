@@ -165,7 +165,7 @@ pub(super) fn check_not_mirrored(attempt: &str, image: &Image, name: &str) -> Re
     };
     mirror.map_or(Ok(()), |mirror| {
         Err(mirror_topic_refusal(format!(
-            "{attempt}: mirror {mirror} includes this topic, so the request waits for promotion; see: chronik mirror describe {mirror}"
+            "{attempt}: mirror {mirror} includes topic {name}, so the request waits for promotion; see: chronik mirror describe {mirror}"
         )))
     })
 }

@@ -6,3 +6,4 @@ mod log_starts;
 mod losses;
 mod promotion;
 pub(crate) mod site;
+mod tiered;

@@ -17,7 +17,7 @@ use std::ops::Range;
 use chronik_tests::{Node, SeededRng};
 
 /// Settings with which a node uploads, backs up and removes within a second.
-const QUICK: &[(&str, &str)] = &[
+pub(crate) const QUICK: &[(&str, &str)] = &[
     ("chronik.backup.interval.ms", "500"),
     ("chronik.backup.deletion.interval.ms", "1000"),
     ("chronik.remote.object.bytes", "262144"),
@@ -27,7 +27,7 @@ const QUICK: &[(&str, &str)] = &[
 
 /// Creates a topic whose segments of 1 MiB leave the disks as soon as they are uploaded. `more` adds or
 /// replaces settings.
-fn create_tiered_topic(
+pub(crate) fn create_tiered_topic(
     node: &Node,
     topic: &str,
     partitions: i32,
@@ -53,7 +53,7 @@ fn create_tiered_topic(
 }
 
 /// Lines that begin with their numbers, and are hard to compress. A number always has the same line.
-fn lines(numbers: Range<usize>, bytes_each: usize) -> String {
+pub(crate) fn lines(numbers: Range<usize>, bytes_each: usize) -> String {
     let mut text = String::with_capacity(numbers.len() * (bytes_each + 1));
     for number in numbers {
         let (start, mut rng) = (text.len(), SeededRng::new(number as u64));
@@ -67,7 +67,7 @@ fn lines(numbers: Range<usize>, bytes_each: usize) -> String {
 }
 
 /// The size of a topic's segments on a node's disk.
-fn local_bytes(node: &Node, topic: &str) -> u64 {
+pub(crate) fn local_bytes(node: &Node, topic: &str) -> u64 {
     // The node removes files meanwhile.
     let entries = |dir| std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries(node.data_dir().join("wal").join(topic))

@@ -37,6 +37,9 @@ pub(super) struct RecoverArgs {
     /// Save the records, which reads them through --bootstrap; then drop them, and continue to mirror
     #[arg(long)]
     truncate: bool,
+    /// Empty the partitions whose divergent records are in tiered storage, and copy them again from the source
+    #[arg(long, requires = "truncate")]
+    copy_again: bool,
     /// Save the records in this directory, one file for each topic, as `chronik produce --input json` reads
     /// them; no file is overwritten (default with --truncate: NAME-divergent-TIME)
     #[arg(long, value_name = "DIR")]
@@ -54,6 +57,8 @@ struct Divergence {
     diverged_at: i64,
     /// `None` if the leader did not answer.
     end_offset: Option<i64>,
+    /// Whether divergent records are in tiered storage, so that the partition can only be emptied.
+    tiered: bool,
     #[serde(flatten)]
     saved: Option<Saved>,
 }
@@ -73,6 +78,12 @@ struct Report {
 }
 
 impl Report {
+    /// The partitions that need `--copy-again`, as in "2 tiered partitions".
+    fn tiered(&self) -> Option<String> {
+        let count = self.partitions.iter().filter(|it| it.tiered).count();
+        (count > 0).then(|| count_of(count as u64, "tiered partition"))
+    }
+
     fn to_text(&self) -> String {
         if self.partitions.is_empty() {
             return "no partition has diverged\n".to_owned();
@@ -100,6 +111,9 @@ impl Report {
         if self.truncated {
             let count = count_of(self.partitions.len() as u64, "partition");
             text.extend(["truncated ", &count, "; mirroring continues\n"]);
+            if let Some(tiered) = self.tiered() {
+                text.extend(["emptied ", &tiered, ", to be copied again\n"]);
+            }
         }
         text
     }
@@ -135,7 +149,16 @@ pub(super) async fn run(args: RecoverArgs, session: &Session<'_>) -> Result<(), 
     if let Some(client) = client.filter(|_| !report.partitions.is_empty()) {
         if args.truncate {
             let count = count_of(report.partitions.len() as u64, "partition");
-            let action = format!("save the divergent records of {count}, and drop them");
+            let mut action = format!("save the divergent records of {count}, and drop them");
+            match report.tiered() {
+                Some(tiered) if args.copy_again => action.extend(["; and empty ", &tiered]),
+                Some(tiered) => {
+                    return Err(Failure::Failed(format!(
+                        "{tiered} can't be truncated, because the divergent records are uploaded; --copy-again also drops the older records, and copies them from the source again"
+                    )));
+                }
+                None => {}
+            }
             session.confirm(&report.to_text(), &action)?;
         }
         let default = || format!("{name}-divergent-{}", Time::now().ms()).into();
@@ -148,7 +171,7 @@ pub(super) async fn run(args: RecoverArgs, session: &Session<'_>) -> Result<(), 
             ))
         })?;
         if args.truncate {
-            let truncated = truncate(name, &report.partitions, session).await;
+            let truncated = truncate(name, &report.partitions, args.copy_again, session).await;
             truncated.inspect_err(|_| exit::note(&format!("the records are saved in {shown}")))?;
         }
         (report.directory, report.truncated) = (Some(shown), args.truncate);
@@ -163,11 +186,13 @@ pub(super) async fn run(args: RecoverArgs, session: &Session<'_>) -> Result<(), 
             [] => String::new(),
             names => format!(" --topic {}", names.join(",")),
         };
-        let arguments = format!(
-            "recover {name}{topics} --truncate{}",
-            session.global.bootstrap_flag()
-        );
-        session.suggest("to save and drop these records", &arguments);
+        let mut purpose = "to save and drop these records".to_owned();
+        let mut arguments = format!("recover {name}{topics} --truncate");
+        if let Some(tiered) = report.tiered() {
+            purpose.extend([", and copy ", &tiered, " again from the start"]);
+            arguments += " --copy-again";
+        }
+        session.suggest(&purpose, &(arguments + &session.global.bootstrap_flag()));
         let purpose = "to keep them, and stop mirroring a topic";
         session.suggest(purpose, &format!("failover {name} --topic TOPIC"));
     }
@@ -190,6 +215,7 @@ fn divergences(mut mirror: Mirror, named: &[String]) -> Result<Vec<Divergence>, 
                 partition: it.index,
                 diverged_at: it.diverged_at?,
                 end_offset: it.high_watermark,
+                tiered: it.has_tiered_divergence,
                 saved: None,
             })
         })
@@ -228,7 +254,12 @@ async fn save_all(
     Ok(())
 }
 
-async fn truncate(name: &str, saved: &[Divergence], session: &Session<'_>) -> Result<(), Failure> {
+async fn truncate(
+    name: &str,
+    saved: &[Divergence],
+    copy_again: bool,
+    session: &Session<'_>,
+) -> Result<(), Failure> {
     let partitions = saved.iter().map(|it| Truncation {
         topic: it.topic.clone(),
         partition: it.partition,
@@ -239,6 +270,7 @@ async fn truncate(name: &str, saved: &[Divergence], session: &Session<'_>) -> Re
         operator_epoch: None,
         name: name.to_owned(),
         partitions: partitions.collect(),
+        copy_again,
     };
     send_command(session.client().truncate_partitions(request)).await?;
     Ok(())

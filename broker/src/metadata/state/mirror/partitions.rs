@@ -168,12 +168,10 @@ impl State {
         };
         let log_start = match reset {
             LogReset::RestartAt(offset) => offset,
-            LogReset::TruncateTo(end) if is_tiered && end > remote.log_start => {
-                let is_above = end >= remote.end;
-                return is_above
-                    .then_some(())
-                    .ok_or(Refused::TruncationOfTieredRecords);
+            LogReset::TruncateTo(end) if self.image.has_tiered_records_around(&id, end) => {
+                return Err(Refused::TruncationOfTieredRecords);
             }
+            LogReset::TruncateTo(end) if is_tiered && end > remote.log_start => return Ok(()),
             LogReset::TruncateTo(end) => end.min(remote.log_start),
         };
         let log = RemoteLog::without_objects(log_start);
