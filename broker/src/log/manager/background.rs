@@ -86,6 +86,10 @@ impl LogManager {
         }
         self.store_end_state(true)?;
         self.checkpoint(true)?;
+        // The checkpoint skips the logs that have not changed since the one before.
+        for log in self.logs() {
+            postpone_if_full(log.store_index_end())?;
+        }
         self.seal_checkpoint()
     }
 

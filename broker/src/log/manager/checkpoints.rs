@@ -46,7 +46,7 @@ impl LogManager {
             (may_replay && !is_closing).then(|| SnapshotPolicy::new(logs.len(), elapsed_ms));
         let captures: Vec<_> = logs
             .into_iter()
-            .filter_map(|log| Some((log.capture_checkpoint(policy.as_mut(), is_closing)?, log)))
+            .filter_map(|log| Some((log.capture_checkpoint(policy.as_mut())?, log)))
             .collect();
         if captures.is_empty() && !self.context.checkpoints.current().is_unsaved() {
             return Ok(());

@@ -61,12 +61,11 @@ impl Log {
         start > saved.map_or(first_base, |saved| saved.max(first_base))
     }
 
-    /// Captures the log's state. `None` if there is nothing to store, or while the log's files are
-    /// being changed. Without a `policy`, every change of the producers gets a snapshot.
+    /// Captures the log's state. `None` if the checkpoint has the same already, or while the log's
+    /// files are being changed. Without a `policy`, every change of the producers gets a snapshot.
     pub(in crate::log) fn capture_checkpoint(
         &self,
         policy: Option<&mut SnapshotPolicy>,
-        is_closing: bool,
     ) -> Option<CheckpointCapture> {
         let maintenance = self.maintenance.try_lock()?;
         let checkpoints = &self.context.checkpoints;
@@ -114,10 +113,7 @@ impl Log {
             unsaved_producers,
         };
         // An index that was rebuilt is the same as in the checkpoint, but has no file yet.
-        // And the last checkpoint has left the end of the offset index in memory.
-        let are_indexes_stored = state.segments().iter().all(|it| {
-            it.aborted().is_stored() && (!is_closing || it.file().unstored_index_entries() == 0)
-        });
+        let are_indexes_stored = state.segments().iter().all(|it| it.aborted().is_stored());
         drop(state);
         let is_unchanged = are_indexes_stored
             && capture.unsaved_producers.is_none()
@@ -221,6 +217,15 @@ impl Log {
         maintenance.checkpointed_bytes = appended_bytes;
         self.context.checkpoints.current().set(self.id, checkpoint);
         Ok(Some(written))
+    }
+
+    /// Writes the index entries that the last checkpoint has left in memory. They are not synced, because an
+    /// index can be built again. Blocks.
+    pub(in crate::log) fn store_index_end(&self) -> Result<(), LogError> {
+        match self.maintenance.try_lock() {
+            Some(_maintenance) => self.store_indexes(true, &mut Vec::new()),
+            None => Ok(()),
+        }
     }
 
     /// Writes the aborted transactions below `durable_end` that are only in memory.

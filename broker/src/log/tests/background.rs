@@ -233,7 +233,7 @@ fn a_checkpoint_taken_before_a_deletion_says_nothing_of_the_log() {
     let node = Node::start(SimDisk::new());
     let log = node.log(small_segments());
     append_flushed(&node, &log, idempotent_batch(0));
-    let capture = log.capture_checkpoint(None, false).expect("new");
+    let capture = log.capture_checkpoint(None).expect("new");
     node.manager.delete(&id(1, 0)).expect("deleted");
     assert!(
         log.store_capture(capture, false)
@@ -265,7 +265,7 @@ fn a_checkpoint_taken_before_a_compaction_is_not_believed_after_it() {
     append_flushed(&node, &log, batch(&["active"]));
     node.manager.checkpoint(false).expect("checkpointed");
     append_flushed(&node, &log, batch(&["one more"]));
-    let capture = log.capture_checkpoint(None, false).expect("changed");
+    let capture = log.capture_checkpoint(None).expect("changed");
     let before = log.state().segments()[0].size();
     compact(&log, None).expect("compacted");
     assert!(

@@ -95,7 +95,7 @@ fn index_entries_leave_the_memory_however_many_segments_begin_between_two_checkp
 }
 
 #[test]
-fn a_shutdown_writes_the_index_of_a_log_that_has_not_changed_since_its_checkpoint() {
+fn a_shutdown_writes_the_index_of_an_unchanged_log_if_the_disk_has_room() {
     let node = Node::start(SimDisk::new());
     let log = node.log(LogConfig {
         index_interval_bytes: 1000,
@@ -106,6 +106,9 @@ fn a_shutdown_writes_the_index_of_a_log_that_has_not_changed_since_its_checkpoin
     let index = crate::log::files::index_path(folder(), Offset::FIRST);
     let has_index = || node.disk.exists(&index).expect("no faults");
     assert!(!has_index(), "its entries fill less than a page");
+    node.disk.fail(Operation::Create, ".index", 1, ENOSPC);
+    node.manager.close().expect("the index can be left out");
+    assert!(!has_index());
     node.manager.close().expect("closed");
     assert!(has_index());
 }

@@ -13,7 +13,7 @@ fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {
     let log = node.log(small_segments());
     append_flushed(&node, &log, idempotent_batch(0));
     let capture = log
-        .capture_checkpoint(None, true)
+        .capture_checkpoint(None)
         .expect("something to write down");
     node.manager.delete(&id(1, 0)).expect("deleted");
     let next = node
