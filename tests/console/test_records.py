@@ -42,6 +42,8 @@ def test_the_api_changes_a_retention_without_a_unit_or_a_confirmation(cluster: C
     cluster.post("/topic/create", topic=f"{topic}-new", settings="retention.ms=60000")
     change = {"topic": topic, "name": "retention.ms", "value": "1"}
     assert cluster.get("/topic/configure", **change)["deletion"] == {"records": "120", "of_records": "120"}
+    with pytest.raises(urllib.error.HTTPError, match="400"):
+        cluster.post("/topic/configure", **change, confirm="another")
     cluster.post("/topic/configure", **change)
     assert cluster.get("/topic/configure", **change)["setting"]["value"] == "1"
 

@@ -234,7 +234,7 @@ impl Action for Configure {
         let (topic, name) = (params.name("topic")?, params.name("name")?);
         let value = new_value(cx)?;
         // Scripts that were written for earlier releases send no confirmation.
-        if cx.format == Format::Html
+        if (cx.format == Format::Html || params.get("confirm").is_some())
             && let Some(deletion) = deletion(cx, value.as_deref()).await?
         {
             let is_previewed = params
