@@ -40,7 +40,7 @@ PARTS = {
     "segment writes and reads": r"ext4_buffered_write_iter|filemap_read|openat",
     "journal writes and flushes": r"iomap_dio_rw|ext4_file_write_iter|fdatasync|__libc_pwrite",
     "sockets": r"sys_(sendto|recvfrom|sendfile)|do_writev|^(__send|__libc_recv|writev)",
-    "waiting and waking": r"epoll|futex|eventfd|schedule|^syscall |^__GI___libc_write",
+    "waiting and waking": r"epoll|futex|eventfd|schedule|^syscall |^(__GI_)?__libc_write",
     "copies": r"^__mem(move|cpy|set)",
     "CRC": r"^crc_fast",
     "allocator": r"^_?mi_",
