@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::ids::{NodeId, Offset, TopicPartition};
 use chronik_core::metadata::mirror::{
     Mirror, MirrorPhase, MirrorState, MirrorTopic, PartitionFailure, Promotion, PromotionState,
 };
@@ -256,7 +256,7 @@ impl NodeReports {
                 lag_records: leader.and_then(|it| it.lag_records),
                 lag_ms: leader.and_then(|it| it.lag_ms),
                 failure: failure.map(line).unwrap_or_default(),
-                diverged_at: diverged_at.map(|it| it.get()),
+                diverged_at: diverged_at.map(Offset::get),
                 has_tiered_divergence: diverged_at
                     .is_some_and(|it| image.has_tiered_records_around(&id, it)),
                 error: leader.map(|it| it.error.clone()).unwrap_or_default(),

@@ -206,7 +206,9 @@ pub enum Refused {
     /// Mirroring rule 8.
     #[error("the leader has not yet reset its log")]
     ResetPending,
-    #[error("the topic is tiered, and its uploads reach beyond that offset")]
+    #[error(
+        "the topic is tiered, and its uploads reach beyond that offset by now; repeat the request"
+    )]
     TruncationOfTieredRecords,
     #[error("no replica of the partition is known to be damaged")]
     NotDamaged,

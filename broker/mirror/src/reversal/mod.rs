@@ -191,6 +191,17 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
                 "topic {topic} has another id than at the source, so it can't be mirrored back; promote it instead"
             )));
         }
+        // Both clusters would take writes. If the source's mirror never had the topic, its own check objects.
+        let has_same_name = |it: &&MirrorTopic| {
+            let is_other = |own: &MirrorTopic| own.name == it.name && !own.has_source_id;
+            known.contains(&it.name) && mirror.topics.iter().any(is_other)
+        };
+        let mut at_source = existing.iter().flat_map(|it| &it.topics);
+        if let Some(MirrorTopic { name, .. }) = at_source.find(has_same_name) {
+            return Err(objection(format!(
+                "topic {name} is promoted, and has another id than at the source; delete it there"
+            )));
+        }
 
         let spec = opposite::spec(&mirror, existing.as_ref(), topics);
         let request = proto::CheckMirrorRequest {

@@ -183,7 +183,7 @@ impl Server {
         let console_addresses = console
             .as_ref()
             .map(|(port, config)| (port.address(), console::url(port, config)));
-        let registry_addr = registry_port.as_ref().map(|it| it.address());
+        let registry_addr = registry_port.as_ref().map(web_port::WebPort::address);
         let kafka_addr = kafka_ports[0].local_addr();
         let listeners = config.listeners.iter().zip(&kafka_ports);
         let listeners =

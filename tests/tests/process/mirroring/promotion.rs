@@ -93,22 +93,26 @@ async fn mirror_rule_23_producers_that_are_forwarded_write_on_through_a_promotio
 #[test]
 fn mirror_rule_24_a_topic_with_another_id_holds_up_a_reversal_only_until_it_is_promoted() {
     let (east, west) = (Site::start("east", 1), Site::start("west", 1));
-    east.cluster[0].produce("orders", "a\n");
-    east.cluster[0].produce("other", "b\n");
-    west.copy(&east, "");
+    west.cluster[0].produce("orders", "a\n");
+    west.cluster[0].produce("other", "b\n");
+    east.copy(&west, "");
+    west.point_at(&east, "");
+    let flags = format!("--all --source-grpc {}", west.cluster.admin_addresses());
+    east.mirror("reverse", &flags).expect_success();
     west.mirror("alter", "--exclude-topics other")
         .expect_success();
     west.run("topic delete other", "").expect_success();
     west.mirror("alter", "--exclude-topics none")
         .expect_success();
     west.wait_for_item("topics", "other", |it| it["has_source_id"] == false);
-    east.point_at(&west, "");
     let flags = format!("--all --source-grpc {}", east.cluster.admin_addresses());
     let refused = west.mirror("reverse", &flags);
     assert!(refused.stderr.contains("promote it instead"), "{refused:?}");
 
     west.catch_up();
     west.mirror("promote", "--topic other").expect_success();
+    let refused = west.mirror("reverse", &flags);
+    assert!(refused.stderr.contains("delete it there"), "{refused:?}");
     east.run("topic delete other", "").expect_success();
     west.mirror("reverse", &flags).expect_success();
     east.wait_for_item("topics", "other", |it| it["has_source_id"] == true);

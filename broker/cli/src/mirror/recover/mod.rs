@@ -171,7 +171,8 @@ pub(super) async fn run(args: RecoverArgs, session: &Session<'_>) -> Result<(), 
             ))
         })?;
         if args.truncate {
-            let truncated = truncate(name, &report.partitions, args.copy_again, session).await;
+            let copy_again = args.copy_again && report.tiered().is_some();
+            let truncated = truncate(name, &report.partitions, copy_again, session).await;
             truncated.inspect_err(|_| exit::note(&format!("the records are saved in {shown}")))?;
         }
         (report.directory, report.truncated) = (Some(shown), args.truncate);
