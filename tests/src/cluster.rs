@@ -40,9 +40,6 @@ impl Cluster {
         let mut nodes: Vec<Node> = (0..node_count)
             .map(|id| configure(id, node_builder(id)).build())
             .collect();
-        for node in &mut nodes {
-            node.choose_ports();
-        }
         let voters: Vec<String> = nodes
             .iter()
             .enumerate()

@@ -95,14 +95,14 @@ impl NodeBuilder {
             builder: self,
             _temp_dir: temp_dir,
             data_dir,
-            ports: Ports::default(),
+            ports: Ports::free(),
             process: None,
         }
     }
 }
 
-/// The ports of a node. 0 stands for any free port; the node keeps the ports of its first start.
-#[derive(Debug, Clone, Copy, Default)]
+/// The ports of a node.
+#[derive(Debug, Clone, Copy)]
 struct Ports {
     kafka: u16,
     wal: u16,
@@ -115,6 +115,20 @@ struct Ports {
 }
 
 impl Ports {
+    /// Chosen before the first start. Other nodes' settings name the gRPC port, and no other process may
+    /// get a port while this node is down.
+    fn free() -> Self {
+        let free = crate::cluster::free_ports(4);
+        Self {
+            kafka: free[0],
+            wal: free[1],
+            grpc: free[2],
+            http: free[3],
+            console: None,
+            registry: None,
+        }
+    }
+
     /// Reads the ports from the node's log line `ready`.
     fn from_ready_line(ready: &Value) -> Self {
         let port = |field: &str| {
@@ -375,14 +389,6 @@ impl Node {
     /// Uses another build of `chronik` from the next start on; `None`: the one under test.
     pub fn change_binary(&mut self, binary: Option<PathBuf>) {
         self.builder.binary = binary;
-    }
-
-    /// Chooses the ports before the first start. Other nodes' settings name the gRPC port, and no other
-    /// process may get a port while this node is down.
-    pub(crate) fn choose_ports(&mut self) {
-        let free = crate::cluster::free_ports(4);
-        let ports = &mut self.ports;
-        (ports.kafka, ports.wal, ports.grpc, ports.http) = (free[0], free[1], free[2], free[3]);
     }
 
     /// Sets the WAL port before the first start, for settings of other nodes that name it.
