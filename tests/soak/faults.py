@@ -131,7 +131,7 @@ class Faults:
         node = self.choose(self.mortal)
         node.signal(self.rng.choice([signal.SIGKILL, signal.SIGTERM]))
         node.wait()
-        path = self.rng.choice(self.files(node, self.rng.choice(["wal/*/*/*.log", "wal/*/*/*", "wal/__*/*", "wal/*"])))
+        path = self.rng.choice(self.files(node, self.rng.choice(["wal/*/*/*.log", "wal/*/*/*", "wal/__*/*", "*"])))
         harm = self.rng.choice(["overwrite", "overwrite", "cut", "delete", "delete with its directory"])
         self.note(f"{harm} {path}")
         if harm == "overwrite":
