@@ -221,6 +221,10 @@ impl<H: ApiRequestHandler> Connections<H> {
             tracing::debug!(%peer, "connection rejected: {}", ListenerEvent::DiskStalled);
             let reason = ReasonLabel::DiskStalled;
             self.context.metrics.connection_rejected(reason);
+            // A reset: franz-go takes an orderly end for a wrong TLS setting, and fails its records.
+            if let Err(error) = accepted.stream.set_zero_linger() {
+                tracing::debug!(%peer, %error, "cannot reset the connection");
+            }
             return None;
         }
         if accepted.handshake.is_required() && self.pending.is_full() {

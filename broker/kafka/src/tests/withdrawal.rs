@@ -1,6 +1,11 @@
 //! A node whose disk has stalled, and that others have replaced, sends its clients away.
 
-use super::manual_handler::{BLOCKING, ECHO, JOIN, PRODUCE, Server, frame};
+use std::io::ErrorKind;
+
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+
+use super::manual_handler::{BLOCKING, ECHO, JOIN, PRODUCE, Server, frame, with_timeout};
 use crate::network::limits::ConnectionLimits;
 
 #[tokio::test]
@@ -18,7 +23,9 @@ async fn waiting_requests_and_new_connections_end_at_once_until_the_node_is_back
     server.handler.set_withdrawn(true);
     producer.wait_for_close().await;
     member.wait_for_close().await;
-    server.client().await.wait_for_close().await;
+    let read = async { TcpStream::connect(server.addr).await?.read_u8().await };
+    let error = with_timeout(read).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     server.wait_for_connections(0).await;
     server.handler.set_withdrawn(false);
     server.client().await.check_works().await;
