@@ -32,9 +32,9 @@ SETTINGS = {
 }
 
 
-def new_producer(transactional_id):
+def new_producer(transactional_id, **more_settings):
     identity = {"transactional.id": transactional_id} if transactional_id else {"enable.idempotence": True}
-    producer = Producer({**SETTINGS, **identity, "compression.type": "zstd"})
+    producer = Producer({**SETTINGS, **identity, "compression.type": "zstd", **more_settings})
     if transactional_id:
         producer.init_transactions()
     return producer
@@ -115,7 +115,9 @@ def read(group, *topics):
 
 
 def copy(source, destination):
-    consumer, producer, positions = new_consumer(destination, "consumer"), new_producer(destination), {}
+    # docs/use/transactions.md advises it: librdkafka can wait for a silent coordinator until any connection closes.
+    producer = new_producer(destination, **{"connections.max.idle.ms": 3000})
+    consumer, positions = new_consumer(destination, "consumer"), {}
 
     def commit(*_):
         if positions:

@@ -88,8 +88,9 @@ func share(options []kgo.Opt, args []string) {
 	}
 }
 
+// follow is timed, so it asks for new leaders as often as docs/operate/failures.md advises.
 func follow(options []kgo.Opt, topics []string) {
-	client := connect(options, kgo.ConsumeTopics(topics...))
+	client := connect(options, kgo.ConsumeTopics(topics...), kgo.MetadataMinAge(250*time.Millisecond))
 	defer client.Close()
 	for running := untilInputEnds(); running.Err() == nil; {
 		for _, record := range records(running, client.PollFetches(running)) {
