@@ -81,6 +81,8 @@ SIMULATIONS = {
 }
 SEEDS_PER_MODE, SEEDS_PER_STEP = 1000, 500
 FUZZ_SECONDS, FUZZ_TARGETS_PER_STEP = 60, 7
+# For steps with static, optimised builds. One such build can take 45 minutes on two cores, and the images need three.
+BUILD_MINUTES = 150
 
 
 def inputs(*directories: str, files: tuple[str, ...] = ()) -> Inputs:
@@ -165,7 +167,9 @@ def kubernetes_steps(lab: str) -> Iterator[Step]:
     """What `make e2e-long` runs."""
     variables = {"CHRONIK_E2E_LONG": "1", "CHRONIK_SEED": "1", "CHRONIK_LAB": lab}
     e2e = Step("k8s", f"{HERE}/in-cluster tests/k8s/run", inputs(*DEPLOYMENT, "tests/k8s"), RUST_TESTS, variables)
-    yield replace(e2e, name="build-images", command=f"{e2e.command} --list", test_count=None)
+    yield replace(
+        e2e, name="build-images", command=f"{e2e.command} --list", test_count=None, limit_minutes=BUILD_MINUTES
+    )
     yield from rust_steps(e2e, KUBERNETES_GROUPS)
 
 
@@ -179,7 +183,7 @@ def soak_steps() -> Iterator[Step]:
 
 def release_steps(lab: str) -> Iterator[Step]:
     """What users get: the optimised binaries, and `cargo install` with its own profile."""
-    yield Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT))
+    yield Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT), limit_minutes=BUILD_MINUTES)
     yield from soak_steps()
     packages = f"make package-test PROFILE=release BINARIES={DIST}"
     yield Step("packages", packages, inputs("deploy", "tests/package"), PASSED)
@@ -194,6 +198,7 @@ def release_steps(lab: str) -> Iterator[Step]:
         {"PROFILE": "dist", "ARCHITECTURES": f"{HOST} {OTHER}"},
         expected_skip="KUBECONFIG is not set",
         outside_need=("the internet for `rustup target add`", "Rust has no standard library"),
+        limit_minutes=BUILD_MINUTES,
     )
 
 
