@@ -176,6 +176,8 @@ class Checker:
                 is_young = passed < self.sent[record].time + COMPACTION_LAG_MS
                 if is_young or not self.may_be_compacted(partition, offset, record, newest):
                     self.report("lost record", f"{path.name} lacks {record} at {partition} {offset}")
+                else:
+                    self.counts["records that compaction has kept from a reader"] += 1
 
     def may_be_compacted(self, partition, offset, record, newest_read):
         """A tombstone may be gone, unless the reader is left with an earlier value of its key."""

@@ -4,14 +4,16 @@ A step may fail during a fault. What a cluster has confirmed must hold.
 """
 
 import base64
+import contextlib
 import http.client
 import json
+import re
 import ssl
 from collections import Counter
 
 from clients import Client
 from nodes import PATIENCE, wait_until
-from topics import CONSUMER_GROUPS, ORDERS, TOPICS, WRITTEN
+from topics import CONSUMER_GROUPS, ORDERS, TIERED, TOPICS, WRITTEN
 
 PAGES = [
     *("/", "/topics", "/groups", "/replication", "/events"),
@@ -85,9 +87,18 @@ class Chores:
 
     def reread(self, rng, step):
         """Old records come from sealed or compacted segments, and from the store."""
-        topic = rng.choice([*TOPICS, "events", "events"])
+        topic = rng.choice([*TOPICS, TIERED, TIERED])
         self.read_to_end(f"reread.{topic}.{step}", self.cluster, topic)
         self.counts["topics read again"] += 1
+
+    def count_reads_from_store(self):
+        """Since the last start of each node."""
+        for node in self.cluster.nodes:
+            with contextlib.closing(http.client.HTTPConnection(node.address("http_addr"), timeout=60)) as connection:
+                connection.request("GET", "/metrics")
+                metrics = connection.getresponse().read().decode()
+            misses = re.search(r"^chronik_remote_cache_misses_total (\S+)", metrics, re.MULTILINE)[1]
+            self.counts["reads of tiered records from the store"] += int(float(misses))
 
     def read_to_end(self, name, cluster, *topics):
         client = Client(self.ledgers, name, "franz-go", cluster, "reread", *topics)

@@ -41,6 +41,7 @@ REQUIRED_COUNTS = (
     *("aborted transactions", "committed transactions", "committed offsets", "accepted by the share group"),
     *("console pages with status 200", "registrations with status 200", "temporary topics", "topics read again"),
     *("rebalances", "moves between volumes", "batches compared between replicas"),
+    *("reads of tiered records from the store", "records that compaction has kept from a reader"),
 )
 MINUTES_FOR_ALL = 10
 
@@ -194,6 +195,7 @@ class Soak:
         restored = Cluster(self.folder, "restored", PORT + 200, 1, restore, self.cleanup)
         for it in (cluster, mirror, restored):
             self.chores.read_to_end(f"final.{it.name}", it, *TOPICS)
+        self.chores.count_reads_from_store()
         for it in (cluster, restored):
             self.chores.check_schemas(it)
         for group, it in itertools.product((*CONSUMER_GROUPS, *COPIES), (mirror, restored)):
@@ -210,7 +212,7 @@ class Soak:
         wait_until("the cluster is healthy", self.cluster.is_healthy)
         for node in nodes:
             node.stop()
-        count, problems = compare_replicas([folder for node in nodes for folder in node.data_dirs])
+        count, problems = compare_replicas([folder for node in nodes for folder in node.data_dirs], now_ms())
         self.chores.counts["batches compared between replicas"] = count
         self.problems += problems
 

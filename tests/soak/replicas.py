@@ -1,44 +1,60 @@
 """Compares the segments of stopped nodes. Consumers see only the leader's."""
 
+import itertools
+import math
 import struct
 import zlib
-from collections import defaultdict
+from typing import NamedTuple
 
-from topics import COMPACTED, TOPICS
+from topics import COMPACTED, LOCAL_RETENTION_MS, PARTITIONS, RETENTION_MS, TIERED, TOPICS, TWO_REPLICAS
 
-# The base offset of a record batch, and the length of its rest.
-HEADER = struct.Struct(">qi")
+# The base offset of a record batch, the length of what follows that, and its latest timestamp.
+HEADER = struct.Struct(">qi23xq")
+UNCOUNTED_BYTES = 12
+
+
+class Batch(NamedTuple):
+    crc: int
+    timestamp: int
 
 
 def batches(folder):
-    """A checksum of each batch of a replica, by its base offset."""
+    """The batches of a replica, by their base offsets."""
     found = {}
     for segment in folder.glob("*.log"):
         data, position = segment.read_bytes(), 0
         while position < len(data):
-            offset, length = HEADER.unpack_from(data, position)
+            offset, length, timestamp = HEADER.unpack_from(data, position)
             assert length > 0, f"{segment} has no batch at {position}"
-            found[offset] = zlib.crc32(data[position : position + HEADER.size + length])
-            position += HEADER.size + length
+            end = position + UNCOUNTED_BYTES + length
+            found[offset], position = Batch(zlib.crc32(data[position:end]), timestamp), end
     return found
 
 
-def compare_replicas(data_dirs):
+def compare_partition(folders, expired_ms):
     """Returns the number of batches that were compared, and the problems.
 
-    Each replica compacts and deletes at its own times, so this begins at the latest of their starts.
+    Each replica deletes at its own times, so it may lack batches from before `expired_ms` at its start.
     """
-    partitions, count, problems = defaultdict(dict), 0, []
-    for topic in TOPICS.keys() - {COMPACTED}:
-        for folder in (it for data_dir in data_dirs for it in data_dir.glob(f"wal/{topic}/*") if it.name.isdigit()):
-            if found := batches(folder):
-                partitions[topic, folder.name][folder] = found
-    for replicas in partitions.values():
-        start = max(min(it) for it in replicas.values())
-        (first, expected), *others = replicas.items()
-        for folder, found in others:
-            offsets = [it for it in expected.keys() | found.keys() if it >= start]
-            count += len(offsets)
-            if different := [it for it in offsets if expected.get(it) != found.get(it)]:
-                problems.append(f"different replicas: {first} and {folder}, from offset {min(different)} on")
+    replicas, count, problems = {folder: batches(folder) for folder in folders}, 0, []
+    for (first, one), (second, other) in itertools.combinations(replicas.items(), 2):
+        start = max(min(it, default=math.inf) for it in (one, other))
+        offsets = [offset for offset, it in (one | other).items() if offset >= start or it.timestamp >= expired_ms]
+        count += len(offsets)
+        if different := [it for it in offsets if one.get(it) != other.get(it)]:
+            problems.append(f"different replicas: {first} and {second}, from offset {min(different)} on")
+    return count, problems
+
+
+def compare_replicas(data_dirs, stopped_ms):
+    """The same for all partitions. Each replica also compacts at its own times, so that topic's are only counted."""
+    count, problems = 0, []
+    for topic, index in itertools.product(TOPICS, range(PARTITIONS)):
+        folders = [folder for it in data_dirs if (folder := it / f"wal/{topic}/{index}").is_dir()]
+        if len(folders) < (2 if topic == TWO_REPLICAS else 3):
+            problems.append(f"missing replica: {topic}:{index} has {len(folders)}")
+        if topic != COMPACTED:
+            retention_ms = LOCAL_RETENTION_MS if topic == TIERED else RETENTION_MS
+            compared, found = compare_partition(folders, stopped_ms - retention_ms)
+            count, problems = count + compared, problems + found
     return count, problems
