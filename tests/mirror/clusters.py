@@ -78,6 +78,9 @@ class Cluster:
 
     def read(self, topic):
         """The committed records of a topic, as pairs of key and value."""
+        return [((it.key() or b"").decode(), it.value().decode()) for it in self.messages(topic)]
+
+    def messages(self, topic):
         settings = {"group.id": "reader", "enable.auto.commit": False, "enable.partition.eof": True}
         consumer = Consumer({"bootstrap.servers": self.bootstrap, **settings})
         unread = set(consumer.list_topics(topic, PATIENCE).topics[topic].partitions)
@@ -90,7 +93,7 @@ class Cluster:
                 assert error.name() == "_PARTITION_EOF", error
                 unread.discard(message.partition())
             else:
-                records.append(((message.key() or b"").decode(), message.value().decode()))
+                records.append(message)
         consumer.close()
         return records
 

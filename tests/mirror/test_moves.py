@@ -132,15 +132,18 @@ def test_clients_move_without_a_restart(started, run, tmp_path):
     chronik.mirror("promote", "--all", "--yes")
     bootstrap.target = CHRONIK_PORT
     wait_for_records(producers, 2000)
-    at_source = len(kafka.read("orders"))
+    at_source = kafka.messages("orders")
 
     written = stop(producers)
     assert_each_once([value for _, value in chronik.read("orders")], written, "the topic")
     for group, member in zip(GROUPS, members, strict=True):
         wait_until_read(written, member)
-        repeated, uncommitted = len(stop([member])) - len(written), at_source - committed(group)
-        print(f"{group} has repeated {repeated} of {len(written)} records; {uncommitted} were not committed")
-        assert repeated <= uncommitted
+        # It may read on from Chronik before it has joined again, and then returns to its last commit, once.
+        counts, offsets = Counter(stop([member])), kafka.offsets("-".join(group))
+        done = [it.value().decode() for it in at_source if it.offset() < offsets["orders", it.partition()]]
+        print(f"{group} has repeated {counts.total() - len(written)} of {len(written)} records")
+        assert {counts[value] for value in done} == {1}, f"{group} has repeated committed records"
+        assert counts.keys() == set(written) and max(counts.values()) <= 2, group
 
 
 @pytest.mark.parametrize("protocol", ["classic", "streams"])
