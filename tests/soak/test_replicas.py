@@ -27,16 +27,20 @@ def compare(*logs):
             segment = b"".join(HEADER.pack(offset, length, offset) + rest for offset, rest in log.items())
             (data_dir / "wal/orders/0/0.log").write_bytes(segment)
         count, problems = compare_replicas(data_dirs, NOW)
-    return count, {it.split(":")[0] for it in problems}
+    return count, [it.split(":")[0] for it in problems]
 
 
 class ReplicasTest(unittest.TestCase):
     def test_a_start_after_expired_batches_is_no_difference(self):
-        self.assertEqual(compare(LOG, {1: b"b", 5: b"c"}, LOG), (7, set()))
+        self.assertEqual(compare(LOG, {1: b"b", 5: b"c"}, LOG), (7, []))
 
     def test_changed_and_missing_batches_are_found(self):
-        for other in (LOG | {0: b"x"}, LOG | {1: b"x"}, {0: b"a", 5: b"c"}, {0: b"a", 1: b"b"}, {5: b"c"}, {}):
-            self.assertEqual(compare(LOG, other, LOG)[1], {"different replicas"})
+        for other in (LOG | {0: b"x"}, LOG | {1: b"x"}, {0: b"a", 5: b"c"}, {0: b"a", 1: b"b"}):
+            self.assertEqual(compare(LOG, other, LOG), (9, ["different replicas"] * 2))
+
+    def test_a_start_after_batches_that_have_not_expired_is_found(self):
+        for other in ({5: b"c"}, {}):
+            self.assertEqual(compare(LOG, other, LOG), (7, ["different replicas"] * 2))
 
     def test_a_missing_replica_is_found(self):
-        self.assertEqual(compare(LOG, None, LOG), (3, {"missing replica"}))
+        self.assertEqual(compare(LOG, None, LOG), (3, ["missing replica"]))
