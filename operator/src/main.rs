@@ -10,9 +10,6 @@ use chronik_operator::logging;
 use chronik_operator::run::{self, Options};
 use clap::{Args, Parser, Subcommand};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Operates Chronik clusters on Kubernetes
 #[derive(Parser)]
 #[command(name = "chronik-operator", version, arg_required_else_help = true)]

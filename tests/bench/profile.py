@@ -43,10 +43,10 @@ PARTS = {
     "waiting and waking": r"epoll|futex|eventfd|schedule|^syscall |^(__GI_)?__libc_write",
     "copies": r"^__mem(move|cpy|set)",
     "CRC": r"^crc_fast",
-    "allocator": r"^_?mi_",
+    "allocator": r"^(_int_|__libc_|__|_mid_|sys)?(malloc|calloc|realloc|c?free|memalign)\b|^(malloc_cons|unlink_chunk)",
 }
 OTHER = "protocol, validation, log, the rest"
-ALLOCATORS = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"]
+ALLOCATORS = ["malloc", "calloc", "realloc", "posix_memalign"]
 
 
 @dataclass
@@ -115,15 +115,21 @@ def profile(profiler: Profiler, arguments: str, probes: list[str]) -> dict[str, 
     return column
 
 
+def c_library(pid: int) -> Path:
+    """The file with the allocator. A static binary has its own."""
+    shared = re.search(r" (/.*/libc\.so[.\d]*)$", Path(f"/proc/{pid}/maps").read_text(), re.M)
+    return Path(shared[1] if shared else f"/proc/{pid}/exe").resolve()
+
+
 def main() -> None:
     names = sys.argv[1:] or list(LOADS)
     if unknown := set(names) - set(LOADS):
         sys.exit(f"no load {', '.join(unknown)}; there are: {', '.join(LOADS)}")
     group = f"chronik_{os.getpid()}"
     with tempfile.TemporaryDirectory() as folder, cluster() as node:
-        binary = Path(f"/proc/{node.pids[0]}/exe").resolve()
+        library = c_library(node.pids[0])
         try:
-            run("perf", "probe", "-q", "-x", binary, *(f"--add={group}:{name}={name}" for name in ALLOCATORS))
+            run("perf", "probe", "-q", "-x", library, *(f"--add={group}:{name}={name}" for name in ALLOCATORS))
             node.load(FILL)
             os.sync()
             columns = [profile(Profiler(node, Path(folder)), LOADS[name], [f"{group}:*"]) for name in names]

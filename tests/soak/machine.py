@@ -5,6 +5,8 @@ import subprocess
 from pathlib import Path
 
 VOLUME = Path(__file__).resolve().parent / "../disk/volume"
+# The limit of each node.
+MEMORY_MIB = 384
 
 
 def volume(*arguments):

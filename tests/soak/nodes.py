@@ -11,7 +11,6 @@ from topics import RETENTION_MS
 
 BINARY = os.path.abspath(os.environ["CHRONIK_BIN"])
 PORT = int(os.environ.get("PORT", "19092"))
-MEMORY_MIB = 384
 # In seconds. Only a failing test waits this long.
 PATIENCE = 180
 # The ports of a node, as offsets from its client port.
@@ -68,7 +67,7 @@ class Node:
             machine.volume("up", disk, "--size", "2G", "--latency-us", 500)
             cleanup.callback(machine.volume, "down", disk)
         self.data_dirs = [disk / "data" for disk in self.disks]
-        self.cgroup = machine.MemoryCgroup(f"{cluster.name}-{number}", MEMORY_MIB)
+        self.cgroup = machine.MemoryCgroup(f"{cluster.name}-{number}", machine.MEMORY_MIB)
         cleanup.callback(self.cgroup.path.rmdir)
         cleanup.callback(wait_until, f"the schema workers of {self.name} have ended too", self.cgroup.is_empty)
         cleanup.callback(self.kill)

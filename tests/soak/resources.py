@@ -6,9 +6,12 @@ import statistics
 from collections import defaultdict
 from pathlib import Path
 
+from machine import MEMORY_MIB
+
 # A shorter run is still filling its logs and backups in its second quarter.
 MIN_MINUTES = 30
 GROWTH = 1.15
+MEMORY = "memory of one node, MiB"
 # What may be added beyond that, by the last word of a figure's name.
 SLACK = {"MiB": 8, "files": 20, "threads": 4, "objects": 50}
 
@@ -34,7 +37,7 @@ class Resources:
         process, objects = Path(f"/proc/{self.survivor.process.pid}"), self.store.object_sizes()
         status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
         figures = {
-            "memory of one node, MiB": int(status["RssAnon"].split()[0]) / 1024,
+            MEMORY: int(status["RssAnon"].split()[0]) / 1024,
             "its open files": len(os.listdir(process / "fd")),
             "its threads": int(status["Threads"]),
             "disks of the cluster, MiB": self.disk_mebibytes(self.cluster),
@@ -59,4 +62,7 @@ class Resources:
             print(f"{name}, by quarters: {', '.join(f'{it:.0f}' for it in medians)}")
             if minutes >= MIN_MINUTES and medians[3] > medians[1] * GROWTH + SLACK[name.split()[-1]]:
                 problems.append(f"does not level off: {name}")
+            # The manual gives the pools half of the memory when they are full, and this load never fills them.
+            if name == MEMORY and max(medians) > MEMORY_MIB / 2:
+                problems.append(f"a node keeps {max(medians):.0f} of its {MEMORY_MIB} MiB")
         return problems

@@ -104,8 +104,6 @@ impl Process {
             .arg0("chronik")
             .arg(WORKER_COMMAND)
             .env_clear()
-            // The allocator's first arena would have 1 GiB, and count towards the limit.
-            .env("MIMALLOC_ARENA_RESERVE", "32MiB")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
