@@ -191,10 +191,13 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
                 "topic {topic} has another id than at the source, so it can't be mirrored back; promote it instead"
             )));
         }
-        // Both clusters would take writes. If the source's mirror never had the topic, its own check objects.
+        // Both clusters would take writes, unless it is being copied to the source already.
+        // If the source's mirror never had the topic, its own check objects.
         let has_same_name = |it: &&MirrorTopic| {
             let is_other = |own: &MirrorTopic| own.name == it.name && !own.has_source_id;
-            known.contains(&it.name) && mirror.topics.iter().any(is_other)
+            it.state() == TopicState::Stopped
+                && known.contains(&it.name)
+                && mirror.topics.iter().any(is_other)
         };
         let mut at_source = existing.iter().flat_map(|it| &it.topics);
         if let Some(MirrorTopic { name, .. }) = at_source.find(has_same_name) {

@@ -118,6 +118,8 @@ fn mirror_rule_24_a_topic_with_another_id_holds_up_a_reversal_only_until_it_is_p
     east.wait_for_item("topics", "other", |it| it["has_source_id"] == true);
     east.catch_up();
     assert_eq!(east.cluster[0].consume_all("other"), "b\n");
+    // As after an interruption.
+    west.mirror("reverse", &flags).expect_success();
 }
 
 #[tokio::test]
