@@ -161,6 +161,33 @@ fn too_little_memory_is_reported_at_the_start() {
     assert_eq!(node.log_lines_containing("only 64 MiB of memory").len(), 1);
 }
 
+/// Left to itself, glibc keeps the second buffer of such a size, and one more for each thread.
+#[test]
+fn the_memory_of_large_requests_goes_back_to_the_system() {
+    const REQUEST_BYTES: usize = 24 << 20;
+    if !cfg!(all(target_os = "linux", target_env = "gnu")) {
+        return skip("only glibc's allocator is limited");
+    }
+    let node = Node::start_with(&[("chronik.memory.bytes", &(256 << 20).to_string())]);
+    node.create_topic(TOPIC, 1, 1);
+    let mut client = RawConnection::open(&node);
+    assert_eq!(
+        produce(&mut client, TOPIC, &large_batch(Compression::None)),
+        0
+    );
+    let before = node.resident_bytes();
+    let too_large = BatchBuilder::new(Compression::None)
+        .record(1000, None, Some(&vec![7; REQUEST_BYTES]))
+        .build_vec();
+    for _ in 0..3 {
+        assert_ne!(produce(&mut client, TOPIC, &too_large), 0);
+    }
+    assert!(node.peak_resident_bytes() > before + REQUEST_BYTES as u64 / 2);
+    wait_until("the memory is given back", || {
+        node.resident_bytes() < before + REQUEST_BYTES as u64 / 2
+    });
+}
+
 /// The standard size of the memory for responses alone is that of the limit.
 #[test]
 fn floods_of_producers_and_consumers_stay_within_a_memory_limit() {

@@ -1,6 +1,8 @@
 //! The process of a node. It starts and stops everything in order: signals, HTTP, both planes
 //! (`node`), the Kafka listeners, the console and the schema registry. If any task ends by itself, the process ends too.
 
+#[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+mod allocator;
 mod console;
 mod listeners;
 mod machine;
@@ -15,6 +17,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+#[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+pub use allocator::limit_allocator;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::real;

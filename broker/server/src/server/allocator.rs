@@ -1,0 +1,77 @@
+//! Bounds the freed memory that glibc's allocator keeps.
+//!
+//! By default it has up to eight arenas for each core of the machine, and once a large buffer was
+//! freed, each of them keeps up to 64 MiB. That is more than the limit of a small container.
+
+use std::ffi::c_int;
+
+use chronik_config::Resources;
+
+const MEMORY_PER_ARENA: u64 = 64 << 20;
+/// The most that glibc keeps by itself. It refuses a higher threshold for mapping than half of it.
+const MAX_KEPT_BYTES: u64 = 64 << 20;
+
+#[derive(Debug, PartialEq, Eq)]
+struct Limits {
+    arenas: u64,
+    /// The free memory at the end of an arena that is not given back to the kernel.
+    kept_bytes: u64,
+}
+
+impl Limits {
+    /// All arenas together keep at most an eighth of the memory.
+    fn new(cores: usize, memory_bytes: u64) -> Self {
+        let arenas = (memory_bytes / MEMORY_PER_ARENA)
+            .min(8 * cores as u64)
+            .max(2);
+        let kept_bytes = (memory_bytes / 8 / arenas).min(MAX_KEPT_BYTES);
+        Self { arenas, kept_bytes }
+    }
+}
+
+/// Sets the limits that the environment has not set. Call it before the process starts a thread.
+pub fn limit_allocator(resources: Resources) {
+    let Limits { arenas, kept_bytes } = Limits::new(resources.cores, resources.memory_bytes);
+    set(libc::M_ARENA_MAX, "MALLOC_ARENA_MAX", arenas);
+    set(libc::M_TRIM_THRESHOLD, "MALLOC_TRIM_THRESHOLD_", kept_bytes);
+    // A larger buffer gets a mapping of its own, which ends when the buffer is freed.
+    set(
+        libc::M_MMAP_THRESHOLD,
+        "MALLOC_MMAP_THRESHOLD_",
+        kept_bytes / 2,
+    );
+}
+
+#[expect(unsafe_code, reason = "no safe crate wraps `mallopt`")]
+fn set(parameter: c_int, variable: &str, value: u64) {
+    if std::env::var_os(variable).is_some() {
+        return;
+    }
+    let value = c_int::try_from(value).unwrap_or(c_int::MAX);
+    // SAFETY: the call takes only numbers, and no other thread allocates yet.
+    let is_set = unsafe { libc::mallopt(parameter, value) } == 1;
+    debug_assert!(is_set, "{variable}={value} is within glibc's range");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_arenas_keep_at_most_an_eighth_of_the_memory() {
+        for (cores, mebibytes, arenas, kept_mebibytes) in [
+            (1, 32, 2, 2),
+            (64, 256, 4, 8),
+            (8, 2048, 32, 8),
+            (2, 4096, 16, 32),
+            (64, 1 << 20, 512, 64),
+        ] {
+            let kept_bytes = kept_mebibytes << 20;
+            assert_eq!(
+                Limits::new(cores, mebibytes << 20),
+                Limits { arenas, kept_bytes }
+            );
+            assert!(arenas * kept_mebibytes <= mebibytes / 8);
+        }
+    }
+}
