@@ -69,7 +69,7 @@ class Chores:
     def use_temporary_topic(self, rng, step):
         """Names come again, and no record of an earlier topic may."""
         run, topic = self.cluster.run, f"temporary-{step % 3}"
-        run(f"topic delete {topic} --yes", check=False)
+        self.counts["deleted topics"] += run(f"topic delete {topic}", check=False) is not None
         flags = rng.choice(["", "-c cleanup.policy=compact", "-c remote.storage.enable=true"])
         if run(f"topic create {topic} -p {rng.randint(1, 6)} {flags}", check=False) is None:
             return

@@ -40,7 +40,7 @@ MIRROR_ACLS = (
 REQUIRED_COUNTS = (
     *("aborted transactions", "committed transactions", "committed offsets", "accepted by the share group"),
     *("console pages with status 200", "registrations with status 200", "temporary topics", "topics read again"),
-    *("rebalances", "moves between volumes", "batches compared between replicas"),
+    *("deleted topics", "rebalances", "moves between volumes", "batches compared between replicas"),
     *("reads of tiered records from the store", "records that compaction has kept from a reader"),
 )
 MINUTES_FOR_ALL = 10

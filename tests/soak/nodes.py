@@ -147,7 +147,8 @@ class Cluster:
         """Runs `chronik` as the super user. Returns its output, or None if it has failed and may."""
         arguments = [BINARY, *command.split()]
         done = subprocess.run(arguments, env=self.variables, input=stdin, capture_output=True, text=True, timeout=600)
-        assert done.returncode == 0 or not check, f"chronik {command}: {done.stdout}{done.stderr}"
+        # A fault causes the exit code 1. Any other is a crash, or a wrong command that would never test anything.
+        assert done.returncode in ((0,) if check else (0, 1)), f"chronik {command}: {done.stdout}{done.stderr}"
         return done.stdout if done.returncode == 0 else None
 
     def administer(self, command, stdin="", check=True):
