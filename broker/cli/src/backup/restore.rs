@@ -291,10 +291,13 @@ pub(super) async fn skip_lost(
         ));
     }
     if !args.yes {
-        let details: String = state.problems.into_iter().map(|it| it + "\n").collect();
+        let mut details: String = state.problems.into_iter().map(|it| it + "\n").collect();
         let mut action = format!("restore {topic} without the records of all its lost objects");
         if whole_partitions {
             action += ", and without any record of each partition whose manifest is lost";
+        } else {
+            details +=
+                "a partition whose manifest is lost waits, unless --whole-partitions gives it up\n";
         }
         if !confirm(&details, &format!("{action}, which gives up {lost}"))? {
             return Err(Failure::Failed("nothing was given up".to_owned()));
