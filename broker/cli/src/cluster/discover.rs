@@ -20,10 +20,11 @@ pub(crate) enum AdminSource {
     #[default]
     Admin,
     /// The cluster at `--bootstrap`.
-    BootstrapFlag,
-    /// The cluster at `CHRONIK_BOOTSTRAP`. The variable may have been set for other commands, so the
-    /// default still applies if that cluster or its admin service does not answer.
-    BootstrapVariable,
+    Bootstrap,
+    /// The same, but the default applies if that cluster or its admin service does not answer:
+    /// `CHRONIK_BOOTSTRAP` may have been set for other commands, and both default addresses usually
+    /// belong to one node.
+    BootstrapOrDefault,
 }
 
 impl AdminSource {
@@ -31,12 +32,12 @@ impl AdminSource {
     pub(crate) fn of(arguments: &ArgMatches) -> Self {
         let has_admin = arguments.value_source("admin") != Some(ValueSource::DefaultValue);
         let bootstrap = arguments.get_one::<String>("bootstrap");
-        if has_admin || bootstrap.is_none_or(|it| it == DEFAULT_BOOTSTRAP) {
-            Self::Admin
-        } else if arguments.value_source("bootstrap") == Some(ValueSource::CommandLine) {
-            Self::BootstrapFlag
-        } else {
-            Self::BootstrapVariable
+        let is_default = bootstrap.is_none_or(|it| it == DEFAULT_BOOTSTRAP);
+        match arguments.value_source("bootstrap") {
+            _ if has_admin => Self::Admin,
+            None | Some(ValueSource::DefaultValue) => Self::Admin,
+            Some(ValueSource::CommandLine) if !is_default => Self::Bootstrap,
+            Some(_) => Self::BootstrapOrDefault,
         }
     }
 
@@ -70,9 +71,9 @@ impl AdminSource {
             ))),
         };
         match connected {
-            Err(why) if self == Self::BootstrapVariable => {
+            Err(why) if self == Self::BootstrapOrDefault => {
                 exit::note(&format!(
-                    "using {DEFAULT_ADMIN_ADDRESS}, not the cluster at CHRONIK_BOOTSTRAP: {why}"
+                    "using {DEFAULT_ADMIN_ADDRESS}, not the cluster at the bootstrap address: {why}"
                 ));
                 connect(DEFAULT_ADMIN_ADDRESS.to_owned()).await
             }
@@ -86,8 +87,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_variable_falls_back_to_the_default_address() {
-        use AdminSource::{BootstrapFlag, BootstrapVariable};
+    async fn only_one_source_falls_back_to_the_default_address() {
+        use AdminSource::{Bootstrap, BootstrapOrDefault};
         let connect = |addresses: String| {
             std::future::ready(if addresses == "container:9391" {
                 Err(Failure::Failed("unreachable".to_owned()))
@@ -97,12 +98,12 @@ mod tests {
         };
         let default = Some(DEFAULT_ADMIN_ADDRESS);
         for (source, voter, expected) in [
-            (BootstrapFlag, Some("prod:9391"), Some("prod:9391")),
-            (BootstrapFlag, Some("container:9391"), None),
-            (BootstrapFlag, None, None),
-            (BootstrapVariable, Some("prod:9391"), Some("prod:9391")),
-            (BootstrapVariable, Some("container:9391"), default),
-            (BootstrapVariable, None, default),
+            (Bootstrap, Some("prod:9391"), Some("prod:9391")),
+            (Bootstrap, Some("container:9391"), None),
+            (Bootstrap, None, None),
+            (BootstrapOrDefault, Some("prod:9391"), Some("prod:9391")),
+            (BootstrapOrDefault, Some("container:9391"), default),
+            (BootstrapOrDefault, None, default),
         ] {
             let voters = voter
                 .map(|address| vec![address.to_owned()])
@@ -113,24 +114,24 @@ mod tests {
     }
 
     #[test]
-    fn another_bootstrap_address_is_used_unless_there_is_an_admin_address() {
+    fn a_given_bootstrap_address_is_used_unless_there_is_an_admin_address() {
         for (arguments, source) in [
             ("cluster status", AdminSource::Admin),
             (
                 "cluster status --bootstrap localhost:9092",
-                AdminSource::Admin,
+                AdminSource::BootstrapOrDefault,
             ),
             (
                 "cluster elect --bootstrap localhost:19092",
-                AdminSource::BootstrapFlag,
+                AdminSource::Bootstrap,
             ),
             (
                 "--bootstrap prod:9092 cluster drain 2",
-                AdminSource::BootstrapFlag,
+                AdminSource::Bootstrap,
             ),
             (
                 "cluster reassign list --bootstrap prod:9092",
-                AdminSource::BootstrapFlag,
+                AdminSource::Bootstrap,
             ),
             (
                 "cluster nodes --bootstrap prod:9092 --admin prod:9391",
