@@ -59,6 +59,8 @@ class Checker:
         # For each partition, the id at each offset that anybody has seen. Later only those that are committed.
         self.logs = defaultdict(dict)
         self.committed, self.superseded = set(), set()
+        # Records that were acknowledged without an offset.
+        self.unplaced = set()
         # The time of the last event of each ledger.
         self.ended = defaultdict(int)
 
@@ -76,6 +78,7 @@ class Checker:
         for path in sorted(self.folder.glob("*.log")):
             self.load_observations(path)
         self.keep_committed()
+        self.check_unplaced()
         self.check_order()
         self.check_copies()
         for path in self.ledgers("follow"):
@@ -100,7 +103,10 @@ class Checker:
             if event == "ack":
                 self.counts["acknowledged records"] += 1
                 sent = self.sent[fields[0]]
-                self.place(path, (sent.topic, sent.partition), int(fields[1]), fields[0])
+                if fields[1] == "-1":
+                    self.unplaced.add(fields[0])
+                else:
+                    self.place(path, (sent.topic, sent.partition), int(fields[1]), fields[0])
             elif event in ("committed", "aborted"):
                 self.counts[f"{event} transactions"] += 1
                 if event == "committed":
@@ -132,6 +138,13 @@ class Checker:
             if partition[0] == COMPACTED:
                 newest = {self.sent[record].key: record for _, record in pairs}
                 self.superseded |= {record for _, record in pairs} - set(newest.values())
+
+    def check_unplaced(self):
+        """If one reader has found such a record, the other checks expect it at that offset."""
+        for record in sorted(self.unplaced):
+            sent = self.sent[record]
+            if sent.transaction in self.committed and record not in self.logs[sent.topic, sent.partition].values():
+                self.report("lost record", f"{record} was acknowledged without an offset, and was never read")
 
     def check_order(self):
         for partition, log in self.logs.items():

@@ -7,7 +7,7 @@ The test notes in `NAME.sent` what it gives a writer:
 An ID is `WRITER-NUMBER`, and is in the record's header `id`. CRC is the CRC-32 of `KEY VALUE`, with the value `-` for a
 tombstone. A client notes in `NAME.log`:
 
-    ack ID OFFSET WAITED_MS
+    ack ID OFFSET WAITED_MS               the offset is -1 if the client does not know it
     committed TRANSACTION WAITED_MS       or `aborted`
     read TOPIC PARTITION OFFSET ID CRC    always with read_committed
     assigned TOPIC PARTITION              a group has given it this partition

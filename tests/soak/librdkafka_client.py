@@ -71,7 +71,14 @@ def write(transactional_id=None):
             producer.poll(1)
 
     def on_delivery(record):
-        return lambda error, it: fail(error) if error else note("ack", record, it.offset(), round(it.latency() * 1000))
+        def report(error, message):
+            if error:
+                fail(error)
+            # If a response is lost, librdkafka takes that of a later batch for proof, and knows no offset.
+            offset = message.offset()
+            note("ack", record, -1 if offset is None else offset, round(message.latency() * 1000))
+
+        return report
 
     if not transactional_id:
         threading.Thread(target=poll, daemon=True).start()

@@ -58,6 +58,7 @@ class Soak:
     def __init__(self, folder, cleanup):
         self.folder, self.cleanup, self.ledgers = folder, cleanup, folder / "ledgers"
         self.problems, self.faults, self.threads, self.ending = [], [], [], threading.Event()
+        self.is_all_down = False
         self.ledgers.mkdir()
         machine.new_authority(folder)
         self.store = Store(folder / "store", cleanup)
@@ -130,7 +131,10 @@ class Soak:
                 node.start()
         for client in self.writers + self.readers:
             if client.revive():
-                self.report(f"{client.name} has ended by itself: {client.log.read_text().splitlines()[-2]}")
+                reason = client.log.read_text().splitlines()[-2]
+                # franz-go fails a request of a transaction if it finds no broker that accepts a connection.
+                is_excused = self.is_all_down and "unable to dial" in reason
+                (note if is_excused else self.report)(f"{client.name} has ended by itself: {reason}")
 
     def fail_store(self, draws, _):
         self.store.fail(drops_responses := draws.random() < 0.5)
@@ -156,8 +160,10 @@ class Soak:
         # This one restarts all nodes, so it comes early.
         for fault in itertools.chain([faults.next(), faults.power_failure_of_all], iter(faults.next, None)):
             note(name := fault.__name__.replace("_", " "))
+            self.is_all_down = fault == faults.power_failure_of_all
             began, promised = now_ms(), fault()
             wait_until("the cluster is healthy", self.cluster.is_healthy)
+            self.is_all_down = False
             faults.last(3, 8)
             self.faults.append(Fault(name, began, now_ms(), promised))
             self.resources.sample()

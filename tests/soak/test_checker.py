@@ -70,6 +70,12 @@ class CheckerTest(unittest.TestCase):
     def test_a_correct_run_passes(self):
         self.expect([])
 
+    def test_a_record_that_is_acknowledged_without_an_offset_must_be_read(self):
+        self.expect([], ("write.a.log", "(ack w-1|ack t-1) .", r"\1 -1"))
+        unknown_offset = ("write.a.log", "ack w-1 1", "ack w-1 -1")
+        self.expect(["lost record"], unknown_offset, ("final", ".* orders 0 1 .*\n", ""))
+        self.expect(["lost record"], unknown_offset, (".*log", ".* read .* w-1 .*\n", ""))
+
     def test_losses_are_found(self):
         for ledger in ("follow", "final", "reread"):
             self.expect(["lost record"], (ledger, ".* orders 0 1 .*\n", ""))
