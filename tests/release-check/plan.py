@@ -81,7 +81,7 @@ SIMULATIONS = {
 }
 SEEDS_PER_MODE, SEEDS_PER_STEP = 1000, 500
 FUZZ_SECONDS, FUZZ_TARGETS_PER_STEP = 60, 7
-# For steps with static, optimised builds. One such build can take 45 minutes on two cores, and the images need three.
+# For steps with optimised builds. One such build can take 45 minutes on two cores, and the images need three.
 BUILD_MINUTES = 150
 
 
@@ -146,6 +146,7 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
 
 def simulation_steps() -> Iterator[Step]:
     """A simulation has one thread, so a step runs the halves of its seeds side by side."""
+    yield Step("build-sim", "make sim SEED=0 SEEDS=0", inputs(), limit_minutes=BUILD_MINUTES)
     half = SEEDS_PER_STEP // 2
     for mode, (variable, start) in SIMULATIONS.items():
         for first in range(start, start + SEEDS_PER_MODE, SEEDS_PER_STEP):
