@@ -10,6 +10,10 @@ use chronik_operator::logging;
 use chronik_operator::run::{self, Options};
 use clap::{Args, Parser, Subcommand};
 
+/// The operator allocates many small objects, which takes less CPU time than with glibc.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Operates Chronik clusters on Kubernetes
 #[derive(Parser)]
 #[command(name = "chronik-operator", version, arg_required_else_help = true)]
