@@ -86,7 +86,6 @@ impl StartArgs {
 pub(super) fn run(args: StartArgs) -> Result<(), Failure> {
     let config = load(&args)?;
     config.resources.check().map_err(Failure::Usage)?;
-    #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
     server::limit_allocator(config.resources);
     let log_level = logging::start(args.log.as_deref(), args.log_format)
         .map_err(|why| Failure::Usage(why.to_string()))?;

@@ -3,8 +3,6 @@
 //! By default it has up to eight arenas for each core of the machine, and once a large buffer was
 //! freed, each of them keeps up to 64 MiB. That is more than the limit of a small container.
 
-use std::ffi::c_int;
-
 use chronik_config::Resources;
 
 const MEMORY_PER_ARENA: u64 = 64 << 20;
@@ -27,30 +25,39 @@ impl Limits {
         let kept_bytes = (memory_bytes / 8 / arenas).min(MAX_KEPT_BYTES);
         Self { arenas, kept_bytes }
     }
+
+    fn apply(self) {
+        #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+        for (parameter, variable, value) in [
+            (libc::M_ARENA_MAX, "MALLOC_ARENA_MAX", self.arenas),
+            (
+                libc::M_TRIM_THRESHOLD,
+                "MALLOC_TRIM_THRESHOLD_",
+                self.kept_bytes,
+            ),
+            // A larger buffer gets a mapping of its own, which ends when the buffer is freed.
+            (
+                libc::M_MMAP_THRESHOLD,
+                "MALLOC_MMAP_THRESHOLD_",
+                self.kept_bytes / 2,
+            ),
+        ] {
+            if std::env::var_os(variable).is_some() {
+                continue;
+            }
+            let value = value.try_into().unwrap_or(libc::c_int::MAX);
+            #[expect(unsafe_code, reason = "no safe crate wraps `mallopt`")]
+            // SAFETY: the call takes only numbers, and no other thread allocates yet.
+            let is_set = unsafe { libc::mallopt(parameter, value) } == 1;
+            debug_assert!(is_set, "{variable}={value} is within glibc's range");
+        }
+    }
 }
 
 /// Sets the limits that the environment has not set. Call it before the process starts a thread.
+/// It does nothing with another allocator.
 pub fn limit_allocator(resources: Resources) {
-    let Limits { arenas, kept_bytes } = Limits::new(resources.cores, resources.memory_bytes);
-    set(libc::M_ARENA_MAX, "MALLOC_ARENA_MAX", arenas);
-    set(libc::M_TRIM_THRESHOLD, "MALLOC_TRIM_THRESHOLD_", kept_bytes);
-    // A larger buffer gets a mapping of its own, which ends when the buffer is freed.
-    set(
-        libc::M_MMAP_THRESHOLD,
-        "MALLOC_MMAP_THRESHOLD_",
-        kept_bytes / 2,
-    );
-}
-
-#[expect(unsafe_code, reason = "no safe crate wraps `mallopt`")]
-fn set(parameter: c_int, variable: &str, value: u64) {
-    if std::env::var_os(variable).is_some() {
-        return;
-    }
-    let value = c_int::try_from(value).unwrap_or(c_int::MAX);
-    // SAFETY: the call takes only numbers, and no other thread allocates yet.
-    let is_set = unsafe { libc::mallopt(parameter, value) } == 1;
-    debug_assert!(is_set, "{variable}={value} is within glibc's range");
+    Limits::new(resources.cores, resources.memory_bytes).apply();
 }
 
 #[cfg(test)]

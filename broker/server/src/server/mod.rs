@@ -1,7 +1,6 @@
 //! The process of a node. It starts and stops everything in order: signals, HTTP, both planes
 //! (`node`), the Kafka listeners, the console and the schema registry. If any task ends by itself, the process ends too.
 
-#[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 mod allocator;
 mod console;
 mod listeners;
@@ -17,7 +16,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-#[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 pub use allocator::limit_allocator;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk;
