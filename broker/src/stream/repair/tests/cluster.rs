@@ -128,6 +128,15 @@ pub(super) struct Cluster {
     clock: Arc<TickingClock>,
 }
 
+/// The repair tasks would keep the logs and their threads until the test ends.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for running in self.running.iter().flatten() {
+            running.repairs.abort();
+        }
+    }
+}
+
 impl Cluster {
     pub(super) async fn start(nodes: usize, config: LogConfig) -> Self {
         Self::start_at(ClusterVersion::NEWEST, nodes, config).await
