@@ -53,6 +53,7 @@ UNIT_GROUPS: Groups = {
 PROCESS_GROUPS: Groups = {
     "upgrades": ("upgrade",),
     "power-cuts": ("power_cuts",),
+    "damage": ("damage_matrix::",),
     "tiered": ("object_storage::tiered::",),
     "store": ("object_storage::",),
     "balancing": ("rebalance::", "drain::", "mirroring::"),

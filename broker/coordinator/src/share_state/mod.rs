@@ -38,8 +38,9 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_millis(10);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How often the epoch of a state is looked up, if it has changed before the state was replaced.
 const MAX_REPLACE_ATTEMPTS: usize = 3;
-/// As in Kafka.
-const PRUNE_INTERVAL: Duration = Duration::from_mins(5);
+/// Counted from the start of the node. With Kafka's five minutes, the log of a leader that keeps
+/// restarting would grow for as long as it does.
+const PRUNE_INTERVAL: Duration = Duration::from_mins(1);
 
 /// This node's share coordinator, and the way to those of the other nodes.
 pub struct ShareCoordinator {

@@ -212,6 +212,18 @@ async fn the_next_leader_continues_with_the_stored_state_also_after_pruning() {
     assert_eq!(queue.fetch("b").await, [(1, 1, 2), (3, 5, 1)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_that_runs_for_less_than_two_minutes_prunes_the_stored_state() {
+    let queue = Queue::starting_at(Some(0)).await;
+    assert_eq!(queue.fetch("a").await, [(0, 5, 1)]);
+    assert_eq!(queue.acknowledge("a", 0, &[ACCEPT; 6]).await, 0);
+    tokio::time::advance(Duration::from_secs(90)).await;
+    assert_eq!(queue.start_and_lag().await, Some((6, 0)));
+    let partitions = &queue.test.broker.partitions;
+    let log = partitions.by_name(SHARE_STATE_TOPIC, 0).expect("it exists");
+    assert_eq!(log.offsets().log_end.since(log.offsets().log_start), 1);
+}
+
 #[tokio::test]
 async fn records_come_again_when_the_connection_ends_and_when_the_lock_expires() {
     let queue = Queue::starting_at(Some(0)).await;
