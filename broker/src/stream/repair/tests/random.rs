@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::io::disk::{Disk as _, OpenMode};
 use chronik_base::io::rng::Rng;
+use chronik_base::record::batch::BatchHeader;
 use chronik_base::testing::short_or_long;
 
 use super::cluster::Record;
@@ -50,6 +52,37 @@ fn table(records: &[Record]) -> BTreeMap<&[u8], &[u8]> {
     table
 }
 
+fn read_file(cluster: &Cluster, at: usize, path: &Path) -> Option<Vec<u8>> {
+    let file = cluster.disks[at].open(path, OpenMode::Read).ok()?;
+    let mut bytes = vec![0; file.len().ok()? as usize];
+    file.read_exact_at(&mut bytes, 0).ok().map(|()| bytes)
+}
+
+/// The end position of a batch that the damage has only moved within the gaps beside it. No checksum
+/// covers that (decision 36).
+fn moved_within_gaps(cluster: &Cluster, at: usize, path: &Path, intact: &[u8]) -> Option<u64> {
+    let base_of = |path: &Path| {
+        let name = path.file_name()?.to_str()?;
+        name.strip_suffix(".log")?.parse::<i64>().ok()
+    };
+    let (mut gap_start, damaged) = (base_of(path)?, read_file(cluster, at, path)?);
+    let files = cluster.disks[at].files(Path::new(FOLDER));
+    let bases = files.iter().filter_map(|(path, _)| base_of(path));
+    let next_segment = bases.filter(|base| *base > gap_start).min()?;
+    let mut position = 0;
+    while let Ok(header) = BatchHeader::read(&intact[position..]) {
+        let (rest, end) = (position + 8, position + header.size());
+        let base = i64::from_be_bytes(*damaged.get(position..)?.first_chunk()?);
+        if base != header.base_offset {
+            let next = BatchHeader::read(&intact[end..]).map_or(next_segment, |it| it.base_offset);
+            let fits = (gap_start..next - i64::from(header.last_offset_delta)).contains(&base);
+            return (fits && damaged[rest..] == intact[rest..]).then_some(end as u64);
+        }
+        (gap_start, position) = (header.end().get(), end);
+    }
+    None
+}
+
 fn damage_any_file(cluster: &Cluster, at: usize, rng: &Rng) -> String {
     let mut files = cluster.segments(at);
     if rng.below(3) == 0 {
@@ -66,7 +99,11 @@ fn damage_any_file(cluster: &Cluster, at: usize, rng: &Rng) -> String {
         4 => Damage::Delete,
         _ => Damage::Unreadable(position..position + 1),
     };
+    let intact = read_file(cluster, at, path);
     cluster.damage(at, path, &damage);
+    if let Some(end) = intact.and_then(|it| moved_within_gaps(cluster, at, path, &it)) {
+        cluster.damage(at, path, &Damage::FlipBit((end - 1) * 8));
+    }
     format!("{damage:?} of {}", path.display())
 }
 
@@ -145,6 +182,35 @@ async fn run_seed(seed: u64) {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         assert!((0..3).all(|at| cluster.mismatches(at) == 0), "{context}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_has_moved_within_its_gaps_keeps_its_order_and_content() {
+    let cluster = Cluster::start(1, compacted()).await;
+    let batch = |offset: u8| {
+        let key = [if [3, 6].contains(&offset) { offset } else { 0 }];
+        let batch = BatchBuilder::new(Compression::None);
+        batch.record(1000, Some(&key), Some(&[offset; 31])).build()
+    };
+    cluster.append(&(0..30).map(batch).collect::<Vec<_>>());
+    cluster.compact(0);
+    let (mut expected, _) = cluster.consume(0, 0);
+    assert_eq!((expected[0].offset, expected[1].offset), (3, 6));
+    let intact = read_file(&cluster, 0, &segment(0)).expect("it exists");
+    // Offset 35 is beyond the next batch, and offset 2 is in the gap.
+    for (bit, is_moved) in [(5, false), (0, true)] {
+        let damage = Damage::FlipBit(7 * 8 + bit);
+        cluster.damage(0, &segment(0), &damage);
+        let moved = moved_within_gaps(&cluster, 0, &segment(0), &intact);
+        assert_eq!(moved.is_some(), is_moved);
+        if !is_moved {
+            cluster.damage(0, &segment(0), &damage);
+        }
+    }
+    expected[0].offset = 2;
+    let (records, error) = cluster.consume(0, 0);
+    assert!(error.is_none(), "{error:?}");
+    assert_eq!(records, expected);
 }
 
 #[tokio::test(start_paused = true)]
