@@ -38,7 +38,7 @@ mod dir_status;
 mod dirs;
 mod empty_batch;
 mod error;
-mod files;
+pub(crate) mod files;
 mod health;
 mod leader_epochs;
 pub mod local_start_file;

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::io::disk::{Disk as _, OpenMode};
 use chronik_base::io::rng::Rng;
 use chronik_base::record::batch::BatchHeader;
 use chronik_base::testing::short_or_long;
 
 use super::cluster::Record;
 use super::*;
+use crate::log::files::{offset_of, read_small};
 
 /// Keyed records, tombstones, and transactions that overlap. None is left open.
 fn random_batches(rng: &Rng, sequences: &mut [i32; 2], counter: &mut u32) -> Vec<Bytes> {
@@ -52,22 +52,21 @@ fn table(records: &[Record]) -> BTreeMap<&[u8], &[u8]> {
     table
 }
 
-fn read_file(cluster: &Cluster, at: usize, path: &Path) -> Option<Vec<u8>> {
-    let file = cluster.disks[at].open(path, OpenMode::Read).ok()?;
-    let mut bytes = vec![0; file.len().ok()? as usize];
-    file.read_exact_at(&mut bytes, 0).ok().map(|()| bytes)
+fn content(cluster: &Cluster, at: usize, path: &Path) -> Vec<u8> {
+    let read = read_small(&cluster.disks[at], path, u64::MAX);
+    read.expect("it is readable").expect("it exists")
+}
+
+fn segment_base(path: &Path) -> Option<i64> {
+    offset_of(path.file_name()?.to_str()?, ".log").map(Offset::get)
 }
 
 /// The end position of a batch that the damage has only moved within the gaps beside it. No checksum
 /// covers that (decision 36).
 fn moved_within_gaps(cluster: &Cluster, at: usize, path: &Path, intact: &[u8]) -> Option<u64> {
-    let base_of = |path: &Path| {
-        let name = path.file_name()?.to_str()?;
-        name.strip_suffix(".log")?.parse::<i64>().ok()
-    };
-    let (mut gap_start, damaged) = (base_of(path)?, read_file(cluster, at, path)?);
+    let (mut gap_start, damaged) = (segment_base(path)?, content(cluster, at, path));
     let files = cluster.disks[at].files(Path::new(FOLDER));
-    let bases = files.iter().filter_map(|(path, _)| base_of(path));
+    let bases = files.iter().filter_map(|(path, _)| segment_base(path));
     let next_segment = bases.filter(|base| *base > gap_start).min()?;
     let mut position = 0;
     while let Ok(header) = BatchHeader::read(&intact[position..]) {
@@ -99,12 +98,17 @@ fn damage_any_file(cluster: &Cluster, at: usize, rng: &Rng) -> String {
         4 => Damage::Delete,
         _ => Damage::Unreadable(position..position + 1),
     };
-    let intact = read_file(cluster, at, path);
+    let can_move_a_batch =
+        matches!(damage, Damage::FlipBit(_) | Damage::Zero(_)) && segment_base(path).is_some();
+    let intact = can_move_a_batch.then(|| content(cluster, at, path));
     cluster.damage(at, path, &damage);
+    let mut damages = vec![damage];
     if let Some(end) = intact.and_then(|it| moved_within_gaps(cluster, at, path, &it)) {
-        cluster.damage(at, path, &Damage::FlipBit((end - 1) * 8));
+        let in_its_records = Damage::FlipBit((end - 1) * 8);
+        cluster.damage(at, path, &in_its_records);
+        damages.push(in_its_records);
     }
-    format!("{damage:?} of {}", path.display())
+    format!("{damages:?} of {}", path.display())
 }
 
 async fn run_seed(seed: u64) {
@@ -196,7 +200,7 @@ async fn a_batch_that_has_moved_within_its_gaps_keeps_its_order_and_content() {
     cluster.compact(0);
     let (mut expected, _) = cluster.consume(0, 0);
     assert_eq!((expected[0].offset, expected[1].offset), (3, 6));
-    let intact = read_file(&cluster, 0, &segment(0)).expect("it exists");
+    let intact = content(&cluster, 0, &segment(0));
     // Offset 35 is beyond the next batch, and offset 2 is in the gap.
     for (bit, is_moved) in [(5, false), (0, true)] {
         let damage = Damage::FlipBit(7 * 8 + bit);
