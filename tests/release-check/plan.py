@@ -53,7 +53,8 @@ UNIT_GROUPS: Groups = {
 PROCESS_GROUPS: Groups = {
     "upgrades": ("upgrade",),
     "power-cuts": ("power_cuts",),
-    "damage": ("damage_matrix::",),
+    "damage": ("damage_matrix::one_damaged_node",),
+    "bad-blocks": ("damage_matrix::",),
     "tiered": ("object_storage::tiered::",),
     "store": ("object_storage::",),
     "balancing": ("rebalance::", "drain::", "mirroring::"),
@@ -81,6 +82,7 @@ SIMULATIONS = {
     "mirrors": ("MIRRORS=1", 8000),
 }
 SEEDS_PER_MODE, SEEDS_PER_STEP = 1000, 500
+DAMAGE_CASES, DAMAGE_CASES_PER_STEP = 1000, 200
 FUZZ_SECONDS, FUZZ_TARGETS_PER_STEP = 60, 7
 # For steps with optimised builds. One such build can take 45 minutes on two cores, and the images need three.
 BUILD_MINUTES = 150
@@ -123,6 +125,16 @@ def pytest_steps(template: Step, groups: Groups) -> Iterator[Step]:
         yield replace(template, name=f"{template.name}-{name}", variables=variables)
 
 
+def damage_steps(template: Step) -> Iterator[Step]:
+    """A case takes about 15 seconds and waits for much of them, so a step runs the halves of its cases side by side."""
+    half = DAMAGE_CASES_PER_STEP // 2
+    variables = template.variables | {"CHRONIK_CASES": str(half)}
+    for first in range(0, DAMAGE_CASES, DAMAGE_CASES_PER_STEP):
+        halves = f"printf 'CHRONIK_FIRST_SEED=%s\\n' {first} {first + half}"
+        command = f"{halves} | xargs -P 2 -I % env % tests/run process -- {join(PROCESS_GROUPS['damage'])}"
+        yield replace(template, name=f"{template.name}-{first}", command=command, variables=variables)
+
+
 def test_steps(root: Path, cache: Path) -> Iterator[Step]:
     """What `make test-long` runs, which includes the short tests."""
     unit_inputs = inputs(
@@ -139,7 +151,8 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
     variables |= LONG | {"CHRONIK_POWER_CUTS": "20"}
     process_inputs = inputs("tests/tests", files=pages_in(root, "tests/src", "tests/tests"))
     process = Step("process", f"{build_releases} && tests/run process --", process_inputs, RUST_TESTS, variables)
-    yield from rust_steps(process, PROCESS_GROUPS)
+    for step in rust_steps(process, PROCESS_GROUPS):
+        yield from damage_steps(step) if step.name == "process-damage" else [step]
 
     yield Step("clients", "tests/run clients", inputs("tests/clients"), PASSED, LONG)
     yield from pytest_steps(Step("console", "make console-test", inputs("tests/console"), PASSED, LONG), CONSOLE_GROUPS)

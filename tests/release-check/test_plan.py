@@ -65,6 +65,13 @@ class PlanTest(unittest.TestCase):
         modes = {variable for variable, _ in plan.SIMULATIONS.values()}
         self.assertEqual(modes, {"", *re.findall(r"\w+=1", help_line)})
 
+    def test_every_long_case_of_the_damage_matrix_runs_once(self) -> None:
+        steps = [step for step in STEPS if step.name.startswith("process-damage")]
+        firsts = [int(word) for step in steps for word in shlex.split(step.command)[2:4]]
+        seeds = [first + case for first in firsts for case in range(int(steps[0].variables["CHRONIK_CASES"]))]
+        source = (ROOT / "tests/tests/process/damage_matrix/mod.rs").read_text()
+        self.assertEqual(seeds, list(range(int(re.findall(r"len\(\) as u64, (\d+)\)", source)[0]))))
+
     def test_every_fuzz_target_runs_once(self) -> None:
         words = [word for step in STEPS if step.name.startswith("fuzz") for word in shlex.split(step.command)[4:]]
         manifest = (ROOT / "broker/fuzz/Cargo.toml").read_text()
