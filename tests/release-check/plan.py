@@ -125,13 +125,13 @@ def pytest_steps(template: Step, groups: Groups) -> Iterator[Step]:
         yield replace(template, name=f"{template.name}-{name}", variables=variables)
 
 
-def damage_steps(template: Step) -> Iterator[Step]:
-    """A case takes about 15 seconds and waits for much of them, so a step runs the halves of its cases side by side."""
-    half = DAMAGE_CASES_PER_STEP // 2
-    variables = template.variables | {"CHRONIK_CASES": str(half)}
-    for first in range(0, DAMAGE_CASES, DAMAGE_CASES_PER_STEP):
-        halves = f"printf 'CHRONIK_FIRST_SEED=%s\\n' {first} {first + half}"
-        command = f"{halves} | xargs -P 2 -I % env % tests/run process -- {join(PROCESS_GROUPS['damage'])}"
+def seed_steps(template: Step, seeds: range, first_variable: str, count_variable: str) -> Iterator[Step]:
+    """A step for each stride of `seeds`. One run leaves a core idle, so a step runs its halves side by side."""
+    half = seeds.step // 2
+    variables = template.variables | {count_variable: str(half)}
+    for first in seeds:
+        halves = f"printf '{first_variable}=%s\\n' {first} {first + half}"
+        command = f"{halves} | xargs -P 2 -I % env % {template.command}"
         yield replace(template, name=f"{template.name}-{first}", command=command, variables=variables)
 
 
@@ -151,21 +151,19 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
     variables |= LONG | {"CHRONIK_POWER_CUTS": "20"}
     process_inputs = inputs("tests/tests", files=pages_in(root, "tests/src", "tests/tests"))
     process = Step("process", f"{build_releases} && tests/run process --", process_inputs, RUST_TESTS, variables)
-    for step in rust_steps(process, PROCESS_GROUPS):
-        yield from damage_steps(step) if step.name == "process-damage" else [step]
+    damage = replace(process, name="process-damage", command=f"tests/run process -- {join(PROCESS_GROUPS['damage'])}")
+    yield from (step for step in rust_steps(process, PROCESS_GROUPS) if step.name != damage.name)
+    yield from seed_steps(damage, range(0, DAMAGE_CASES, DAMAGE_CASES_PER_STEP), "CHRONIK_FIRST_SEED", "CHRONIK_CASES")
 
     yield Step("clients", "tests/run clients", inputs("tests/clients"), PASSED, LONG)
     yield from pytest_steps(Step("console", "make console-test", inputs("tests/console"), PASSED, LONG), CONSOLE_GROUPS)
 
 
 def simulation_steps() -> Iterator[Step]:
-    """A simulation has one thread, so a step runs the halves of its seeds side by side."""
     yield Step("build-sim", "make sim SEED=0 SEEDS=0", inputs(), limit_minutes=BUILD_MINUTES)
-    half = SEEDS_PER_STEP // 2
     for mode, (variable, start) in SIMULATIONS.items():
-        for first in range(start, start + SEEDS_PER_MODE, SEEDS_PER_STEP):
-            command = f"printf 'SEED=%s\\n' {first} {first + half} | xargs -n 1 -P 2 make sim SEEDS={half} {variable}"
-            yield Step(f"sim-{mode}-{first}", command, inputs(), r"(\d+) seeds from \d+ in ")
+        simulation = Step(f"sim-{mode}", f"make sim {variable}", inputs(), r"(\d+) seeds from \d+ in ")
+        yield from seed_steps(simulation, range(start, start + SEEDS_PER_MODE, SEEDS_PER_STEP), "SEED", "SEEDS")
 
 
 def fuzz_steps(root: Path, cache: Path) -> Iterator[Step]:
