@@ -135,7 +135,8 @@ fn find_duplicate(known: &ProducerStateEntry, header: &BatchHeader) -> Option<Ba
             && batch.last_sequence == header.last_sequence()
     };
     // A batch may be known twice. A leader whose log began after it has accepted its retry as new.
-    let batch = known.batches.iter().rfind(same)?;
+    let mut batches = known.failovers.batches().iter().chain(&known.batches);
+    let batch = batches.rfind(same)?;
     Some(BatchCheck::Duplicate {
         base: Offset::new(batch.last_offset - i64::from(batch.offset_delta)),
         end: Offset::new(batch.last_offset + 1),

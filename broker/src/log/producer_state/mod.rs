@@ -3,6 +3,7 @@
 //! back.
 
 mod check;
+mod failovers;
 mod local_start;
 mod replay;
 mod reset;
@@ -18,6 +19,7 @@ pub(crate) use check::BatchCheck;
 use chronik_base::ids::{Offset, ProducerEpoch, ProducerId};
 use chronik_base::record::batch::{BatchHeader, sequence_after};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
+use failovers::FailoverBatches;
 pub use local_start::MAX_SENT_PRODUCER_BYTES;
 pub(super) use replay::{replay_batches, replay_producer_state};
 pub(crate) use reset::ProducerReset;
@@ -57,6 +59,7 @@ struct ProducerStateEntry {
     /// before the start of the node. Reset by an append.
     idle_since: Option<i64>,
     batches: SmallVec<[BatchMetadata; BATCHES_PER_PRODUCER]>,
+    failovers: FailoverBatches,
 }
 
 impl ProducerStateEntry {
@@ -68,6 +71,7 @@ impl ProducerStateEntry {
             transaction_start: None,
             idle_since: None,
             batches: SmallVec::new(),
+            failovers: FailoverBatches::default(),
         }
     }
 
@@ -75,6 +79,7 @@ impl ProducerStateEntry {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();
+            self.failovers = FailoverBatches::default();
         }
     }
 
@@ -144,6 +149,7 @@ impl ProducerStateManager {
             return Some(undo);
         }
         if header.base_sequence >= 0 {
+            producer.failovers.apply(&producer.batches, header);
             if producer.batches.len() == BATCHES_PER_PRODUCER {
                 producer.batches.remove(0);
             }

@@ -93,6 +93,29 @@ fn a_retry_gets_the_original_offsets_also_after_restart_and_crash() {
     }
 }
 
+/// Java sends new batches to the new leader while its requests to a hung one are open. It repeats
+/// those only afterwards, and retries OUT_OF_ORDER_SEQUENCE_NUMBER until its records expire.
+#[test]
+fn a_retry_of_a_request_to_an_earlier_leader_is_known_after_many_new_batches() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(small_segments());
+    let send = |sequence, leader_epoch| {
+        let appended = append(&log, idempotent_batch(sequence, 0, &["a"]), leader_epoch);
+        appended.map(|it| (it.base_offset, it.duplicate))
+    };
+    for sequence in 0..40 {
+        let appended = send(sequence, sequence / 10);
+        assert_eq!(appended, Ok((offset(sequence.into()), false)));
+    }
+    for got in 0..40 {
+        let expected = match got % 10 {
+            5.. => Ok((offset(got.into()), true)),
+            _ => Err(AppendError::OutOfOrderSequence { expected: 40, got }),
+        };
+        assert_eq!(send(got, 3), expected);
+    }
+}
+
 /// A producer's idle time is measured by the node's clock, not by the records' timestamps.
 #[test]
 fn a_retry_of_old_records_is_known_until_their_producer_has_been_silent_for_long() {
