@@ -3,7 +3,7 @@
 
 use chronik_base::ids::{Offset, ProducerId};
 use chronik_base::record::EndTransactionMarker;
-use chronik_base::record::batch::{BatchHeader, sequence_after};
+use chronik_base::record::batch::BatchHeader;
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerStateManager, VerificationGuards};
 use crate::log::error::AppendError;
@@ -62,7 +62,7 @@ impl ProducerStateManager {
         };
         if origin.is_client() {
             let expected = match known {
-                Some(known) => next_sequence(known, epoch),
+                Some(known) => known.next_sequence(epoch),
                 // Rule txn-sequences.
                 None if origin.is_version_2() => 0,
                 None => header.base_sequence.min(highest_sequence),
@@ -134,20 +134,17 @@ fn find_duplicate(known: &ProducerStateEntry, header: &BatchHeader) -> Option<Ba
         batch.base_sequence() == header.base_sequence
             && batch.last_sequence == header.last_sequence()
     };
+    let is_next = header.base_sequence == known.next_sequence(known.epoch);
+    let earlier = if is_next {
+        &[]
+    } else {
+        known.failovers.batches()
+    };
     // A batch may be known twice. A leader whose log began after it has accepted its retry as new.
-    let mut batches = known.failovers.batches().iter().chain(&known.batches);
-    let batch = batches.rfind(same)?;
+    let batch = earlier.iter().chain(&known.batches).rfind(same)?;
     Some(BatchCheck::Duplicate {
         base: Offset::new(batch.last_offset - i64::from(batch.offset_delta)),
         end: Offset::new(batch.last_offset + 1),
         timestamp_ms: batch.timestamp,
     })
-}
-
-/// The first sequence of an epoch is 0. Within an epoch each batch continues the one before.
-fn next_sequence(known: &ProducerStateEntry, epoch: i16) -> i32 {
-    match known.batches.last() {
-        Some(batch) if epoch == known.epoch => sequence_after(batch.last_sequence, 1),
-        _ => 0,
-    }
 }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::record::batch::{BatchHeader, sequence_after};
+use chronik_base::record::batch::BatchHeader;
 
 use super::{BATCHES_PER_PRODUCER, BatchMetadata};
 
@@ -30,33 +30,29 @@ impl FailoverBatches {
         self.batches.as_deref().unwrap_or_default()
     }
 
-    /// Takes note of the producer's next batch. `latest` has the batches before it.
-    pub(super) fn apply(&mut self, latest: &[BatchMetadata], header: &BatchHeader) {
-        let previous_epoch = self.leader_epoch.replace(header.leader_epoch);
-        if self.batches.is_none() && previous_epoch == self.leader_epoch {
-            return;
-        }
-        // After a jump, a sequence may name two batches.
-        let next_sequence = latest.last().map(|it| sequence_after(it.last_sequence, 1));
-        if next_sequence != Some(header.base_sequence) {
-            self.batches = None;
-            return;
-        }
+    /// Takes note of the producer's next batch. `latest` has the batches before it, which
+    /// `next_sequence` continues.
+    pub(super) fn apply(
+        &mut self,
+        latest: &[BatchMetadata],
+        next_sequence: i32,
+        header: &BatchHeader,
+    ) {
+        let is_new_leader = self.leader_epoch != Some(header.leader_epoch);
+        self.leader_epoch = Some(header.leader_epoch);
         let is_near = |it: &BatchMetadata| {
             header.last_offset().saturating_sub(it.last_offset) < MAX_OFFSET_DISTANCE
         };
-        let added = if previous_epoch == self.leader_epoch {
-            &[]
-        } else {
-            latest
-        };
-        if added.is_empty() && self.batches().first().is_some_and(is_near) {
-            return;
+        if header.base_sequence != next_sequence {
+            // After a jump, a sequence may name two batches.
+            self.batches = None;
+        } else if is_new_leader || !self.batches().first().is_none_or(is_near) {
+            let added = if is_new_leader { latest } else { &[] };
+            let older = self.batches().iter().filter(|it| !added.contains(it));
+            let kept: Vec<_> = older.chain(added).copied().filter(is_near).collect();
+            let newest = &kept[kept.len().saturating_sub(MAX_BATCHES)..];
+            self.batches = (!newest.is_empty()).then(|| newest.into());
         }
-        let older = self.batches().iter().filter(|it| !added.contains(it));
-        let kept: Vec<_> = older.chain(added).copied().filter(is_near).collect();
-        let newest = &kept[kept.len().saturating_sub(MAX_BATCHES)..];
-        self.batches = (!newest.is_empty()).then(|| newest.into());
     }
 }
 

@@ -86,6 +86,14 @@ impl ProducerStateEntry {
     fn last_sequence(&self) -> i32 {
         self.batches.last().map_or(-1, |batch| batch.last_sequence)
     }
+
+    /// The first sequence of an epoch is 0. Within an epoch each batch continues the one before.
+    fn next_sequence(&self, epoch: i16) -> i32 {
+        match self.batches.last() {
+            Some(batch) if epoch == self.epoch => sequence_after(batch.last_sequence, 1),
+            _ => 0,
+        }
+    }
 }
 
 fn idle_ms(now_ms: i64, since_ms: i64) -> u64 {
@@ -149,7 +157,8 @@ impl ProducerStateManager {
             return Some(undo);
         }
         if header.base_sequence >= 0 {
-            producer.failovers.apply(&producer.batches, header);
+            let next = producer.next_sequence(header.producer_epoch);
+            producer.failovers.apply(&producer.batches, next, header);
             if producer.batches.len() == BATCHES_PER_PRODUCER {
                 producer.batches.remove(0);
             }
