@@ -53,7 +53,6 @@ UNIT_GROUPS: Groups = {
 PROCESS_GROUPS: Groups = {
     "upgrades": ("upgrade",),
     "power-cuts": ("power_cuts",),
-    "damage": ("damage_matrix::one_damaged_node",),
     "bad-blocks": ("damage_matrix::",),
     "tiered": ("object_storage::tiered::",),
     "store": ("object_storage::",),
@@ -69,6 +68,9 @@ KUBERNETES_GROUPS: Groups = {
     "lifecycle": ("install::", "deletion::", "mistakes::"),
     "upgrade": ("upgrade::", "links::"),
 }
+# These tests have steps of their own.
+DAMAGE_TEST = "damage_matrix::one_damaged_node"
+IDLE_OPERATOR_TEST = "an_operator_with_twenty_settled_clusters_idles"
 CONSOLE_GROUPS: Groups = {"pages": ("test_pages",)}
 MIRROR_GROUPS: Groups = {"kafka-4": ("4.4.0",), "kafka-3": ("3.9.1",), "moves": ("test_moves",)}
 
@@ -103,16 +105,16 @@ def pages_in(root: Path, *directories: str) -> tuple[str, ...]:
     return tuple(sorted({f"*{name}" for text in texts for name in re.findall(r'([\w-]+\.md)"', text)}))
 
 
-def partition(groups: Groups) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
+def partition(groups: Groups, left_out: tuple[str, ...] = ()) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
     """Each group's name, the filters that select its tests (none: all), and the filters that take some away again."""
-    earlier: tuple[str, ...] = ()
+    earlier = left_out
     for name, filters in (groups | {"rest": ()}).items():
         yield name, filters, earlier
         earlier += filters
 
 
-def rust_steps(template: Step, groups: Groups) -> Iterator[Step]:
-    for name, selected, others in partition(groups):
+def rust_steps(template: Step, groups: Groups, *left_out: str) -> Iterator[Step]:
+    for name, selected, others in partition(groups, left_out):
         arguments = join([*selected, *(argument for other in others for argument in ("--skip", other))])
         yield replace(template, name=f"{template.name}-{name}", command=f"{template.command} {arguments}")
 
@@ -151,8 +153,8 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
     variables |= LONG | {"CHRONIK_POWER_CUTS": "20"}
     process_inputs = inputs("tests/tests", files=pages_in(root, "tests/src", "tests/tests"))
     process = Step("process", f"{build_releases} && tests/run process --", process_inputs, RUST_TESTS, variables)
-    damage = replace(process, name="process-damage", command=f"tests/run process -- {join(PROCESS_GROUPS['damage'])}")
-    yield from (step for step in rust_steps(process, PROCESS_GROUPS) if step.name != damage.name)
+    yield from rust_steps(process, PROCESS_GROUPS, DAMAGE_TEST)
+    damage = replace(process, name="process-damage", command=f"tests/run process -- {DAMAGE_TEST}")
     yield from seed_steps(damage, range(0, DAMAGE_CASES, DAMAGE_CASES_PER_STEP), "CHRONIK_FIRST_SEED", "CHRONIK_CASES")
 
     yield Step("clients", "tests/run clients", inputs("tests/clients"), PASSED, LONG)
@@ -183,7 +185,7 @@ def kubernetes_steps(lab: str) -> Iterator[Step]:
     yield replace(
         e2e, name="build-images", command=f"{e2e.command} --list", test_count=None, limit_minutes=BUILD_MINUTES
     )
-    yield from rust_steps(e2e, KUBERNETES_GROUPS)
+    yield from rust_steps(e2e, KUBERNETES_GROUPS, IDLE_OPERATOR_TEST)
 
 
 def soak_steps() -> Iterator[Step]:
@@ -198,6 +200,9 @@ def release_steps(lab: str) -> Iterator[Step]:
     """What users get: the optimised binaries, and `cargo install` with its own profile."""
     yield Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT), limit_minutes=BUILD_MINUTES)
     yield from soak_steps()
+    idle = f"{HERE}/in-cluster cargo test --workspace --test reconcile -- --nocapture {IDLE_OPERATOR_TEST}"
+    idle = f"CHRONIK_OPERATOR={DIST}/chronik-operator {idle}"
+    yield Step("idle-operator", idle, inputs(*DEPLOYMENT), RUST_TESTS, {"CHRONIK_LAB": lab})
     packages = f"make package-test PROFILE=release BINARIES={DIST}"
     yield Step("packages", packages, inputs("deploy", "tests/package"), PASSED)
     release_inputs = inputs(*DEPLOYMENT, "tests/package", "tests/release", files=("CHANGELOG.md",))

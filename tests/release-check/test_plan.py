@@ -48,12 +48,19 @@ class PlanTest(unittest.TestCase):
 
     def test_a_script_concerns_the_steps_that_call_it(self) -> None:
         self.assertEqual(dependents("tests/run"), {"lint", "build", "unit", "process", "clients"})
-        self.assertEqual(dependents("tests/release-check/in-cluster"), {"lint", "build", "k8s", "release"})
+        self.assertEqual(dependents("tests/release-check/in-cluster"), {"lint", "build", "k8s", "idle", "release"})
 
     def test_a_test_in_rust_is_in_exactly_one_group(self) -> None:
         steps = list(plan.rust_steps(Step("a", ""), {"b": ("store::tiered",), "c": ("store::", "kill")}))
         for test, group in {"store::tiered::kill": "a-b", "store::x": "a-c", "kill": "a-c", "new": "a-rest"}.items():
             self.assertEqual([step.name for step in steps if is_selected(test, shlex.split(step.command))], [group])
+
+    def test_a_test_with_steps_of_its_own_runs_in_no_other(self) -> None:
+        for test, suite in {plan.DAMAGE_TEST: "process", plan.IDLE_OPERATOR_TEST: "k8s"}.items():
+            steps = [step for step in STEPS if test in step.command]
+            own = [step for step in steps if f"--skip {test}" not in step.command]
+            self.assertTrue(own and all(step.test_count for step in own), test)
+            self.assertEqual([step.name for step in STEPS if step.name.startswith(suite) and step not in steps], [])
 
     def test_a_group_of_pytest_leaves_out_the_earlier_ones(self) -> None:
         steps = plan.pytest_steps(Step("a", ""), {"b": ("x",), "c": ("y", "z")})

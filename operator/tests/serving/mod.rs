@@ -26,7 +26,7 @@ async fn an_operator_with_twenty_settled_clusters_idles() {
         return;
     };
     let Some(program) = std::env::var_os("CHRONIK_OPERATOR") else {
-        skip("needs an optimized operator in CHRONIK_OPERATOR: make e2e-long");
+        skip("needs the operator of profile dist in CHRONIK_OPERATOR: make release-check");
         return namespace.delete().await;
     };
     let (_kubelet, admin_port) = namespace.start_kubelet();
