@@ -32,6 +32,8 @@ pub(super) struct HandleCache {
     limit: usize,
     keep_unsynced: bool,
     files: Mutex<VecDeque<Weak<dyn CachedFile>>>,
+    /// The length of `files` at which to remove those that were dropped. Written under its lock.
+    sweep_at: AtomicUsize,
     /// Handles that stay open even if their file closes its own. They count towards the limit.
     pinned: AtomicUsize,
 }
@@ -43,6 +45,7 @@ impl HandleCache {
             limit: limit.max(1),
             keep_unsynced,
             files: Mutex::default(),
+            sweep_at: AtomicUsize::new(0),
             pinned: AtomicUsize::new(0),
         })
     }
@@ -63,6 +66,11 @@ impl HandleCache {
     /// Adds a file that was opened, and closes others if there are too many.
     pub(super) fn add(&self, file: Weak<dyn CachedFile>) {
         let mut files = self.files.lock();
+        // A weak reference keeps the memory of a file that was deleted.
+        if files.len() >= self.sweep_at.load(Ordering::Relaxed) {
+            files.retain(|it| it.strong_count() > 0);
+            self.sweep_at.store(2 * files.len(), Ordering::Relaxed);
+        }
         files.push_back(file);
         // The first pass clears the flags of recently used files, the second one closes some.
         for _ in 0..files.len() * 2 {
@@ -102,5 +110,37 @@ impl HandleCache {
     /// Syncs a directory, which makes the names in it durable.
     pub(super) fn sync_dir(&self, folder: &Path) -> io::Result<()> {
         self.with_descriptor(|| self.disk.sync_dir(folder))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::io::disk::real::RealDisk;
+
+    use super::*;
+
+    struct OpenFile;
+
+    impl CachedFile for OpenFile {
+        fn evict(&self, _: EvictionPolicy) -> bool {
+            panic!("a file was closed below the limit");
+        }
+    }
+
+    #[test]
+    fn dropped_files_keep_no_memory_and_close_no_others() {
+        let cache = HandleCache::new(Arc::new(RealDisk), 1000, true);
+        let add = || {
+            let file: Arc<dyn CachedFile> = Arc::new(OpenFile);
+            cache.add(Arc::downgrade(&file));
+            file
+        };
+        let kept: Vec<_> = (0..20).map(|_| add()).collect();
+        for _ in 0..5000 {
+            drop(add());
+            let entries = cache.files.lock().len();
+            assert!(entries <= 2 * (kept.len() + 1), "{entries} entries");
+        }
+        assert!(kept.iter().all(|file| Arc::weak_count(file) == 1));
     }
 }
