@@ -3,7 +3,7 @@
 import contextlib
 import os
 import statistics
-from collections import defaultdict
+from collections import Counter, defaultdict
 from pathlib import Path
 
 from machine import MEMORY_MIB
@@ -27,15 +27,23 @@ def disk_bytes(folder):
     return total
 
 
+def thread_names(process):
+    """Without the numbers that tell the threads of a pool apart."""
+    for file in process.glob("task/*/comm"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            yield file.read_text().rstrip("-0123456789\n")
+
+
 class Resources:
     def __init__(self, cluster, survivor, mirror, store):
         self.cluster, self.survivor, self.mirror, self.store = cluster, survivor, mirror, store
-        self.samples = defaultdict(list)
+        self.samples, self.threads = defaultdict(list), Counter()
 
     def sample(self):
         """Call it between faults: it would keep a volume from being unmounted."""
         process, objects = Path(f"/proc/{self.survivor.process.pid}"), self.store.object_sizes()
         status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
+        self.threads = Counter(thread_names(process))
         figures = {
             MEMORY: int(status["RssAnon"].split()[0]) / 1024,
             "its open files": len(os.listdir(process / "fd")),
@@ -54,6 +62,7 @@ class Resources:
     def check(self, minutes):
         """Prints the median of each quarter of the run, and returns the problems."""
         problems = []
+        print("threads at the end:", ", ".join(f"{count} {name}" for name, count in self.threads.most_common()))
         for name, values in self.samples.items():
             quarter = len(values) / 4
             medians = [

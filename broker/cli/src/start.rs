@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use chronik_base::io::set_exit_deadline;
 use chronik_base::logging::{self, LogFormat};
@@ -16,6 +17,9 @@ use chronik_server::server;
 
 /// The stack size of a runtime thread.
 const STACK_BYTES: usize = 1 << 20;
+/// A thread for blocking work ends when it was idle for so long. Idle threads take turns, so with
+/// Tokio's 10 s a few jobs per second keep all threads of a peak. Work of each second keeps its own.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
 /// The flag with which `chronik dev` starts its nodes, so that they stop when it ends.
 pub(super) const STOP_WITH_STDIN: &str = "stop-with-stdin";
 
@@ -96,6 +100,7 @@ pub(super) fn run(args: StartArgs) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.pool_sizes().runtime_threads)
         .max_blocking_threads(MAX_BLOCKING_THREADS)
+        .thread_keep_alive(THREAD_KEEP_ALIVE)
         .enable_all()
         .thread_stack_size(STACK_BYTES)
         .build()

@@ -3,6 +3,8 @@
 
 mod allocator;
 mod console;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod heap_trim;
 mod listeners;
 mod machine;
 mod network;
@@ -214,6 +216,10 @@ impl Server {
         http_tasks.spawn("report suppressed log lines", |stop| async move {
             rate_limited_log::report_suppressed_lines(stop).await;
             Ok(())
+        });
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        http_tasks.spawn("return freed memory", |stop| {
+            heap_trim::run(config.resources.memory_bytes, stop)
         });
 
         let cluster_id = dir.identity().cluster_id.clone();
