@@ -8,19 +8,18 @@ export CHRONIK_BIN=${CHRONIK_BIN:-${CARGO_TARGET_DIR:-$root/target}/debug/chroni
 work=$(mktemp -d)
 background=()
 
-# Prints a port that is free together with the port 50 above it, which the broker uses for HTTP.
+# free_port COUNT: prints the first of so many ports in a row on which nothing listens.
 free_port() {
-  local port
-  for port in $(seq $((20000 + RANDOM % 10000)) 7 60000); do
-    if ! { (: <>"/dev/tcp/127.0.0.1/$port") || (: <>"/dev/tcp/127.0.0.1/$((port + 50))"); } 2>/dev/null; then
-      echo "$port"
-      return
-    fi
+  local first=$((20000 + RANDOM % 10000)) port
+  for ((port = first; port < first + $1; port++)); do
+    if { : <>"/dev/tcp/127.0.0.1/$port"; } 2>/dev/null; then first=$((port + 1)); fi
   done
+  echo "$first"
 }
 
+# A cluster has a range of 100 ports. The two ranges above this broker's are for tests with a cluster of their own.
 start_broker() {
-  base_port=$(free_port)
+  base_port=$(free_port 300)
   "$side" up --dir "$work/broker" --base-port "$base_port" >"$work/up" || { cat "$work/up"; exit 1; }
   # shellcheck disable=SC2034 # The scripts use it.
   bootstrap=$(sed -n 's/^bootstrap //p' "$work/up")
