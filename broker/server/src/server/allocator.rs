@@ -8,6 +8,13 @@ use chronik_config::Resources;
 const MEMORY_PER_ARENA: u64 = 64 << 20;
 /// The most that glibc keeps by itself. It refuses a higher threshold for mapping than half of it.
 const MAX_KEPT_BYTES: u64 = 64 << 20;
+/// The variable with which the user says when glibc gives memory back.
+pub(super) const TRIM_VARIABLE: &str = "MALLOC_TRIM_THRESHOLD_";
+
+/// The share of the memory that the allocator may keep without using it.
+pub(super) fn spare_bytes(memory_bytes: u64) -> u64 {
+    memory_bytes / 8
+}
 
 #[derive(Debug, PartialEq, Eq)]
 struct Limits {
@@ -17,12 +24,12 @@ struct Limits {
 }
 
 impl Limits {
-    /// All arenas together keep at most an eighth of the memory.
+    /// All arenas together keep at most [`spare_bytes`].
     fn new(cores: usize, memory_bytes: u64) -> Self {
         let arenas = (memory_bytes / MEMORY_PER_ARENA)
             .min(8 * cores as u64)
             .max(2);
-        let kept_bytes = (memory_bytes / 8 / arenas).min(MAX_KEPT_BYTES);
+        let kept_bytes = (spare_bytes(memory_bytes) / arenas).min(MAX_KEPT_BYTES);
         Self { arenas, kept_bytes }
     }
 
@@ -30,11 +37,7 @@ impl Limits {
         #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
         for (parameter, variable, value) in [
             (libc::M_ARENA_MAX, "MALLOC_ARENA_MAX", self.arenas),
-            (
-                libc::M_TRIM_THRESHOLD,
-                "MALLOC_TRIM_THRESHOLD_",
-                self.kept_bytes,
-            ),
+            (libc::M_TRIM_THRESHOLD, TRIM_VARIABLE, self.kept_bytes),
             // A larger buffer gets a mapping of its own, which ends when the buffer is freed.
             (
                 libc::M_MMAP_THRESHOLD,

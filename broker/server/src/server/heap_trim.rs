@@ -1,28 +1,28 @@
 //! Returns the gaps between buffers in use to the kernel.
 //!
 //! glibc's allocator gives back only the end of an arena. So each arena stays at its highest peak,
-//! and a node's memory grows for hours under a steady load.
+//! and a node's memory keeps growing under a steady load.
 
 use std::time::Duration;
 
+use chronik_base::io::blocking;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::tasks::TaskResult;
+use super::allocator::{TRIM_VARIABLE, spare_bytes};
 
 /// Trimming locks one arena after the other, and a page that is needed again costs a page fault.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// Trims the heap while the process has more than an eighth of `memory_bytes`, so a node with
+/// Trims the heap while the process has more than [`spare_bytes`], so a node with
 /// plenty of memory pays nothing. It never does if the environment says when to trim.
-pub(super) async fn run(memory_bytes: u64, stop: CancellationToken) -> TaskResult {
-    let is_enabled = std::env::var_os("MALLOC_TRIM_THRESHOLD_").is_none();
+pub(super) async fn run(memory_bytes: u64, stop: CancellationToken) {
+    let is_enabled = std::env::var_os(TRIM_VARIABLE).is_none();
     let pause = || stop.run_until_cancelled(tokio::time::sleep(INTERVAL));
     while pause().await.is_some() {
-        if is_enabled && anonymous_bytes().is_some_and(|it| it > memory_bytes / 8) {
-            tokio::task::spawn_blocking(trim).await?;
+        if is_enabled && anonymous_bytes().is_some_and(|it| it > spare_bytes(memory_bytes)) {
+            blocking(trim).await;
         }
     }
-    Ok(())
 }
 
 /// The resident memory that no file backs, see `proc_pid_statm(5)`. `None` without `/proc`.
@@ -73,8 +73,7 @@ mod tests {
                 tokio::time::sleep(INTERVAL * 3 / 2).await;
                 stop.cancel();
             };
-            let (result, ()) = tokio::join!(run(memory_bytes, stop.clone()), stopping);
-            result.expect("trimming does not panic");
+            tokio::join!(run(memory_bytes, stop.clone()), stopping);
             let resident = count_resident(&gaps);
             assert_eq!(resident < gaps.len() / 2, is_trimmed, "{resident} gaps");
         }

@@ -219,7 +219,11 @@ impl Server {
         });
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         http_tasks.spawn("return freed memory", |stop| {
-            heap_trim::run(config.resources.memory_bytes, stop)
+            let trimming = heap_trim::run(config.resources.memory_bytes, stop);
+            async {
+                trimming.await;
+                Ok(())
+            }
         });
 
         let cluster_id = dir.identity().cluster_id.clone();
