@@ -32,8 +32,8 @@ pub(super) struct HandleCache {
     limit: usize,
     keep_unsynced: bool,
     files: Mutex<VecDeque<Weak<dyn CachedFile>>>,
-    /// The length of `files` at which to remove those that were dropped. Written under its lock.
-    sweep_at: AtomicUsize,
+    /// How many files to add before those that were dropped are removed. Used under their lock.
+    adds_until_sweep: AtomicUsize,
     /// Handles that stay open even if their file closes its own. They count towards the limit.
     pinned: AtomicUsize,
 }
@@ -45,7 +45,7 @@ impl HandleCache {
             limit: limit.max(1),
             keep_unsynced,
             files: Mutex::default(),
-            sweep_at: AtomicUsize::new(0),
+            adds_until_sweep: AtomicUsize::new(0),
             pinned: AtomicUsize::new(0),
         })
     }
@@ -67,9 +67,10 @@ impl HandleCache {
     pub(super) fn add(&self, file: Weak<dyn CachedFile>) {
         let mut files = self.files.lock();
         // A weak reference keeps the memory of a file that was deleted.
-        if files.len() >= self.sweep_at.load(Ordering::Relaxed) {
+        if self.adds_until_sweep.fetch_sub(1, Ordering::Relaxed) == 0 {
             files.retain(|it| it.strong_count() > 0);
-            self.sweep_at.store(2 * files.len(), Ordering::Relaxed);
+            self.adds_until_sweep
+                .store(files.len() / 4, Ordering::Relaxed);
         }
         files.push_back(file);
         // The first pass clears the flags of recently used files, the second one closes some.
@@ -136,6 +137,9 @@ mod tests {
             file
         };
         let kept: Vec<_> = (0..20).map(|_| add()).collect();
+        // A peak above half of the limit. Its entries are gone after the next sweep.
+        drop((0..600).map(|_| add()).collect::<Vec<_>>());
+        (0..200).for_each(|_| drop(add()));
         for _ in 0..5000 {
             drop(add());
             let entries = cache.files.lock().len();
