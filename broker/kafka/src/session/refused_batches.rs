@@ -1,7 +1,5 @@
-//! Refuses the batches that follow a refused one on its connection (mirroring rule 19).
-//!
-//! Usually their sequences do that. But another producer with the same id may have filled the gap,
-//! and librdkafka takes the acknowledgement of a batch for one of all batches before it.
+//! Refuses the batches that follow a refused one on its connection. `api::produce::batch_order`
+//! says for which batches, and why.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 //! Whole transactions, through the handlers of their APIs and with real logs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +26,7 @@ use kafka_wire::*;
 use kafka_wire_core::KafkaEncode;
 
 use crate::request_handler::{ApiRequest, ApiRequestHandler as _, ApiResponse, StartedRequest};
+use crate::session::Session;
 use crate::testing::{TestBroker, decoded, encoded, wire_id};
 
 const ID: &str = "id";
@@ -32,6 +34,7 @@ const ID: &str = "id";
 /// A broker with the topic `t`, and a transactional producer.
 struct Fixture {
     test: TestBroker,
+    session: Arc<Session>,
     topic: TopicId,
     id: i64,
     epoch: i16,
@@ -60,6 +63,7 @@ impl Fixture {
         test.node.create(TRANSACTION_STATE_TOPIC, 1);
         let topic = test.node.create("t", 2);
         let mut fixture = Self {
+            session: test.context::<ProduceRequest>(0).session,
             test,
             topic,
             id: -1,
@@ -107,7 +111,7 @@ impl Fixture {
             api: context.api,
             version,
             client_id: context.client_id,
-            session: context.session,
+            session: Arc::clone(&self.session),
             body: encoded(&request, version),
         });
         let response = async {
@@ -276,6 +280,30 @@ async fn with_version_1_only_added_partitions_take_batches_until_the_transaction
         "a late batch"
     );
     assert_eq!(f.offsets(), (2, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_behind_one_that_missed_the_coordinator_get_its_retriable_error() {
+    let retry = ErrorCode::NotEnoughReplicas.code();
+    for version in [10, 12] {
+        let f = Fixture::start().await;
+        assert_eq!(f.add(vec![0]).await, [0]);
+        let state = f.test.node.partitions.by_name(TRANSACTION_STATE_TOPIC, 0);
+        let state = state.expect("it was created");
+        let coordinator = &f.test.broker.transactions.runtime;
+        coordinator.resigned(state.index());
+        assert_eq!(f.produce(version, 0).await, retry);
+        coordinator.elected(&state, state.led_epoch().expect("it leads"));
+        f.wait_until_loaded().await;
+        assert_eq!(f.produce(version, 1).await, retry);
+        assert_eq!(f.produce(version, 2).await, retry);
+        for sequence in 0..3 {
+            assert_eq!(f.produce(version, sequence).await, 0);
+        }
+        let gap = ErrorCode::OutOfOrderSequenceNumber.code();
+        assert_eq!(f.produce(version, 4).await, gap);
+        assert_eq!(f.offsets(), (0, 3));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -505,6 +533,7 @@ async fn before_the_upgrade_there_is_no_new_coordinator_and_no_topic_for_one() {
     let test = TestBroker::at_first_version();
     let topic = test.node.create("t", 1);
     let fixture = Fixture {
+        session: test.context::<ProduceRequest>(0).session,
         test,
         topic,
         id: -1,

@@ -5,6 +5,7 @@
 //! the disk and for followers.
 
 mod batch;
+mod batch_order;
 mod delayed_produce;
 mod mirror;
 mod response;
@@ -26,11 +27,11 @@ use chronik_protocol::{DecodeError, ErrorCode};
 use futures::FutureExt;
 use smallvec::SmallVec;
 
+use self::batch_order::OrderedBatch;
 pub use self::delayed_produce::DelayedProduce;
 use self::delayed_produce::{AckCountdown, AppendedRequest};
 use self::mirror::PendingForward;
 use self::response::{PartitionOutcome, failed_check_response, rejected_response};
-use self::shared_ids::SharedIdBatch;
 use crate::RequestContext;
 use crate::common::errors::ToErrorCode;
 use crate::common::replica_lookup::find_replica;
@@ -113,7 +114,7 @@ struct RequestAppender {
     outcomes: SmallVec<[PartitionOutcome; 1]>,
     countdown: Arc<AckCountdown>,
     forwards: Vec<PendingForward>,
-    shared_ids: Vec<SharedIdBatch>,
+    ordered: Vec<OrderedBatch>,
     /// A second reference to the request, which makes the log copy each batch. Without it, the last
     /// batch would keep the whole request in memory. `None` if one batch is nearly all of the request.
     _body: Option<Bytes>,
@@ -185,7 +186,7 @@ impl RequestAppender {
             outcomes: SmallVec::new(),
             countdown: AckCountdown::new(),
             forwards: Vec::new(),
-            shared_ids: Vec::new(),
+            ordered: Vec::new(),
             _body: (!is_one_batch).then_some(body),
         }
     }
@@ -206,7 +207,7 @@ impl RequestAppender {
         let records = self.partitions.next()?;
         let topic = self.advance_topic();
         let checked = self.check(&self.topics[topic].0, &records);
-        let checked = checked.and_then(|batch| self.check_shared_id(batch));
+        let checked = checked.and_then(|batch| self.check_order(batch));
         Some(checked.map_err(|error| failed_check_response(records.index, error)))
     }
 

@@ -4,9 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::ids::TopicPartition;
+use chronik_base::ids::ProducerId;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
-use chronik_base::record::batch::BatchHeader;
 use chronik_core::metadata::mirror::is_low_producer_id;
 use chronik_core::stream::{Acks, AppendReceipt, Partition, PartitionError};
 use chronik_protocol::ErrorCode;
@@ -22,48 +21,12 @@ static ID_SHARED: RateLimitedLog = RateLimitedLog::new("batches of producers wit
 const OTHER_RECORDS: &str = "Other records were written with this producer id and these sequences. \
     Two clusters may have given out the id. Restart the producer to get a new one.";
 
-/// A batch of the request whose producer id may be shared.
-pub(super) struct SharedIdBatch {
-    /// Its place among the outcomes of the request.
-    outcome: usize,
-    partition: TopicPartition,
-    header: BatchHeader,
-}
-
 impl RequestAppender {
-    /// Finds out whether the id of the batch that was checked last may be shared. Such a batch must
-    /// not overtake a refused one.
-    pub(super) fn check_shared_id(
-        &mut self,
-        mut batch: PartitionBatch,
-    ) -> Result<PartitionBatch, ErrorCode> {
+    /// Whether another producer may have this id.
+    pub(super) fn may_share(&self, id: ProducerId) -> bool {
         // Each cluster with a mirror has moved its ids. Two of its sources may share an id too.
         let metadata = &self.context.broker.metadata;
-        let may_share = |id| is_low_producer_id(id) && metadata.image().has_moved_producer_ids();
-        let header = BatchHeader::read(&batch.records).ok();
-        let Some(header) = header.filter(|it| it.producer().is_some_and(may_share)) else {
-            return Ok(batch);
-        };
-        let partition = batch.partition.id();
-        self.shared_ids.push(SharedIdBatch {
-            outcome: self.outcomes.len() + self.checked.len(),
-            partition,
-            header,
-        });
-        let refused = &self.context.session.refused_batches;
-        refused.check(partition, &header)?;
-        batch.may_share_id = true;
-        Ok(batch)
-    }
-
-    /// To be called when all batches have their outcomes, before the connection's next request starts.
-    pub(super) fn remember_refused_batches(&self) {
-        for batch in &self.shared_ids {
-            if let PartitionOutcome::Rejected(response) = &self.outcomes[batch.outcome] {
-                let refused = &self.context.session.refused_batches;
-                refused.insert(batch.partition, &batch.header, response.error);
-            }
-        }
+        is_low_producer_id(id) && metadata.image().has_moved_producer_ids()
     }
 
     /// Answers a batch that has the sequences of `original`.
