@@ -10,6 +10,7 @@ The name of a ledger tells what its client promises:
 """
 
 import bisect
+import math
 import sys
 from collections import Counter, defaultdict
 from pathlib import Path
@@ -50,6 +51,23 @@ def reads(path):
     for time, event, fields in events(path):
         if event == "read":
             yield time, (fields[0], int(fields[1])), int(fields[2]), fields[3]
+
+
+def acceptances(path):
+    """The time and the id of each record that a member has accepted, and the earliest time at which it was fetched.
+
+    A client fetches the records of a poll in advance, from the beginning of the previous poll on.
+    """
+    previous_poll = poll = 0
+    previous_event, fetched = None, {}
+    for time, event, fields in events(path):
+        if event == "read":
+            if previous_event != "read":
+                previous_poll, poll = poll, time
+            fetched[fields[3]] = previous_poll
+        elif event == "accepted":
+            yield time, fields[0], fetched.pop(fields[0], math.inf)
+        previous_event = event
 
 
 class Checker:
@@ -246,12 +264,11 @@ class Checker:
 
     def check_share_group(self):
         members, accepted, seen = self.ledgers(SHARE_GROUP), {}, defaultdict(set)
-        for path in members:
-            for time, event, fields in events(path):
-                if event == "accepted":
-                    if fields[0] in accepted:
-                        self.report("repeated read", f"the share group has accepted {fields[0]} twice")
-                    accepted[fields[0]] = time
+        # After a change of leader, a record may be delivered again before its first delivery is accepted.
+        for time, record, fetched in sorted(it for path in members for it in acceptances(path)):
+            if record in accepted and fetched >= accepted[record]:
+                self.report("repeated read", f"the share group has accepted {record} twice")
+            accepted.setdefault(record, time)
         for path in members:
             for time, partition, offset, record in reads(path):
                 if time > accepted.get(record, time) + NOTING_MS:

@@ -129,3 +129,12 @@ class CheckerTest(unittest.TestCase):
         self.expect(["repeated read"], ("classic", r"\Z", read_again("w-1")))
         self.expect(["repeated read"], ("share", r"\Z", "7 accepted w-0\n"))
         self.expect(["repeated read"], ("share", r"\Z", read_again("w-0").replace("5 read", "9000 read")))
+
+    def test_a_share_group_accepts_again_only_what_it_had_fetched_before(self):
+        def poll(time, record):
+            return read_again(record).split("\n")[1].replace("5", str(time), 1) + f"\n{time + 1} accepted {record}\n"
+
+        self.expect([], ("share", r"\Z", poll(7, "w-0")))
+        self.expect(["repeated read"], ("share", r"\Z", poll(7, "w-1") + poll(9, "w-0")))
+        self.expect(["repeated read"], ("share", r"\Z", poll(7, "w-0") + poll(9, "w-0")))
+        self.expect(["repeated read"], ("share", r"\Z", poll(9000, "w-0")))
