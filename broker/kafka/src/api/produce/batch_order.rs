@@ -1,5 +1,5 @@
-//! Gives a batch the retriable error of the one before it on its connection, where its sequences
-//! would do harm.
+//! Gives a batch the retriable error with which this replica has refused the one before it on its
+//! connection, where its sequences would do harm.
 //!
 //! - In a transaction they would get OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka fails the
 //!   transaction.
@@ -11,7 +11,7 @@ use chronik_base::record::batch::BatchHeader;
 use chronik_protocol::ErrorCode;
 
 use super::response::PartitionOutcome;
-use super::{PartitionBatch, RequestAppender};
+use super::{PartitionBatch, RequestAppender, count_request};
 
 /// A batch of the request that is remembered if it is refused.
 pub(super) struct OrderedBatch {
@@ -40,7 +40,9 @@ impl RequestAppender {
                 header,
             });
             let refused = &self.context.session.refused_batches;
-            refused.check(partition, &header)?;
+            refused.check(partition, &header).inspect_err(|&error| {
+                count_request(&batch.partition, error != ErrorCode::NotLeaderOrFollower);
+            })?;
         }
         Ok(batch)
     }
