@@ -31,6 +31,8 @@ from topics import (
 SHOWN_OF_A_KIND = 5
 # A client notes a record a little after it has received it.
 NOTING_MS = 2000
+# After a change of leader, a share group may get a record again before it accepts the first delivery. That is rare.
+MOST_ACCEPTED_TWICE = 100
 
 
 class Sent(NamedTuple):
@@ -54,20 +56,15 @@ def reads(path):
 
 
 def acceptances(path):
-    """The time and the id of each record that a member has accepted, and the earliest time at which it was fetched.
-
-    A client fetches the records of a poll in advance, from the beginning of the previous poll on.
-    """
-    previous_poll = poll = 0
-    previous_event, fetched = None, {}
+    """The time and the id of each record that a member has accepted, and the time at which it had received it."""
+    fetched, received = {}, {}
     for time, event, fields in events(path):
-        if event == "read":
-            if previous_event != "read":
-                previous_poll, poll = poll, time
-            fetched[fields[3]] = previous_poll
+        if event == "fetched":
+            fetched[fields[0]] = time
+        elif event == "read":
+            received[fields[3]] = fetched.get(fields[3], time)
         elif event == "accepted":
-            yield time, fields[0], fetched.pop(fields[0], math.inf)
-        previous_event = event
+            yield time, fields[0], received.pop(fields[0], math.inf)
 
 
 class Checker:
@@ -264,10 +261,11 @@ class Checker:
 
     def check_share_group(self):
         members, accepted, seen = self.ledgers(SHARE_GROUP), {}, defaultdict(set)
-        # After a change of leader, a record may be delivered again before its first delivery is accepted.
-        for time, record, fetched in sorted(it for path in members for it in acceptances(path)):
-            if record in accepted and fetched >= accepted[record]:
-                self.report("repeated read", f"the share group has accepted {record} twice")
+        for time, record, received in sorted(it for path in members for it in acceptances(path)):
+            if record in accepted:
+                self.counts["accepted twice"] += 1
+                if received > accepted[record] or self.counts["accepted twice"] > MOST_ACCEPTED_TWICE:
+                    self.report("repeated read", f"the share group has accepted {record} twice")
             accepted.setdefault(record, time)
         for path in members:
             for time, partition, offset, record in reads(path):

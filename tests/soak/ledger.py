@@ -12,6 +12,7 @@ tombstone. A client notes in `NAME.log`:
     read TOPIC PARTITION OFFSET ID CRC    always with read_committed
     assigned TOPIC PARTITION              a group has given it this partition
     saved TOPIC PARTITION OFFSET          the group has confirmed that it has committed this offset
+    fetched ID                            a member of the share group has received this record, and may read it later
     accepted ID                           the share group has confirmed this acknowledgement
     finished                              it has read up to the ends that the partitions had at its start
     warning TEXT                          it goes on

@@ -5,7 +5,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from checker import Checker
+from checker import MOST_ACCEPTED_TWICE, Checker
 from ledger import checksum
 from topics import COMPACTION_LAG_MS, CONSUMER_GROUPS, COPIES, RETENTION_MS
 
@@ -131,10 +131,9 @@ class CheckerTest(unittest.TestCase):
         self.expect(["repeated read"], ("share", r"\Z", read_again("w-0").replace("5 read", "9000 read")))
 
     def test_a_share_group_accepts_again_only_what_it_had_fetched_before(self):
-        def poll(time, record):
-            return read_again(record).split("\n")[1].replace("5", str(time), 1) + f"\n{time + 1} accepted {record}\n"
-
-        self.expect([], ("share", r"\Z", poll(7, "w-0")))
-        self.expect(["repeated read"], ("share", r"\Z", poll(7, "w-1") + poll(9, "w-0")))
-        self.expect(["repeated read"], ("share", r"\Z", poll(7, "w-0") + poll(9, "w-0")))
-        self.expect(["repeated read"], ("share", r"\Z", poll(9000, "w-0")))
+        again = read_again("w-0").replace("5 read", "8 read") + "9 accepted w-0\n"
+        in_advance = ("share", "(?=6 accepted)", "5 fetched w-0\n")
+        self.expect([], in_advance, ("share", r"\Z", again))
+        self.expect(["repeated read"], ("share", r"\Z", again))
+        self.expect(["repeated read"], in_advance, ("share", r"\Z", "7 fetched w-0\n" + again))
+        self.expect(["repeated read"], in_advance, ("share", r"\Z", again * (MOST_ACCEPTED_TWICE + 1)))

@@ -62,9 +62,16 @@ func noteCommit(_ *kgo.Client, request *kmsg.OffsetCommitRequest, response *kmsg
 	}
 }
 
+// fetchNoter notes when a record arrives. The client fetches in advance, so that may be long before it is read.
+type fetchNoter struct{}
+
+func (fetchNoter) OnFetchRecordBuffered(record *kgo.Record) {
+	note("fetched", id(record))
+}
+
 func share(options []kgo.Opt, args []string) {
 	var hasFailed atomic.Bool
-	client := connect(options, kgo.ShareGroup(args[0]), kgo.ConsumeTopics(args[1]),
+	client := connect(options, kgo.ShareGroup(args[0]), kgo.ConsumeTopics(args[1]), kgo.WithHooks(fetchNoter{}),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
 				hasFailed.Store(true)
