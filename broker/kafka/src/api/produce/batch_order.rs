@@ -27,8 +27,7 @@ impl RequestAppender {
         &mut self,
         mut batch: PartitionBatch,
     ) -> Result<PartitionBatch, ErrorCode> {
-        // The log rejects a malformed batch.
-        let Ok(header) = BatchHeader::read(&batch.records) else {
+        let Some(header) = batch.header else {
             return Ok(batch);
         };
         batch.may_share_id = header.producer().is_some_and(|id| self.may_share(id));
@@ -40,9 +39,9 @@ impl RequestAppender {
                 header,
             });
             let refused = &self.context.session.refused_batches;
-            refused.check(partition, &header).inspect_err(|&error| {
-                count_request(&batch.partition, error != ErrorCode::NotLeaderOrFollower);
-            })?;
+            refused
+                .check(partition, &header)
+                .inspect_err(|&error| count_request(&batch.partition, Some(error)))?;
         }
         Ok(batch)
     }

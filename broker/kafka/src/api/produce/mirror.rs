@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use chronik_base::ids::TopicPartition;
-use chronik_base::record::batch::BatchHeader;
 use chronik_core::metadata::Image;
 use chronik_core::metadata::mirror::{MirrorPhase, MirrorState};
 use chronik_core::stream::{Acks, Partition};
@@ -69,14 +68,16 @@ impl RequestAppender {
     /// request of the connection can start.
     pub(super) fn forward_or_refuse(&mut self, batch: PartitionBatch) {
         let broker = &self.context.broker;
-        let header = BatchHeader::read(&batch.records);
         let checked = check_forwarding(
             &broker.metadata.image(),
             &batch.partition.id(),
             broker.forwarder.is_some(),
-            header.is_ok_and(|header| header.is_transactional()),
+            batch.header.is_some_and(|header| header.is_transactional()),
         );
-        count_request(&batch.partition, checked.is_err());
+        count_request(
+            &batch.partition,
+            checked.as_ref().err().map(|error| error.code),
+        );
         if let Err(error) = checked {
             let response = refusal(batch.index, error);
             return self.outcomes.push(PartitionOutcome::Rejected(response));

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::record::batch::BatchHeader;
 use chronik_base::security::acl::AclOperation;
 use chronik_core::log::{AppendOrigin, Offloadable, TopicCounter};
 use chronik_core::stream::{Acks, AppendReceipt, AppendRequest, Partition, PartitionError};
@@ -84,10 +85,11 @@ pub fn handle(
 }
 
 /// Counts the request in the metrics of the partition's topic.
-fn count_request(partition: &Partition, has_failed: bool) {
+fn count_request(partition: &Partition, error: Option<ErrorCode>) {
     let metrics = partition.log().topic_metrics();
     metrics.add(TopicCounter::ProduceRequests, 1);
-    if has_failed {
+    // A client that asked the wrong node looks for the leader. That is not a failure.
+    if error.is_some_and(|error| error != ErrorCode::NotLeaderOrFollower) {
         metrics.add(TopicCounter::FailedProduceRequests, 1);
     }
 }
@@ -114,7 +116,7 @@ struct RequestAppender {
     outcomes: SmallVec<[PartitionOutcome; 1]>,
     countdown: Arc<AckCountdown>,
     forwards: Vec<PendingForward>,
-    ordered: Vec<OrderedBatch>,
+    ordered: SmallVec<[OrderedBatch; 1]>,
     /// A second reference to the request, which makes the log copy each batch. Without it, the last
     /// batch would keep the whole request in memory. `None` if one batch is nearly all of the request.
     _body: Option<Bytes>,
@@ -125,6 +127,8 @@ struct PartitionBatch {
     index: i32,
     partition: Arc<Partition>,
     records: Bytes,
+    /// `None` if the batch is malformed, which the log rejects.
+    header: Option<BatchHeader>,
     acks: Acks,
     origin: AppendOrigin,
     /// Whether appending the batch would block the network thread for too long.
@@ -186,7 +190,7 @@ impl RequestAppender {
             outcomes: SmallVec::new(),
             countdown: AckCountdown::new(),
             forwards: Vec::new(),
-            ordered: Vec::new(),
+            ordered: SmallVec::new(),
             _body: (!is_one_batch).then_some(body),
         }
     }
@@ -235,13 +239,14 @@ impl RequestAppender {
             .authorize_topic_ref(AclOperation::Write, topic)?;
         let partition = find_replica(&self.context.broker, topic, records.index)?;
         let batch = self.check_batch(&partition, records);
-        let (batch, acks) = batch.inspect_err(|_| count_request(&partition, true))?;
+        let (batch, acks) = batch.inspect_err(|&error| count_request(&partition, Some(error)))?;
         if let Some(tracker) = &self.context.session.tracker {
             tracker.produced(partition.topic(), batch.len());
         }
         Ok(PartitionBatch {
             index: records.index,
             partition,
+            header: BatchHeader::read(&batch).ok(),
             records: batch,
             acks,
             origin: AppendOrigin::Client,
@@ -310,11 +315,10 @@ impl RequestAppender {
         acks: Acks,
         accepted: Result<AppendReceipt, PartitionError>,
     ) {
-        // A client that asked the wrong node looks for the leader. That is not a failure.
-        let has_failed = accepted
-            .as_ref()
-            .is_err_and(|error| error.error_code() != ErrorCode::NotLeaderOrFollower);
-        count_request(&partition, has_failed);
+        count_request(
+            &partition,
+            accepted.as_ref().err().map(ToErrorCode::error_code),
+        );
         self.outcomes.push(match accepted {
             Err(error) => {
                 let log_start_offset = partition.offsets().log_start.get();

@@ -59,7 +59,7 @@ impl RequestAppender {
             }
             Err(_) => PartitionResponse::without_offsets(index, ErrorCode::RequestTimedOut),
         };
-        count_request(&partition, true);
+        count_request(&partition, Some(response.error));
         self.outcomes.push(PartitionOutcome::Rejected(response));
     }
 }

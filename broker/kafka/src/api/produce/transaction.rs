@@ -1,6 +1,5 @@
 //! Lets the batches of a Produce request join their transaction (rule txn-verification).
 
-use chronik_base::record::batch::BatchHeader;
 use chronik_coordinator::transaction::ClaimedProducer;
 use chronik_core::log::AppendOrigin;
 use chronik_protocol::ErrorCode;
@@ -36,9 +35,9 @@ impl RequestAppender {
         transactional_id: &str,
         verifier: &mut Option<PartitionVerifier>,
     ) -> Result<PartitionBatch, PartitionResponse> {
-        // The log rejects a malformed batch, and a mirror partition any transaction.
-        let Some(header) = BatchHeader::read(&batch.records)
-            .ok()
+        // A mirror partition rejects any transaction.
+        let Some(header) = batch
+            .header
             .filter(|header| header.is_transactional() && !batch.is_for_mirror())
         else {
             return Ok(batch);
@@ -97,7 +96,7 @@ impl RequestAppender {
 /// Producers do not expect the errors of a coordinator here. All of them retry after
 /// NOT_ENOUGH_REPLICAS, so that stands for those errors, and the message has the cause.
 fn reject(batch: &PartitionBatch, error: ErrorCode, api_version: i16) -> PartitionResponse {
-    count_request(&batch.partition, true);
+    count_request(&batch.partition, Some(error));
     let (error, message) = match error {
         ErrorCode::CoordinatorNotAvailable if batch.partition.write_fence().is_some() => {
             (ErrorCode::NotEnoughReplicas, Some(WRITES_FENCED))
