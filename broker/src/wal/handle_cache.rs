@@ -31,11 +31,29 @@ pub(super) struct HandleCache {
     pub(super) disk: Arc<dyn Disk>,
     limit: usize,
     keep_unsynced: bool,
-    files: Mutex<VecDeque<Weak<dyn CachedFile>>>,
-    /// How many files to add before those that were dropped are removed. Used under their lock.
-    adds_until_sweep: AtomicUsize,
+    open: Mutex<OpenFiles>,
     /// Handles that stay open even if their file closes its own. They count towards the limit.
     pinned: AtomicUsize,
+}
+
+#[derive(Default)]
+struct OpenFiles {
+    files: VecDeque<Weak<dyn CachedFile>>,
+    /// How many files to add before those that were dropped are removed.
+    adds_until_sweep: usize,
+}
+
+impl OpenFiles {
+    fn push(&mut self, file: Weak<dyn CachedFile>) {
+        // A weak reference keeps the memory of a file that was deleted.
+        if self.adds_until_sweep == 0 {
+            self.files.retain(|it| it.strong_count() > 0);
+            self.adds_until_sweep = self.files.len() / 4;
+        } else {
+            self.adds_until_sweep -= 1;
+        }
+        self.files.push_back(file);
+    }
 }
 
 impl HandleCache {
@@ -44,8 +62,7 @@ impl HandleCache {
             disk,
             limit: limit.max(1),
             keep_unsynced,
-            files: Mutex::default(),
-            adds_until_sweep: AtomicUsize::new(0),
+            open: Mutex::default(),
             pinned: AtomicUsize::new(0),
         })
     }
@@ -65,14 +82,9 @@ impl HandleCache {
 
     /// Adds a file that was opened, and closes others if there are too many.
     pub(super) fn add(&self, file: Weak<dyn CachedFile>) {
-        let mut files = self.files.lock();
-        // A weak reference keeps the memory of a file that was deleted.
-        if self.adds_until_sweep.fetch_sub(1, Ordering::Relaxed) == 0 {
-            files.retain(|it| it.strong_count() > 0);
-            self.adds_until_sweep
-                .store(files.len() / 4, Ordering::Relaxed);
-        }
-        files.push_back(file);
+        let mut open = self.open.lock();
+        open.push(file);
+        let files = &mut open.files;
         // The first pass clears the flags of recently used files, the second one closes some.
         for _ in 0..files.len() * 2 {
             if files.len() + self.pinned.load(Ordering::Relaxed) <= self.limit {
@@ -91,8 +103,9 @@ impl HandleCache {
     pub(super) fn with_descriptor<T>(&self, attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match attempt() {
             Err(error) if is_out_of_descriptors(&error) => {
-                self.files
+                self.open
                     .lock()
+                    .files
                     .retain(|file| self.must_stay_open(file, false));
                 attempt()
             }
@@ -142,7 +155,7 @@ mod tests {
         (0..200).for_each(|_| drop(add()));
         for _ in 0..5000 {
             drop(add());
-            let entries = cache.files.lock().len();
+            let entries = cache.open.lock().files.len();
             assert!(entries <= 2 * (kept.len() + 1), "{entries} entries");
         }
         assert!(kept.iter().all(|file| Arc::weak_count(file) == 1));
