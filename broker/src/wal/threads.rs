@@ -57,8 +57,8 @@ struct CommitWorker {
     taken: Vec<Operation>,
     jobs: Sender<BackgroundJob>,
     /// Two pools, so that a round never waits for a thread behind direct syncs.
-    round_threads: IoThreads,
-    sync_threads: IoThreads,
+    round_threads: IoThreads<IoTask>,
+    sync_threads: IoThreads<IoTask>,
     load: DiskLoad,
     /// When the next group of direct syncs stops waiting for more appends.
     gathering_until: Option<Instant>,
@@ -109,7 +109,7 @@ impl WalThreads {
         let (jobs, work) = mpsc::channel();
         let shared = Arc::new_cyclic(|shared: &Weak<SharedState>| {
             let shared = shared.clone();
-            let runner: TaskRunner = Arc::new(move |task| {
+            let runner: TaskRunner<IoTask> = Arc::new(move |task| {
                 if let Some(shared) = shared.upgrade() {
                     shared.run_task(task);
                 }
@@ -309,11 +309,14 @@ impl SharedState {
         Ok(result)
     }
 
-    fn submit(&self, threads: &mut IoThreads, task: IoTask) -> Result<(), WalError> {
+    fn submit(&self, threads: &mut IoThreads<IoTask>, task: IoTask) -> Result<(), WalError> {
         let root = &self.worker.context.root;
         let started = threads.submit(task).context("start a thread for", root)?;
         if let Some(thread) = started {
-            self.handles.lock().push(thread);
+            let mut handles = self.handles.lock();
+            // The handle of a thread that has ended keeps its stack.
+            handles.retain(|it| !it.is_finished());
+            handles.push(thread);
         }
         Ok(())
     }
