@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use parking_lot::{Condvar, Mutex};
 
 const STACK_BYTES: usize = 512 << 10;
@@ -14,6 +15,8 @@ const STACK_BYTES: usize = 512 << 10;
 /// One thread ends whenever the pool has had one to spare for this long. The last one stays.
 /// A limit on each thread's idle time would end none under a light load, because they take turns.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
+
+static NOT_STARTED: RateLimitedLog = RateLimitedLog::new("failures to start a thread of the WAL");
 
 /// Runs a task, and gives it back to the committer.
 pub(super) type TaskRunner<T> = Arc<dyn Fn(T) + Send + Sync>;
@@ -37,6 +40,7 @@ struct SharedPool<T> {
 pub(super) struct IoThreads<T> {
     name: &'static str,
     max_threads: usize,
+    stack_bytes: usize,
     shared: Arc<SharedPool<T>>,
     runner: TaskRunner<T>,
 }
@@ -62,6 +66,7 @@ impl<T: Send + 'static> IoThreads<T> {
         Self {
             name,
             max_threads,
+            stack_bytes: STACK_BYTES,
             shared: Arc::new(SharedPool {
                 state: Mutex::new(state),
                 wake: Condvar::new(),
@@ -88,7 +93,7 @@ impl<T: Send + 'static> IoThreads<T> {
         let (shared, runner) = (self.shared.clone(), self.runner.clone());
         let started = std::thread::Builder::new()
             .name(format!("{}-{threads}", self.name))
-            .stack_size(STACK_BYTES)
+            .stack_size(self.stack_bytes)
             .spawn(move || {
                 while let Some(task) = shared.next_task() {
                     runner(task);
@@ -96,8 +101,9 @@ impl<T: Send + 'static> IoThreads<T> {
             });
         match started {
             Err(error) if threads > 0 => {
-                tracing::warn!(%error, pool = self.name, threads, "the WAL can't start more threads");
-                self.max_threads = threads;
+                if let Some(line) = NOT_STARTED.line() {
+                    tracing::warn!(%error, pool = self.name, threads, left_out = line.left_out(), "the WAL can't start more threads");
+                }
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -188,5 +194,20 @@ mod tests {
             }
             assert_eq!(pool.shared.state.lock().threads, 1);
         }
+    }
+
+    #[test]
+    fn a_thread_that_failed_to_start_does_not_limit_the_pool() {
+        let mut pool = IoThreads::new("t", THREADS, Arc::new(|task: Task| task()));
+        let (finish, finished) = mpsc::channel();
+        let busy = Box::new(move || finished.recv().expect("the test ends it"));
+        assert!(pool.submit(busy).expect("a thread starts").is_some());
+        // No system has the address space for this stack.
+        pool.stack_bytes = 1 << 60;
+        let queued = pool.submit(Box::new(|| ())).expect("it has a thread");
+        assert!(queued.is_none());
+        finish.send(()).expect("the task waits");
+        pool.stack_bytes = STACK_BYTES;
+        run_together(&mut pool, THREADS);
     }
 }
