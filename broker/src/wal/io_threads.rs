@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     const THREADS: usize = 8;
-    const LIMIT: Duration = Duration::from_secs(60);
+    const LIMIT: Duration = Duration::from_mins(1);
 
     type Task = Box<dyn FnOnce() + Send>;
 
