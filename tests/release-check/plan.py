@@ -143,12 +143,12 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
         *DEPLOYMENT, "broker/fuzz", "tests/k8s", files=pages_in(root, "broker", "operator", "tests/src", "tests/k8s")
     )
     unit = Step("unit", "tests/run unit --", unit_inputs, RUST_TESTS, LONG, expected_skip="that KUBECONFIG names")
-    yield Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE))
+    yield Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE), builds_for="(unit|process)-.*")
     yield from rust_steps(unit, UNIT_GROUPS)
     yield replace(unit, name="unit-schedules", command=f"{unit.command} --ignored many_schedules")
 
     build_releases = join([f"{HERE}/build-releases", str(cache / "releases"), *RELEASES])
-    yield Step("build-releases", build_releases, Inputs(excluded=("*",)))
+    yield Step("build-releases", build_releases, Inputs(excluded=("*",)), builds_for="process-.*")
     variables = {variable: str(cache / "releases" / commit / "chronik") for commit, variable in RELEASES.items()}
     variables |= LONG | {"CHRONIK_POWER_CUTS": "20"}
     process_inputs = inputs("tests/tests", files=pages_in(root, "tests/src", "tests/tests"))
@@ -162,7 +162,7 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
 
 
 def simulation_steps() -> Iterator[Step]:
-    yield Step("build-sim", "make sim SEED=0 SEEDS=0", inputs(), limit_minutes=BUILD_MINUTES)
+    yield Step("build-sim", "make sim SEED=0 SEEDS=0", inputs(), limit_minutes=BUILD_MINUTES, builds_for="sim-.*")
     for mode, (variable, start) in SIMULATIONS.items():
         simulation = Step(f"sim-{mode}", f"make sim {variable}", inputs(), r"(\d+) seeds from \d+ in ")
         yield from seed_steps(simulation, range(start, start + SEEDS_PER_MODE, SEEDS_PER_STEP), "SEED", "SEEDS")
@@ -182,9 +182,8 @@ def kubernetes_steps(lab: str) -> Iterator[Step]:
     """What `make e2e-long` runs."""
     variables = {"CHRONIK_E2E_LONG": "1", "CHRONIK_SEED": "1", "CHRONIK_LAB": lab}
     e2e = Step("k8s", f"{HERE}/in-cluster tests/k8s/run", inputs(*DEPLOYMENT, "tests/k8s"), RUST_TESTS, variables)
-    yield replace(
-        e2e, name="build-images", command=f"{e2e.command} --list", test_count=None, limit_minutes=BUILD_MINUTES
-    )
+    build = replace(e2e, name="build-images", command=f"{e2e.command} --list", test_count=None)
+    yield replace(build, limit_minutes=BUILD_MINUTES, builds_for="k8s-.*")
     yield from rust_steps(e2e, KUBERNETES_GROUPS, IDLE_OPERATOR_TEST)
 
 
@@ -198,7 +197,8 @@ def soak_steps() -> Iterator[Step]:
 
 def release_steps(lab: str) -> Iterator[Step]:
     """What users get: the optimised binaries, and `cargo install` with its own profile."""
-    yield Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT), limit_minutes=BUILD_MINUTES)
+    build = Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT), limit_minutes=BUILD_MINUTES)
+    yield replace(build, builds_for="soak-.*|idle-operator|packages|release")
     yield from soak_steps()
     idle = f"{HERE}/in-cluster cargo test --workspace --test reconcile -- --nocapture {IDLE_OPERATOR_TEST}"
     idle = f"CHRONIK_OPERATOR={DIST}/chronik-operator {idle}"

@@ -27,6 +27,22 @@ class Record:
     key: str = ""
     commit: str = ""
     seconds: int = 0
+    started: str = ""
+    """In UTC and ISO 8601, so that it orders the runs of all machines."""
+
+    @staticmethod
+    def parse(text: str | bytes, origin: str) -> "Record":
+        try:
+            values = json.loads(text)
+            values["result"] = Result(values["result"])
+            if all(type(values[it.name]) is it.type for it in fields(Record)):
+                return Record(**values)
+        except (ValueError, KeyError, TypeError):
+            pass  # Reported below, like a value of the wrong type.
+        return Record(Result.NOT_RUN, f"{origin} is damaged")
+
+    def to_json(self) -> str:
+        return json.dumps(asdict(self))
 
 
 class Records:
@@ -40,21 +56,15 @@ class Records:
     def read(self, step: str) -> Record:
         file = self.file(step, "json")
         try:
-            values = json.loads(file.read_bytes())
-            values["result"] = Result(values["result"])
-            if all(type(values[it.name]) is it.type for it in fields(Record)):
-                return Record(**values)
+            return Record.parse(file.read_bytes(), str(file))
         except FileNotFoundError:
             return Record(Result.NOT_RUN)
-        except (ValueError, KeyError, TypeError):
-            pass  # Reported below, like a value of the wrong type.
-        return Record(Result.NOT_RUN, f"{file} is damaged")
 
     def write(self, step: str, record: Record) -> None:
         """Leaves the old record or the new one, whenever the machine stops."""
         temporary = self.file(step, "new")
         with temporary.open("w") as file:
-            json.dump(asdict(record), file)
+            file.write(record.to_json())
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(self.file(step, "json"))

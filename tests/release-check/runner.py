@@ -7,9 +7,11 @@ import sys
 import time
 from collections import Counter
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO
 
+import history
 import supervisor
 from records import Record, Records, Result
 from sources import Snapshot
@@ -58,15 +60,21 @@ class Runner:
     root: Path
     records: Records
     steps: list[Step]
+    saved: dict[str, list[Record]]
     is_stopping: bool = False
     child: "subprocess.Popen[bytes] | None" = None
 
     def standing(self, step: Step, snapshot: Snapshot) -> Record:
-        """What the step's record means for the sources as they are now."""
-        record = self.records.read(step.name)
+        """What the step's records mean for the sources as they are now. The latest run on these sources counts."""
+        key, local = step.key(snapshot), self.records.read(step.name)
+        # Another machine's build is of no use to the steps that have yet to run.
+        users = (it for it in self.steps if re.fullmatch(step.builds_for, it.name))
+        is_needed_here = any(self.standing(it, snapshot).result != Result.PASSED for it in users)
+        saved = [] if is_needed_here else self.saved.get(step.name, [])
+        record = max([local, *saved], key=lambda it: (it.key == key, it.started, it.reason))
         if record.result == Result.NOT_RUN:
             return record
-        if record.key != step.key(snapshot):
+        if record.key != key:
             return replace(record, result=Result.STALE, reason=f"was: {record.result}")
         if uncommitted := [path for path in snapshot.uncommitted if path in step.inputs]:
             return replace(record, result=Result.STALE, reason=f"not committed: {first_of(uncommitted)}")
@@ -79,7 +87,7 @@ class Runner:
             raise RefusalError(f"the working tree has changes: {changes}. Commit or remove them, or use a clone")
         return snapshot
 
-    def run(self, selection: re.Pattern[str], budget_minutes: float, preparation: str) -> None:
+    def run(self, selection: re.Pattern[str], budget_minutes: float, preparation: str, *, repeat: bool) -> None:
         """`preparation` is a command that runs once, before the first step."""
         deadline = time.monotonic() + budget_minutes * 60
         try:
@@ -96,12 +104,25 @@ class Runner:
                 if self.is_stopping or not selection.search(step.name):
                     continue
                 snapshot = self.clean_snapshot()
-                if self.standing(step, snapshot).result == Result.PASSED:
+                if not repeat and self.standing(step, snapshot).result == Result.PASSED:
                     continue
                 if time.monotonic() >= deadline:
                     print(f"The {budget_minutes:g} minutes are over. The next run goes on with {step.name}.")
                     return
                 self.run_step(step, snapshot, lock)
+
+    def save(self) -> None:
+        """Commits the valid results that the history lacks."""
+        snapshot = self.clean_snapshot()
+        new = {
+            step.name: record
+            for step in self.steps
+            if (record := self.standing(step, snapshot)).result in history.SAVED_RESULTS
+            and record not in self.saved.get(step.name, [])
+        }
+        if new:
+            history.save(self.root, new)
+        print(f"Saved in a new commit: {' '.join(new)}." if new else "There is no new result to save.")
 
     def stop(self) -> None:
         self.is_stopping = True
@@ -128,7 +149,8 @@ class Runner:
     def run_step(self, step: Step, before: Snapshot, lock: IO[bytes]) -> None:
         log, skipped = self.records.file(step.name, "log"), self.records.file(step.name, "skipped")
         print(f"{time.strftime('%H:%M')} {step.name}: {log}", flush=True)
-        record = Record(Result.INTERRUPTED, "or still running", step.key(before), before.commit)
+        now = datetime.now(UTC).isoformat(timespec="milliseconds")
+        record = Record(Result.INTERRUPTED, "or still running", step.key(before), before.commit, started=now)
         self.records.write(step.name, record)
         skipped.write_text("")
         started = time.monotonic()
@@ -143,14 +165,19 @@ class Runner:
         self.records.write(step.name, replace(record, result=result, reason=reason, seconds=seconds))
         print(f"{time.strftime('%H:%M')} {step.name}: {result} {reason}".rstrip(), flush=True)
 
+    def origin(self, name: str, record: Record) -> str:
+        """Says that a result is a saved one, or else names the log of a step that has not passed."""
+        if record.started != self.records.read(name).started:
+            return "saved result"
+        return "" if record.result in (Result.PASSED, Result.NOT_RUN) else str(self.records.file(name, "log"))
+
     def report(self) -> bool:
         """Prints the table of all steps, and returns whether all have passed."""
         snapshot = Snapshot.take(self.root)
         records = {step.name: self.standing(step, snapshot) for step in self.steps}
         rows = [["step", "result", "time", "commit", "remark"]]
         for name, record in records.items():
-            has_log = record.result not in (Result.PASSED, Result.NOT_RUN)
-            remark = "; ".join(filter(None, [record.reason, str(self.records.file(name, "log")) if has_log else ""]))
+            remark = "; ".join(filter(None, [record.reason, self.origin(name, record)]))
             duration = f"{record.seconds // 60}:{record.seconds % 60:02}" if record.commit else ""
             rows.append([name, record.result, duration, record.commit[:8], remark])
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

@@ -29,6 +29,12 @@ class PlanTest(unittest.TestCase):
     def test_names_are_unique(self) -> None:
         self.assertEqual(len({step.name for step in STEPS}), len(STEPS))
 
+    def test_each_build_comes_before_the_steps_that_use_it(self) -> None:
+        for position, step in enumerate(STEPS):
+            users = [at for at, it in enumerate(STEPS) if re.fullmatch(step.builds_for, it.name)]
+            self.assertEqual(bool(users), step.name.startswith("build-"), step.name)
+            self.assertTrue(all(at > position for at in users), step.name)
+
     def test_every_tracked_file_is_an_input_and_code_is_one_of_more_than_lint(self) -> None:
         for path in git(ROOT, "ls-files", "-z").split("\0")[:-1]:
             self.assertTrue(any(path in step.inputs for step in STEPS), path)

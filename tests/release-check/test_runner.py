@@ -2,6 +2,7 @@
 
 import os
 import select
+import shutil
 import signal
 import subprocess
 import sys
@@ -47,6 +48,8 @@ class RunnerTest(unittest.TestCase):
         self.root = self.directory / "repository"
         (self.root / "docs").mkdir(parents=True)
         git(self.root, "init", "--quiet")
+        for name, value in {"user.name": "test", "user.email": "test@example.org", "commit.gpgsign": "false"}.items():
+            git(self.root, "config", name, value)
         self.commit("broker.rs")
         self.records = Records(self.directory / "records")
         os.mkfifo(self.directory / "started")
@@ -58,8 +61,7 @@ class RunnerTest(unittest.TestCase):
         with (self.root / path).open("a") as file:
             file.write("a line\n")
         git(self.root, "add", path)
-        identity = ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
-        git(self.root, *identity, "commit", "--quiet", "--message", "Change")
+        git(self.root, "commit", "--quiet", "--message", "Change")
 
     def start(self, steps: list[Step], *arguments: str) -> "subprocess.Popen[str]":
         (self.directory / "ran").write_text("")
@@ -85,6 +87,10 @@ class RunnerTest(unittest.TestCase):
             (process.returncode, (self.directory / "ran").read_text().split()), (code, ran.split()), output
         )
         return output
+
+    def save_and_change_machine(self, steps: list[Step]) -> None:
+        self.check(steps, "--save", code=0, ran="")
+        shutil.rmtree(self.records.directory)
 
     def hanging_process(self) -> int:
         self.assertTrue(select.select([self.started], [], [], WAIT_SECONDS)[0], "the step has started")
@@ -194,6 +200,55 @@ class RunnerTest(unittest.TestCase):
             file.write_bytes(content)
             self.assertEqual(self.records.read("a").reason, f"{file} is damaged")
         self.check(steps, code=0, ran="a")
+
+    def test_another_machine_continues_with_the_saved_results_until_they_are_stale(self) -> None:
+        steps = [replace(fake("lint"), inputs=Inputs()), fake("a"), fake("b")]
+        self.check(steps, "--steps=lint|a", code=1, ran="lint a")
+        self.save_and_change_machine(steps)
+        self.assertRegex(self.check(steps, code=0, ran="b"), r"a +passed .* saved result\nb +passed +\S+ +\w{8}\n")
+        self.save_and_change_machine(steps)
+        self.check(steps, code=0, ran="")
+        self.commit("docs/page.md")
+        self.check(steps, code=0, ran="lint")
+        self.commit("broker.rs")
+        self.check(steps, code=0, ran="lint a b")
+
+    def test_the_latest_run_counts_on_whichever_machine_it_was(self) -> None:
+        steps = [fake("a", "test ! -e ../broken")]
+        self.check(steps, code=0, ran="a")
+        first_run = self.records.read("a")
+        self.save_and_change_machine(steps)
+        (self.directory / "broken").touch()
+        self.check(steps, "--repeat", code=1, ran="a")
+        self.check(steps, "--save", code=0, ran="")
+        self.records.write("a", first_run)
+        self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed .* saved result")
+        (self.directory / "broken").unlink()
+        self.check(steps, code=0, ran="a")
+
+    def test_a_saved_build_is_repeated_only_while_a_step_needs_it(self) -> None:
+        steps = [replace(fake("build"), builds_for="a|b"), fake("a"), fake("b"), fake("b-other")]
+        self.check(steps, "--steps=build|a", code=1, ran="build a")
+        self.save_and_change_machine(steps)
+        self.check(steps, "--steps=build|b$", code=1, ran="build b")
+        self.save_and_change_machine(steps)
+        self.check(steps, code=0, ran="b-other")
+
+    def test_only_new_and_valid_results_are_saved(self) -> None:
+        steps = [fake("a"), replace(fake("lint"), inputs=Inputs()), fake("b", 'echo "b: no root" >"$CHRONIK_SKIPPED"')]
+        self.check(steps, code=1, ran="a lint b")
+        (self.root / "docs/page.md").touch()
+        self.assertIn("the working tree has changes", self.check(steps, "--save", code=2, ran=""))
+        self.commit("docs/page.md")
+        self.assertEqual(self.check(steps, "--save", code=0, ran=""), "Saved in a new commit: a.\n")
+        head = git(self.root, "rev-parse", "HEAD")
+        self.assertIn("no new result", self.check(steps, "--save", code=0, ran=""))
+        self.assertEqual(git(self.root, "rev-parse", "HEAD"), head)
+
+    def test_a_damaged_saved_result_is_reported_and_its_step_runs(self) -> None:
+        git(self.root, "commit", "--quiet", "--allow-empty", "--message", 'Release-check: a {"result": "passed"}')
+        self.assertRegex(self.check([fake("a")], "--status", code=1, ran=""), r"its result in commit \w+ is damaged")
+        self.check([fake("a")], code=0, ran="a")
 
 
 class JudgeTest(unittest.TestCase):

@@ -1,0 +1,29 @@
+"""Results in commit messages, so that a check can continue on another machine. A file would change what is checked."""
+
+from collections import defaultdict
+from pathlib import Path
+
+from records import Record, Result
+from sources import git
+
+PREFIX = "Release-check: "
+# The other results describe the machine or the run, not the sources.
+SAVED_RESULTS = (Result.PASSED, Result.FAILED, Result.TIMED_OUT)
+
+
+def read_saved(root: Path) -> dict[str, list[Record]]:
+    """The records of each step in the history of HEAD."""
+    saved = defaultdict(list)
+    for entry in git(root, "log", "-z", "--no-show-signature", f"--grep=^{PREFIX}", "--format=%h%n%B").split("\0"):
+        commit, *lines = entry.split("\n")
+        for line in lines:
+            if line.startswith(PREFIX):
+                step, _, text = line.removeprefix(PREFIX).partition(" ")
+                saved[step].append(Record.parse(text, f"its result in commit {commit}"))
+    return saved
+
+
+def save(root: Path, records: dict[str, Record]) -> None:
+    """Makes a commit that changes no file."""
+    lines = "\n".join(f"{PREFIX}{step} {record.to_json()}" for step, record in records.items())
+    git(root, "commit", "--quiet", "--allow-empty", "--only", "-m", "Save results of the release check", "-m", lines)
