@@ -23,7 +23,7 @@ def read_saved(root: Path) -> dict[str, list[Record]]:
     return saved
 
 
-def save(root: Path, records: dict[str, Record]) -> None:
+def save(root: Path, records: list[tuple[str, Record]]) -> None:
     """Makes a commit that changes no file."""
-    lines = "\n".join(f"{PREFIX}{step} {record.to_json()}" for step, record in records.items())
+    lines = "\n".join(f"{PREFIX}{step} {record.to_json()}" for step, record in records)
     git(root, "commit", "--quiet", "--allow-empty", "--only", "-m", "Save results of the release check", "-m", lines)

@@ -1,4 +1,4 @@
-"""The latest result and the log of each step, in a directory that outlives a clone."""
+"""The results and the latest log of each step, in a directory that outlives a clone."""
 
 import fcntl
 import json
@@ -27,8 +27,8 @@ class Record:
     key: str = ""
     commit: str = ""
     seconds: int = 0
-    started: str = ""
-    """In UTC and ISO 8601, so that it orders the runs of all machines."""
+    started: int = 0
+    """Unix time, but after that of each run that was known then, because the clocks of machines differ."""
 
     @staticmethod
     def parse(text: str | bytes, origin: str) -> "Record":
@@ -40,6 +40,9 @@ class Record:
         except (ValueError, KeyError, TypeError):
             pass  # Reported below, like a value of the wrong type.
         return Record(Result.NOT_RUN, f"{origin} is damaged")
+
+    def is_damaged(self) -> bool:
+        return self.result == Result.NOT_RUN and bool(self.reason)
 
     def to_json(self) -> str:
         return json.dumps(asdict(self))
@@ -53,18 +56,23 @@ class Records:
     def file(self, step: str, suffix: str) -> Path:
         return self.directory / f"{step}.{suffix}"
 
-    def read(self, step: str) -> Record:
+    def read_all(self, step: str) -> list[Record]:
+        """The latest record for each hash, oldest first. So a failure still counts after a change is reverted."""
         file = self.file(step, "json")
         try:
-            return Record.parse(file.read_bytes(), str(file))
+            return [Record.parse(line, str(file)) for line in file.read_bytes().split(b"\n")]
         except FileNotFoundError:
-            return Record(Result.NOT_RUN)
+            return [Record(Result.NOT_RUN)]
+
+    def read(self, step: str) -> Record:
+        return self.read_all(step)[-1]
 
     def write(self, step: str, record: Record) -> None:
         """Leaves the old record or the new one, whenever the machine stops."""
+        kept = [it for it in self.read_all(step) if it.result != Result.NOT_RUN and it.key != record.key]
         temporary = self.file(step, "new")
         with temporary.open("w") as file:
-            file.write(record.to_json())
+            file.write("\n".join(it.to_json() for it in [*kept, record]))
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(self.file(step, "json"))

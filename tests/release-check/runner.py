@@ -7,7 +7,6 @@ import sys
 import time
 from collections import Counter
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO
 
@@ -27,7 +26,7 @@ COLOURS = re.compile(r"\x1b\[[\d;]*m")
 
 
 class RefusalError(Exception):
-    """No step can run now. The message says why."""
+    """No step can run now, or no result be saved. The message says why."""
 
 
 def first_of(items: list[str]) -> str:
@@ -66,12 +65,14 @@ class Runner:
 
     def standing(self, step: Step, snapshot: Snapshot) -> Record:
         """What the step's records mean for the sources as they are now. The latest run on these sources counts."""
-        key, local = step.key(snapshot), self.records.read(step.name)
+        key, local = step.key(snapshot), self.records.read_all(step.name)
+        if damaged := [it for it in local if it.is_damaged()]:
+            return damaged[0]  # It may have been a failure.
         # Another machine's build is of no use to the steps that have yet to run.
         users = (it for it in self.steps if re.fullmatch(step.builds_for, it.name))
         is_needed_here = any(self.standing(it, snapshot).result != Result.PASSED for it in users)
         saved = [] if is_needed_here else self.saved.get(step.name, [])
-        record = max([local, *saved], key=lambda it: (it.key == key, it.started, it.reason))
+        record = max(local + saved, key=lambda it: (it.key == key, it.started, it.is_damaged()))
         if record.result == Result.NOT_RUN:
             return record
         if record.key != key:
@@ -112,17 +113,21 @@ class Runner:
                 self.run_step(step, snapshot, lock)
 
     def save(self) -> None:
-        """Commits the valid results that the history lacks."""
-        snapshot = self.clean_snapshot()
-        new = {
-            step.name: record
+        """Commits the results that the history lacks. Stale ones too: they may hold with other variables."""
+        new = [
+            (step.name, record)
             for step in self.steps
-            if (record := self.standing(step, snapshot)).result in history.SAVED_RESULTS
-            and record not in self.saved.get(step.name, [])
-        }
-        if new:
+            for record in self.records.read_all(step.name)
+            if record.result in history.SAVED_RESULTS and record not in self.saved.get(step.name, [])
+        ]
+        if not new:
+            print("There is no new result to save.")
+            return
+        try:
             history.save(self.root, new)
-        print(f"Saved in a new commit: {' '.join(new)}." if new else "There is no new result to save.")
+        except subprocess.CalledProcessError:
+            raise RefusalError("git commit has failed, so no result is saved") from None
+        print(f"Saved in a new commit: {' '.join(name for name, _ in new)}.")
 
     def stop(self) -> None:
         self.is_stopping = True
@@ -149,7 +154,8 @@ class Runner:
     def run_step(self, step: Step, before: Snapshot, lock: IO[bytes]) -> None:
         log, skipped = self.records.file(step.name, "log"), self.records.file(step.name, "skipped")
         print(f"{time.strftime('%H:%M')} {step.name}: {log}", flush=True)
-        now = datetime.now(UTC).isoformat(timespec="milliseconds")
+        earlier = self.records.read_all(step.name) + self.saved.get(step.name, [])
+        now = max(int(time.time()), *(it.started + 1 for it in earlier))
         record = Record(Result.INTERRUPTED, "or still running", step.key(before), before.commit, started=now)
         self.records.write(step.name, record)
         skipped.write_text("")
@@ -166,10 +172,12 @@ class Runner:
         print(f"{time.strftime('%H:%M')} {step.name}: {result} {reason}".rstrip(), flush=True)
 
     def origin(self, name: str, record: Record) -> str:
-        """Says that a result is a saved one, or else names the log of a step that has not passed."""
-        if record.started != self.records.read(name).started:
+        """Says that a result is a saved one, or names the log of a step that has not passed, if that is still there."""
+        local = [it.started for it in self.records.read_all(name)]
+        if record.started not in local:
             return "saved result"
-        return "" if record.result in (Result.PASSED, Result.NOT_RUN) else str(self.records.file(name, "log"))
+        has_log = record.started == local[-1] and record.result not in (Result.PASSED, Result.NOT_RUN)
+        return str(self.records.file(name, "log")) if has_log else ""
 
     def report(self) -> bool:
         """Prints the table of all steps, and returns whether all have passed."""

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import plan
 from sources import git
-from step import Step
+from step import REMOVED_VARIABLES, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 STEPS = plan.all_steps(ROOT, Path("/cache"), "/lab")
@@ -77,6 +77,10 @@ class PlanTest(unittest.TestCase):
         help_line = next(line for line in (ROOT / "Makefile").read_text().splitlines() if line.startswith("sim:"))
         modes = {variable for variable, _ in plan.SIMULATIONS.values()}
         self.assertEqual(modes, {"", *re.findall(r"\w+=1", help_line)})
+
+    def test_no_mode_of_the_simulation_is_inherited(self) -> None:
+        names = [variable.removesuffix("=1") for variable, _ in plan.SIMULATIONS.values() if variable]
+        self.assertEqual([name for name in names if not REMOVED_VARIABLES.fullmatch(name)], [])
 
     def test_every_long_case_of_the_damage_matrix_runs_once(self) -> None:
         steps = [step for step in STEPS if step.name.startswith("process-damage")]

@@ -216,7 +216,9 @@ class RunnerTest(unittest.TestCase):
     def test_the_latest_run_counts_on_whichever_machine_it_was(self) -> None:
         steps = [fake("a", "test ! -e ../broken")]
         self.check(steps, code=0, ran="a")
-        first_run = self.records.read("a")
+        # The first machine's clock is far ahead.
+        first_run = replace(self.records.read("a"), started=2**40)
+        self.records.write("a", first_run)
         self.save_and_change_machine(steps)
         (self.directory / "broken").touch()
         self.check(steps, "--repeat", code=1, ran="a")
@@ -234,13 +236,29 @@ class RunnerTest(unittest.TestCase):
         self.save_and_change_machine(steps)
         self.check(steps, code=0, ran="b-other")
 
-    def test_only_new_and_valid_results_are_saved(self) -> None:
-        steps = [fake("a"), replace(fake("lint"), inputs=Inputs()), fake("b", 'echo "b: no root" >"$CHRONIK_SKIPPED"')]
-        self.check(steps, code=1, ran="a lint b")
-        (self.root / "docs/page.md").touch()
-        self.assertIn("the working tree has changes", self.check(steps, "--save", code=2, ran=""))
-        self.commit("docs/page.md")
+    def test_a_saved_result_hides_no_later_failure(self) -> None:
+        steps = [fake("a", "test ! -e ../broken")]
+        self.check(steps, code=0, ran="a")
+        self.check(steps, "--save", code=0, ran="")
+        (self.directory / "broken").touch()
+        self.check(steps, "--repeat", code=1, ran="a")
+        self.commit("broker.rs")
+        self.check(steps, code=1, ran="a")
+        git(self.root, "revert", "--no-edit", "HEAD")
+        self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed")
+        self.records.file("a", "json").write_text("")
+        self.assertIn("is damaged", self.check(steps, "--status", code=1, ran=""))
+
+    def test_results_are_saved_once_with_any_variables_and_without_staged_changes(self) -> None:
+        steps = [fake("a"), fake("b", 'echo "b: no root" >"$CHRONIK_SKIPPED"')]
+        self.check(steps, code=1, ran="a b")
+        (self.root / "new.rs").touch()
+        git(self.root, "add", "new.rs")
+        self.variables |= {"RUSTFLAGS": "--cfg other", "GIT_AUTHOR_NAME": ""}
+        self.assertIn("no result is saved", self.check(steps, "--save", code=2, ran=""))
+        self.variables["GIT_AUTHOR_NAME"] = "test"
         self.assertEqual(self.check(steps, "--save", code=0, ran=""), "Saved in a new commit: a.\n")
+        self.assertEqual(git(self.root, "diff", "HEAD~", "HEAD"), "")
         head = git(self.root, "rev-parse", "HEAD")
         self.assertIn("no new result", self.check(steps, "--save", code=0, ran=""))
         self.assertEqual(git(self.root, "rev-parse", "HEAD"), head)
