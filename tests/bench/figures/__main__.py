@@ -60,7 +60,7 @@ class Run:
         print(path if named else f"{path}, as it was last built")
         for job in self.jobs(path):
             result = job.stored()
-            print(f"{job.measurement.name:16}{f'measured on {result.date}' if result else 'missing'}")
+            print(f"{job.measurement.name:24}{f'measured on {result.date}' if result else 'missing'}")
 
     def measure_and_write(self) -> None:
         selected, named = self.selected(), named_binary(self.root, self.variables)
@@ -87,7 +87,7 @@ class Run:
 
     def measure(self, job: Job, binary: Path) -> bool:
         """Returns whether the result is there. A failure doesn't keep the other measurements from running."""
-        print(f"{job.measurement.name:16}", end="", flush=True)
+        print(f"{job.measurement.name:24}", end="", flush=True)
         if result := job.stored():
             print(f"measured on {result.date}")
             return True
