@@ -6,12 +6,12 @@ from .measurement import Measurement, Series
 from .render import Lowest, Ratio, Table, of_kafka
 
 
-def matrix(name: str, setup: str) -> Callable[[str, str], Series]:
+def matrix(name: str, setup: str, rounds: int = 3) -> Callable[[str, str], Series]:
     """Returns a function from a case of this setup (peer/cmd/compare/matrix.go) and a metric to their series."""
     measurement = Measurement(
         name,
         "tests/bench/run",
-        size="-rounds 3 -warmup 2 -seconds 3",
+        size=f"-rounds {rounds} -warmup 2 -seconds 3",
         trial_size="-rounds 1 -warmup 1 -seconds 1",
         sources=("tests/disk/volume*",),
         is_matrix=True,
@@ -23,7 +23,8 @@ def matrix(name: str, setup: str) -> Callable[[str, str], Series]:
     return series
 
 
-one_node = matrix("one-node", "standalone")
+# Despite its warm-up, Kafka still gets faster in the first two rounds of the first case, which the README shows.
+one_node = matrix("one-node", "standalone", rounds=5)
 three_nodes = matrix("three-nodes", "3 nodes")
 volume = matrix("volume", "volume")
 two_volumes = matrix("two-volumes", "2 volumes of 60 MB/s")
