@@ -23,7 +23,7 @@ def matrix(name: str, setup: str, rounds: int = 3) -> Callable[[str, str], Serie
     return series
 
 
-# Despite its warm-up, Kafka still gets faster in the first two rounds of the first case, which the README shows.
+# Despite its warm-up, Kafka still gets faster from round to round in the first case, which the README shows.
 one_node = matrix("one-node", "standalone", rounds=5)
 three_nodes = matrix("three-nodes", "3 nodes")
 volume = matrix("volume", "volume")

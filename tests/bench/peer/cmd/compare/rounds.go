@@ -133,10 +133,12 @@ func (s *side) run(c scenario, topic string) (r result) {
 		check(checkMemory())
 	}
 	r.writtenBefore = s.written()
+	threads := threadStats(s.pids)
 	r.line = s.bench(c.runArgs(topic)...)
 	start := time.Now()
 	s.sync()
 	r.syncSeconds = time.Since(start).Seconds()
+	r.jitPercent = compilerPercent(threads, threadStats(s.pids))
 	check(json.Unmarshal(r.line, &r))
 	return r
 }
