@@ -64,9 +64,6 @@ class Records:
         except FileNotFoundError:
             return [Record(Result.NOT_RUN)]
 
-    def read(self, step: str) -> Record:
-        return self.read_all(step)[-1]
-
     def write(self, step: str, record: Record) -> None:
         """Leaves the old record or the new one, whenever the machine stops."""
         kept = [it for it in self.read_all(step) if it.result != Result.NOT_RUN and it.key != record.key]

@@ -186,7 +186,7 @@ class RunnerTest(unittest.TestCase):
         runner.kill()
         subprocess.run(["flock", self.records.directory / "lock", "true"], check=True, timeout=WAIT_SECONDS)
         self.assertFalse(is_alive(hanging))
-        self.assertEqual(self.records.read("b").result, Result.INTERRUPTED)
+        self.assertEqual(self.records.read_all("b")[-1].result, Result.INTERRUPTED)
         (self.directory / "resumed").touch()
         self.check(steps, code=0, ran="b")
 
@@ -198,7 +198,7 @@ class RunnerTest(unittest.TestCase):
         wrong_type = whole.replace(b'"seconds": ', b'"seconds": [').replace(b"}", b"]}")
         for content in [b"", b"\xff\0", b"[]", b'{"result": "passed"}', whole[:-5], wrong_type]:
             file.write_bytes(content)
-            self.assertEqual(self.records.read("a").reason, f"{file} is damaged")
+            self.assertEqual(self.records.read_all("a")[-1].reason, f"{file} is damaged")
         self.check(steps, code=0, ran="a")
 
     def test_another_machine_continues_with_the_saved_results_until_they_are_stale(self) -> None:
@@ -217,7 +217,7 @@ class RunnerTest(unittest.TestCase):
         steps = [fake("a", "test ! -e ../broken")]
         self.check(steps, code=0, ran="a")
         # The first machine's clock is far ahead.
-        first_run = replace(self.records.read("a"), started=2**40)
+        first_run = replace(self.records.read_all("a")[-1], started=2**40)
         self.records.write("a", first_run)
         self.save_and_change_machine(steps)
         (self.directory / "broken").touch()
