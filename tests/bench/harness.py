@@ -38,9 +38,10 @@ def chronik(*arguments: str) -> str:
 
 
 @functools.cache
-def load_generator() -> Path:
-    run("go", "build", "-C", HERE / "peer", "-buildvcs=false", "-o", f"{CACHE}/bench/", "./cmd/bench")
-    return CACHE / "bench/bench"
+def tool(name: str) -> Path:
+    """Builds a program of peer/cmd."""
+    run("go", "build", "-C", HERE / "peer", "-buildvcs=false", "-o", f"{CACHE}/bench/", f"./cmd/{name}")
+    return CACHE / "bench" / name
 
 
 @dataclass
@@ -51,7 +52,7 @@ class Cluster:
     def load(self, arguments: str) -> Any:
         """Runs the load generator, and returns its report."""
         own = ["--brokers", self.bootstrap, "--pid", ",".join(map(str, self.pids))]
-        report = json.loads(run(load_generator(), *arguments.split(), *own))
+        report = json.loads(run(tool("bench"), *arguments.split(), *own))
         assert not report["errors"], f"the load failed: {report['first_error']}"
         return report
 

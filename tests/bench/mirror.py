@@ -2,10 +2,10 @@
 """Measures the CPU time of copying records out of Apache Kafka: a mirror, and MirrorMaker 2 with its destination.
 
 Each destination is one node. In each round, both take turns copying a topic while it is written as fast as possible.
-The first round of each warms up the JVMs, and is not counted.
+Before that, MirrorMaker copies until it is warm, and the first round is not counted.
 
-Needs a release build (CHRONIK_BIN), Go, a JDK, Maven, and about 25 times MEBIBYTES of disk. Variables: MEBIBYTES (256)
-for each round; ROUNDS (5); PORT (19092) is the first of 300 ports.
+Needs a release build (CHRONIK_BIN), Go, a JDK, Maven, and disk space of 5 GB plus 25 times MEBIBYTES. Variables:
+MEBIBYTES (256) for each round; ROUNDS (5); WARMUP_SECONDS (360) at most; PORT (19092) is the first of 300 ports.
 """
 
 import contextlib
@@ -17,12 +17,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import KAFKA, PORT, Cluster, chronik, cluster, record, spread, wait_until
+from harness import KAFKA, PORT, Cluster, chronik, cluster, record, run, spread, tool, wait_until
 
 SOURCE, OTHER_KAFKA = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 100}"
 ADMIN = f"127.0.0.1:{PORT + 260}"
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
 MEBIBYTES = int(os.environ.get("MEBIBYTES", "256"))
+WARMUP_SECONDS = os.environ.get("WARMUP_SECONDS", "360")
 VALUE_BYTES = 1024
 RECORDS = MEBIBYTES * (1 << 20) // VALUE_BYTES
 # Tuned for throughput, and without the connectors for heartbeats and group offsets.
@@ -61,14 +62,17 @@ class Copier:
 
     def copied(self) -> int:
         with contextlib.suppress(subprocess.CalledProcessError):  # The topic is not there yet.
-            topic = json.loads(
-                chronik("--bootstrap", self.destination, "topic", "describe", self.topic, "--output=json")
-            )
-            return sum(partition["end_offset"] or 0 for partition in topic["partitions"])
+            return record_count(self.destination, self.topic)
         return 0
 
     def wait_until_copied(self, records: int) -> None:
         wait_until(f"{self.name} to copy {records} records", lambda: self.copied() >= records, interval_seconds=0.5)
+
+    def warm_up(self) -> None:
+        load = f"produce --brokers {SOURCE} --topic {self.topic} --size {VALUE_BYTES} --rate 6000 --seconds 10"
+        flags = ["-warm-pids", ",".join(map(str, self.pids)), "-jit-seconds", WARMUP_SECONDS]
+        run(tool("compare"), *flags, tool("bench"), *load.split())
+        self.wait_until_copied(record_count(SOURCE, self.topic))
 
     def measure(self, source: Cluster) -> float:
         """MiB for each CPU-second."""
@@ -76,6 +80,11 @@ class Copier:
         produce(source, self.topic)
         self.wait_until_copied(goal)
         return MEBIBYTES / (self.cpu_seconds() - before)
+
+
+def record_count(bootstrap: str, topic: str) -> int:
+    description = json.loads(chronik("--bootstrap", bootstrap, "topic", "describe", topic, "--output=json"))
+    return sum(partition["end_offset"] or 0 for partition in description["partitions"])
 
 
 def produce(source: Cluster, topic: str) -> None:
@@ -110,6 +119,8 @@ def main() -> None:
         ]
         for copier in copiers:
             copier.wait_until_copied(RECORDS)
+            if copier.side == "kafka":
+                copier.warm_up()
         rounds = [[copier.measure(source) for copier in copiers] for _ in range(ROUNDS + 1)][1:]
     for copier, rates in zip(copiers, zip(*rounds, strict=True), strict=True):
         print(f"{copier.name}: {spread(rates, 1)} MiB for each CPU-second")

@@ -16,13 +16,14 @@ from typing import IO
 from . import FiguresError
 
 # Only a benchmark that hangs takes so long.
-TIMEOUT_SECONDS = 1200
+TIMEOUT_SECONDS = 2400
 # For stopping its brokers and removing its volumes.
 CLEANUP_SECONDS = 200
 # A benchmark inherits only these variables. Another, such as ROUNDS, would change it but not its definition.
 INHERITED = re.compile(r"PATH|HOME|LANG|TMPDIR|XDG_\w+|GO\w+|JAVA_HOME|MAVEN_\w+|SSL_CERT_\w+|(?i:\w+_proxy)")
 # The files that a measurement depends on, besides its script and its own `sources`.
 SHARED_SOURCES = (
+    "tests/go.mod",
     "tests/bench/side",
     "tests/bench/*.sh",
     "tests/bench/harness.py",

@@ -6,13 +6,13 @@ from .measurement import Measurement, Series
 from .render import Lowest, Ratio, Table, of_kafka
 
 
-def matrix(name: str, setup: str, rounds: int = 3) -> Callable[[str, str], Series]:
+def matrix(name: str, setup: str) -> Callable[[str, str], Series]:
     """Returns a function from a case of this setup (peer/cmd/compare/matrix.go) and a metric to their series."""
     measurement = Measurement(
         name,
         "tests/bench/run",
-        size=f"-rounds {rounds} -warmup 2 -seconds 3",
-        trial_size="-rounds 1 -warmup 1 -seconds 1",
+        size="-rounds 3 -warmup 2 -seconds 3",
+        trial_size="-rounds 1 -warmup 1 -seconds 1 -jit-seconds 0",
         sources=("tests/disk/volume*",),
         is_matrix=True,
     )
@@ -23,8 +23,7 @@ def matrix(name: str, setup: str, rounds: int = 3) -> Callable[[str, str], Serie
     return series
 
 
-# Despite its warm-up, Kafka still gets faster from round to round in the first case, which the README shows.
-one_node = matrix("one-node", "standalone", rounds=5)
+one_node = matrix("one-node", "standalone")
 three_nodes = matrix("three-nodes", "3 nodes")
 volume = matrix("volume", "volume")
 two_volumes = matrix("two-volumes", "2 volumes of 60 MB/s")
@@ -37,15 +36,15 @@ KAFKA_FAILOVER = Measurement(
 )
 START = Measurement("start", "tests/bench/start", "PARTITIONS=10000 ROUNDS=5", "PARTITIONS=1000 ROUNDS=1")
 PARTITIONS = Measurement("partitions", "tests/bench/partitions NODES=3", "FEW=1000 MANY=10000", "FEW=6 MANY=60", runs=3)
-TLS = Measurement("tls", "tests/bench/tls", "RECORDS=1000000 ROUNDS=3", "RECORDS=20000 ROUNDS=1")
+TLS = Measurement("tls", "tests/bench/tls", "RECORDS=1000000 ROUNDS=3", "RECORDS=20000 ROUNDS=1 WARMUP_SECONDS=0")
 TRANSACTIONS = Measurement(
     "transactions",
     "tests/bench/transactions",
-    "WARMUP_SECONDS=100 ROUND_SECONDS=6 ROUNDS=3",
-    "WARMUP_SECONDS=1 ROUND_SECONDS=1 ROUNDS=1",
+    "ROUND_SECONDS=6 ROUNDS=3",
+    "WARMUP_SECONDS=0 ROUND_SECONDS=1 ROUNDS=1",
     sources=("tests/java/run", "tests/java/pom.xml", "tests/java/TransactionCost.java"),
 )
-MIRROR = Measurement("mirror", "tests/bench/mirror.py", "MEBIBYTES=128 ROUNDS=3", "MEBIBYTES=16 ROUNDS=1")
+MIRROR = Measurement("mirror", "tests/bench/mirror.py", "MEBIBYTES=128 ROUNDS=3", "MEBIBYTES=16 ROUNDS=1 WARMUP_SECONDS=0")
 TIERED = Measurement("tiered", "tests/bench/tiered-reads.py", "ROUNDS=3", "MEBIBYTES=320 ROUNDS=1", runs=2)
 PROFILE = Measurement("profile", "tests/bench/profile.py", "ROUND_SECONDS=1.5", "ROUND_SECONDS=0.3", runs=2)
 SCALING = Measurement("scaling", "tests/bench/scaling.py", "ROUND_SECONDS=7", "ROUND_SECONDS=1", runs=2)
@@ -54,7 +53,7 @@ SCALING = Measurement("scaling", "tests/bench/scaling.py", "ROUND_SECONDS=7", "R
 TASKS, PING = "128 tasks acks=all, 256 B", "ping acks=all, 256 B"
 FLOOD, BULK, DURABLE_FLOOD = "flood acks=1, 256 B", "flood acks=1, 1 KiB", "flood acks=all, 256 B"
 RATE, CPU, P50, P99 = "records/s", "CPU µs/record", "p50 ms", "p99 ms"
-CONSUMER_P99 = "p99 ms to the consumer"
+CONSUMER_P99, JIT = "p99 ms to the consumer", "JIT compiler, % of CPU"
 
 
 def with_kafka(series: Series) -> list[Series]:
@@ -74,9 +73,9 @@ def failover(case: str) -> list[Series]:
 
 
 APPLICATION_RATES = Table(
-    ["load", "CPU per record, µs", "to Kafka", "p99 to the consumer, ms", "Kafka"],
+    ["load", "CPU per record, µs", "to Kafka", "p99 to the consumer, ms", "Kafka", "JIT, %"],
     {
-        label: [*with_ratio(setup(case, CPU)), *with_kafka(setup(case, CONSUMER_P99))]
+        label: [*with_ratio(setup(case, CPU)), *with_kafka(setup(case, CONSUMER_P99)), of_kafka(setup(case, JIT))]
         for label, setup, case in [
             ("2,000 records/s", applications, "2000/s, 100 partitions, 1 group, no sessions"),
             ("… with four groups", applications, "2000/s, 100 partitions, 4 groups, no sessions"),
@@ -88,9 +87,9 @@ APPLICATION_RATES = Table(
 )
 
 APPLICATION_FLOODS = Table(
-    ["flood", "records/s", "to Kafka", "CPU per record, µs", "to Kafka"],
+    ["flood", "records/s", "to Kafka", "CPU per record, µs", "to Kafka", "JIT, %"],
     {
-        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU))]
+        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU)), of_kafka(setup(case, JIT))]
         for label, setup, case in [
             ("100 partitions", applications, "flood, 100 partitions, 1 group, no sessions"),
             ("… with four groups and fetch sessions", applications, "flood, 100 partitions, 4 groups"),
@@ -100,9 +99,9 @@ APPLICATION_FLOODS = Table(
 )
 
 THROUGHPUT = Table(
-    ["load", "records/s", "to Kafka", "CPU per record, µs", "to Kafka"],
+    ["load", "records/s", "to Kafka", "CPU per record, µs", "to Kafka", "JIT, %"],
     {
-        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU))]
+        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU)), of_kafka(setup(case, JIT))]
         for label, setup, case in [
             ("128 tasks", one_node, TASKS),
             ("flood, acks=1", one_node, FLOOD),

@@ -5,10 +5,11 @@ import (
 	"testing"
 )
 
+func stat(name string, user, system int) string {
+	return fmt.Sprintf("7 (%s) S 1 1 1 0 -1 0 0 0 0 0 %d %d 0 0 20 0 9 0 1 1 1 1", name, user, system)
+}
+
 func TestTheCompilersShareCountsOnlyTheTimeBetweenTheSamples(t *testing.T) {
-	stat := func(name string, user, system int) string {
-		return fmt.Sprintf("7 (%s) S 1 1 1 0 -1 0 0 0 0 0 %d %d 0 0 20 0 9 0 1 1 1 1", name, user, system)
-	}
 	before := map[string]string{
 		"c2": stat("C2 CompilerThre", 9000, 0), "io": stat("data-plane) kaf", 100, 100), "ended": stat("GC", 500, 0),
 	}

@@ -66,10 +66,7 @@ func startSides(k setup, sides []*side) (started []*side) {
 			check(err)
 		}
 		if s.role == kafka {
-			for _, w := range k.warmups() {
-				s.bench(append(strings.Fields(w), "--rf", k.rf())...)
-			}
-			s.sync()
+			s.warmUpSetup(k)
 		}
 		started = append(started, s)
 	}
@@ -82,6 +79,11 @@ func runCase(number int, c scenario) *row {
 		c.topic = cmp.Or(c.topic, fmt.Sprint("case-", number))
 		for _, s := range c.sides {
 			s.run(c, c.topic)
+		}
+	}
+	for _, s := range c.sides {
+		if s.role == kafka {
+			s.warmUpCase(c, cmp.Or(c.topic, fmt.Sprintf("case-%d-warm", number)))
 		}
 	}
 	runs := map[*side][]result{}
@@ -133,12 +135,14 @@ func (s *side) run(c scenario, topic string) (r result) {
 		check(checkMemory())
 	}
 	r.writtenBefore = s.written()
-	threads := threadStats(s.pids)
+	if s.role == kafka {
+		threads := threadStats(s.pids)
+		defer func() { r.jitPercent = compilerPercent(threads, threadStats(s.pids)) }()
+	}
 	r.line = s.bench(c.runArgs(topic)...)
 	start := time.Now()
 	s.sync()
 	r.syncSeconds = time.Since(start).Seconds()
-	r.jitPercent = compilerPercent(threads, threadStats(s.pids))
 	check(json.Unmarshal(r.line, &r))
 	return r
 }
