@@ -57,7 +57,7 @@ class Records:
         return self.directory / f"{step}.{suffix}"
 
     def read_all(self, step: str) -> list[Record]:
-        """The latest record for each hash, oldest first. So a failure still counts after a change is reverted."""
+        """The record of each run, oldest first. So a failure is saved, and counts again after a change is reverted."""
         file = self.file(step, "json")
         try:
             return [Record.parse(line, str(file)) for line in file.read_bytes().split(b"\n")]
@@ -66,7 +66,7 @@ class Records:
 
     def write(self, step: str, record: Record) -> None:
         """Leaves the old record or the new one, whenever the machine stops."""
-        kept = [it for it in self.read_all(step) if it.result != Result.NOT_RUN and it.key != record.key]
+        kept = [it for it in self.read_all(step) if it.result != Result.NOT_RUN and it.started != record.started]
         temporary = self.file(step, "new")
         with temporary.open("w") as file:
             file.write("\n".join(it.to_json() for it in [*kept, record]))

@@ -91,6 +91,7 @@ class RunnerTest(unittest.TestCase):
     def save_and_change_machine(self, steps: list[Step]) -> None:
         self.check(steps, "--save", code=0, ran="")
         shutil.rmtree(self.records.directory)
+        self.records = Records(self.records.directory)
 
     def hanging_process(self) -> int:
         self.assertTrue(select.select([self.started], [], [], WAIT_SECONDS)[0], "the step has started")
@@ -222,7 +223,7 @@ class RunnerTest(unittest.TestCase):
         self.save_and_change_machine(steps)
         (self.directory / "broken").touch()
         self.check(steps, "--repeat", code=1, ran="a")
-        self.check(steps, "--save", code=0, ran="")
+        self.save_and_change_machine(steps)
         self.records.write("a", first_run)
         self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed .* saved result")
         (self.directory / "broken").unlink()
@@ -249,6 +250,16 @@ class RunnerTest(unittest.TestCase):
         self.records.file("a", "json").write_text("")
         self.assertIn("is damaged", self.check(steps, "--status", code=1, ran=""))
 
+    def test_a_failure_is_saved_although_a_later_run_was_skipped(self) -> None:
+        steps = [fake("a", ". ../script")]
+        for script, code in [("true", 0), ("false", 1), ('echo "a: no root" >"$CHRONIK_SKIPPED"', 1)]:
+            (self.directory / "script").write_text(script)
+            self.check(steps, "--repeat", code=code, ran="a")
+            if code == 0:
+                self.check(steps, "--save", code=0, ran="")
+        self.save_and_change_machine(steps)
+        self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed .* saved result")
+
     def test_results_are_saved_once_with_any_variables_and_without_staged_changes(self) -> None:
         steps = [fake("a"), fake("b", 'echo "b: no root" >"$CHRONIK_SKIPPED"')]
         self.check(steps, code=1, ran="a b")
@@ -264,9 +275,13 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(git(self.root, "rev-parse", "HEAD"), head)
 
     def test_a_damaged_saved_result_is_reported_and_its_step_runs(self) -> None:
+        self.check([fake("a")], code=0, ran="a")
+        self.save_and_change_machine([fake("a")])
         git(self.root, "commit", "--quiet", "--allow-empty", "--message", 'Release-check: a {"result": "passed"}')
         self.assertRegex(self.check([fake("a")], "--status", code=1, ran=""), r"its result in commit \w+ is damaged")
         self.check([fake("a")], code=0, ran="a")
+        self.save_and_change_machine([fake("a")])
+        self.check([fake("a")], code=0, ran="")
 
 
 class JudgeTest(unittest.TestCase):
