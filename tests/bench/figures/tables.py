@@ -44,7 +44,9 @@ TRANSACTIONS = Measurement(
     "WARMUP_SECONDS=0 ROUND_SECONDS=1 ROUNDS=1",
     sources=("tests/java/run", "tests/java/pom.xml", "tests/java/TransactionCost.java"),
 )
-MIRROR = Measurement("mirror", "tests/bench/mirror.py", "MEBIBYTES=128 ROUNDS=3", "MEBIBYTES=16 ROUNDS=1 WARMUP_SECONDS=0")
+MIRROR = Measurement(
+    "mirror", "tests/bench/mirror.py", "MEBIBYTES=128 ROUNDS=3", "MEBIBYTES=16 ROUNDS=1 WARMUP_SECONDS=0"
+)
 TIERED = Measurement("tiered", "tests/bench/tiered-reads.py", "ROUNDS=3", "MEBIBYTES=320 ROUNDS=1", runs=2)
 PROFILE = Measurement("profile", "tests/bench/profile.py", "ROUND_SECONDS=1.5", "ROUND_SECONDS=0.3", runs=2)
 SCALING = Measurement("scaling", "tests/bench/scaling.py", "ROUND_SECONDS=7", "ROUND_SECONDS=1", runs=2)
@@ -114,9 +116,9 @@ THROUGHPUT = Table(
 )
 
 LATENCY = Table(
-    ["load", "p50, ms", "Kafka", "p99, ms", "Kafka"],
+    ["load", "p50, ms", "Kafka", "p99, ms", "Kafka", "JIT, %"],
     {
-        label: [*with_kafka(setup(case, P50)), *with_kafka(setup(case, P99))]
+        label: [*with_kafka(setup(case, P50)), *with_kafka(setup(case, P99)), of_kafka(setup(case, JIT))]
         for label, setup, case in [
             ("one record at a time", one_node, PING),
             ("5,000 records/s", one_node, "open loop 5000/s acks=all, 256 B"),

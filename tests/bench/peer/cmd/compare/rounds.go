@@ -83,7 +83,7 @@ func runCase(number int, c scenario) *row {
 	}
 	for _, s := range c.sides {
 		if s.role == kafka {
-			s.warmUpCase(c, cmp.Or(c.topic, fmt.Sprintf("case-%d-warm", number)))
+			s.warmUpCase(c, number)
 		}
 	}
 	runs := map[*side][]result{}

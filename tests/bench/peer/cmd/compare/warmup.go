@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -66,11 +67,15 @@ func (s *side) warmUpSetup(k setup) {
 }
 
 // warmUpCase has the rest compiled. Its limit is lower, because a flood writes gigabytes in a minute.
-func (s *side) warmUpCase(c scenario, topic string) {
-	// The device limits these cases, and its image is in memory.
-	if !c.toDevice {
-		warmUp(c.title(), s.pids, *jitSeconds/6, func() { s.run(c, topic) })
+func (s *side) warmUpCase(c scenario, number int) {
+	limit, runs := *jitSeconds/6, 0
+	if c.setup.volumes > 0 {
+		limit /= 2 // Their images are in memory.
 	}
+	warmUp(c.title(), s.pids, limit, func() {
+		runs++
+		s.run(c, cmp.Or(c.topic, fmt.Sprintf("warm-%d-%d", number, runs)))
+	})
 }
 
 // warmUpWithCommand is -warm-pids, for the benchmarks that have their own brokers and loads.
