@@ -95,8 +95,8 @@ def inputs(*directories: str, files: tuple[str, ...] = ()) -> Inputs:
     others = tuple(f"{directory}/*" for directory in SEPARATE if directory not in directories)
     # Each manifest can change the features of all crates. The scripts that start brokers are beside the benchmarks.
     shared = ("*Cargo.toml", "tests/bench/side", "tests/bench/*.sh", "tests/clients/*.sh")
-    # Kafka's files and the load generator. Only benchmarks run cmd/compare, and lint runs its tests.
-    peer = tuple(f"tests/bench/peer/{name}" for name in ("[!c]*", "cmd/bench/*"))
+    # Kafka's files. Only benchmarks run the programs in cmd, and lint runs their tests.
+    peer = ("tests/bench/peer/[!c]*",)
     return Inputs(PROSE_AND_SCRIPTS + others, shared + peer + files)
 
 

@@ -11,7 +11,7 @@ from step import REMOVED_VARIABLES, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 STEPS = plan.all_steps(ROOT, Path("/cache"), "/lab")
-COMPARE = "tests/bench/peer/cmd/compare/"
+BENCH_PROGRAMS = "tests/bench/peer/cmd/"
 
 
 def dependents(path: str) -> set[str]:
@@ -39,7 +39,7 @@ class PlanTest(unittest.TestCase):
     def test_every_tracked_file_is_an_input_and_code_is_one_of_more_than_lint(self) -> None:
         for path in git(ROOT, "ls-files", "-z").split("\0")[:-1]:
             self.assertTrue(any(path in step.inputs for step in STEPS), path)
-            if path.endswith((".rs", ".proto", ".java", ".go")) and not path.startswith(COMPARE):
+            if path.endswith((".rs", ".proto", ".java", ".go")) and not path.startswith(BENCH_PROGRAMS):
                 self.assertTrue(any(path in step.inputs for step in STEPS if step.test_count), path)
 
     def test_a_change_to_the_broker_or_an_unknown_file_concerns_all_but_the_old_releases(self) -> None:
@@ -53,11 +53,12 @@ class PlanTest(unittest.TestCase):
         self.assertEqual(dependents("docs/use/ecosystem.md"), {"lint", "recipes"})
         self.assertEqual(dependents("CHANGELOG.md"), {"lint", "release"})
 
-    def test_the_program_that_compares_brokers_concerns_no_test_because_none_runs_it(self) -> None:
-        callers = git(ROOT, "grep", "-lE", r"tools/compare|bench/run\b", "--", "tests", f":!{plan.HERE}", ":!*.md")
+    def test_the_programs_of_the_benchmarks_concern_no_test_because_none_runs_them(self) -> None:
+        calls = r"(tools|peer|cmd)/(bench|compare)|bench/run\b"
+        callers = git(ROOT, "grep", "-lE", calls, "--", "tests", f":!{plan.HERE}", ":!*.md", ":!tests/bench/peer/bench")
         self.assertEqual([path for path in callers.split() if dependents(path) != {"lint", "build"}], [])
         for path in git(ROOT, "ls-files", "tests/bench/peer").split():
-            expected = {"lint", "build"} if path.startswith(COMPARE) else dependents("Makefile")
+            expected = {"lint", "build"} if path.startswith(BENCH_PROGRAMS) else dependents("Makefile")
             self.assertEqual(dependents(path), expected, path)
 
     def test_a_script_concerns_the_steps_that_call_it(self) -> None:

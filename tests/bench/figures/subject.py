@@ -67,6 +67,11 @@ def build(root: Path, variables: Mapping[str, str], pages: Collection[str]) -> B
     return Binary(dist_path(root, variables), commit, "dist")
 
 
+def stolen_seconds() -> float:
+    """How long the average core has waited for the hypervisor since the machine started."""
+    return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
 def describe_machine() -> str:
     """With the file system of the temporary directory, which has the brokers' data."""
     cpus = Path("/proc/cpuinfo").read_text()

@@ -6,12 +6,12 @@ from .measurement import Measurement, Series
 from .render import Lowest, Ratio, Table, of_kafka
 
 
-def matrix(name: str, setup: str) -> Callable[[str, str], Series]:
+def matrix(name: str, setup: str, seconds: int = 3) -> Callable[[str, str], Series]:
     """Returns a function from a case of this setup (peer/cmd/compare/matrix.go) and a metric to their series."""
     measurement = Measurement(
         name,
         "tests/bench/run",
-        size="-rounds 3 -warmup 2 -seconds 3",
+        size=f"-rounds 3 -warmup 2 -seconds {seconds}",
         trial_size="-rounds 1 -warmup 1 -seconds 1 -jit-seconds 0",
         sources=("tests/disk/volume*",),
         is_matrix=True,
@@ -27,8 +27,9 @@ one_node = matrix("one-node", "standalone")
 three_nodes = matrix("three-nodes", "3 nodes")
 volume = matrix("volume", "volume")
 two_volumes = matrix("two-volumes", "2 volumes of 60 MB/s")
-applications = matrix("applications", "applications on 1 node")
-replicated_applications = matrix("replicated-applications", "applications on 3 nodes")
+# Up to 20,000 records are on their way when a round of these begins and ends, which must be a small part of it.
+applications = matrix("applications", "applications on 1 node", seconds=8)
+replicated_applications = matrix("replicated-applications", "applications on 3 nodes", seconds=8)
 
 FAILOVER = Measurement("failover", "tests/bench/failover", "ROUNDS=6", "ROUNDS=1", runs=3)
 KAFKA_FAILOVER = Measurement(

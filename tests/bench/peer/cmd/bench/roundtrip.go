@@ -24,6 +24,8 @@ func roundtrip(stop context.Context, o *options) {
 	var reading sync.WaitGroup
 	for _, r := range readers {
 		r.measured = &window{begin: l.begin, end: l.end}
+		r.backlog = make(backlog, o.producers*o.window)
+		l.backlogs = append(l.backlogs, r.backlog)
 		reading.Go(func() { r.read(context.Background()) })
 	}
 	rep := &report{Mode: "roundtrip"}

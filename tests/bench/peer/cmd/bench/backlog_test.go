@@ -1,0 +1,47 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestAFloodWaitsForItsSlowestConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stop, cancel := context.WithCancel(t.Context())
+		fast, slow := &reader{backlog: make(backlog, 3)}, &reader{backlog: make(backlog, 3)}
+		l := &load{o: &options{}, stop: stop, end: time.Now().Add(time.Hour), backlogs: []backlog{fast.backlog, slow.backlog}}
+		record, sent := &kgo.Record{Value: newPayload(64)}, 0
+		go func() {
+			for l.more(l.waitForConsumers()) {
+				sent++
+				fast.take(record, time.Now())
+			}
+		}()
+		expect := func(want int) {
+			t.Helper()
+			if synctest.Wait(); sent != want {
+				t.Errorf("%d records are sent, want %d", sent, want)
+			}
+		}
+		expect(3)
+		slow.take(record, time.Now())
+		expect(4)
+		(&writer{load: l}).done(record, errors.New("no consumer will read it"))
+		expect(5)
+		cancel()
+		slow.take(record, time.Now())
+	})
+}
+
+func TestTheWaitForAStalledConsumerEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if b := make(backlog, 1); !b.add() || b.add() {
+			t.Error("the backlog must take exactly one record")
+		}
+	})
+}
