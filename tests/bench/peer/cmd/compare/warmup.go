@@ -49,6 +49,9 @@ func repeatUntilWarm(limit time.Duration, threads func() map[string]string, load
 	}
 }
 
+// warmUpSeconds grows with the nodes, because their compilers share the cores.
+func (k setup) warmUpSeconds() float64 { return *jitSeconds * float64(k.nodes) }
+
 // warmUpSetup has the code compiled that all cases share. That takes minutes, so the repeated load writes few bytes.
 func (s *side) warmUpSetup(k setup) {
 	load := func(args string) { s.bench(append(strings.Fields(args), "--topic", "warm", "--rf", k.rf())...) }
@@ -62,13 +65,13 @@ func (s *side) warmUpSetup(k setup) {
 	for _, args := range once {
 		load(args)
 	}
-	warmUp(k.name, s.pids, *jitSeconds, func() { load(repeated) })
+	warmUp(k.name, s.pids, k.warmUpSeconds(), func() { load(repeated) })
 	s.sync()
 }
 
 // warmUpCase has the rest compiled. Its limit is lower, because a flood writes gigabytes in a minute.
 func (s *side) warmUpCase(c scenario, number int) {
-	limit, runs := *jitSeconds/6, 0
+	limit, runs := c.setup.warmUpSeconds()/6, 0
 	if c.setup.volumes > 0 {
 		limit /= 2 // Their images are in memory.
 	}
