@@ -15,7 +15,7 @@ from pathlib import Path
 from . import REPOSITORY, FiguresError
 from .measurement import Job, Measurement, Series, write_atomically
 from .render import Report, Table, check_markers, render_page
-from .subject import Binary, build, check_clean, describe_machine, dist_path, named_binary, stolen_seconds
+from .subject import Binary, build, check_clean, describe_machine, dist_path, named_binary
 from .tables import PAGES
 
 Pages = Mapping[str, Mapping[str, Table]]
@@ -91,13 +91,13 @@ class Run:
         if result := job.stored():
             print(f"measured on {result.date}")
             return True
-        start, stolen = time.monotonic(), stolen_seconds()
+        start = time.monotonic()
         try:
             job.measure(binary, self.variables)
         except FiguresError as error:
             print(f"FAILED: {error}")
             return False
-        print(f"took {time.monotonic() - start:.0f} s, with {stolen_seconds() - stolen:.0f} s of steal time")
+        print(f"took {time.monotonic() - start:.0f} s")
         return True
 
     def write(self, page: str, binary: Binary, jobs: list[Job]) -> bool:

@@ -8,17 +8,22 @@ import os
 import re
 import signal
 import subprocess
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
 from . import FiguresError
+from .subject import stolen_seconds
 
 # Only a benchmark that hangs takes so long.
 TIMEOUT_SECONDS = 2400
 # For stopping its brokers and removing its volumes.
 CLEANUP_SECONDS = 200
+# The share of a measurement's time for which the hypervisor may run other machines. It comes in bursts, so with an
+# average of 13 %, single cases were ten times slower.
+MAX_STEAL = 0.05
 # A benchmark inherits only these variables. Another, such as ROUNDS, would change it but not its definition.
 INHERITED = re.compile(r"PATH|HOME|LANG|TMPDIR|XDG_\w+|GO\w+|JAVA_HOME|MAVEN_\w+|SSL_CERT_\w+|(?i:\w+_proxy)")
 # The files that a measurement depends on, besides its script and its own `sources`.
@@ -95,6 +100,7 @@ class Job:
         self.command = [word for word in words if not re.match(r"[A-Z_]+=", word)]
         if self.measurement.is_matrix:
             self.command += ["-only", f"^({'|'.join(sorted({re.escape(it.case) for it in needed}))})$"]
+        self.is_trial = is_trial
         self.runs = 1 if is_trial else self.measurement.runs
         self.definition = {
             "command": self.command,
@@ -128,13 +134,14 @@ class Job:
             raise FiguresError(f"{self.path} is damaged ({error!r}): delete it to measure again") from error
 
     def measure(self, binary: Path, variables: Mapping[str, str]) -> None:
-        """Stores the result only if the benchmark has succeeded, and has skipped nothing."""
+        """Stores the result only if the benchmark has succeeded, has skipped nothing, and had the cores."""
         log, samples = self.path.with_suffix(".log"), self.path.with_suffix(".samples")
         write_atomically(samples, "")
         port = variables.get("PORT") or "19092"
         inherited = {name: value for name, value in variables.items() if INHERITED.fullmatch(name)}
         own = {"CHRONIK_BIN": str(binary), "SAMPLES": str(samples), "PORT": port, "BASE_PORT": port}
         command = [*self.command, *(["-port", port] if self.measurement.is_matrix else [])]
+        start, stolen = time.monotonic(), stolen_seconds()
         try:
             with log.open("w") as output:
                 for _ in range(self.runs):
@@ -143,6 +150,9 @@ class Job:
             result = Result(datetime.date.today().isoformat(), [json.loads(line) for line in lines])
             if missing := self.missing(result):
                 raise FiguresError(f"it has not measured {missing[0]}" + " and more" * (len(missing) > 1))
+            steal = (stolen_seconds() - stolen) / (time.monotonic() - start)
+            if steal > MAX_STEAL and not self.is_trial:
+                raise FiguresError(f"the host is busy: steal time was {steal:.1%}, and may be {MAX_STEAL:.0%}")
         except (FiguresError, OSError, ValueError) as error:
             tail = "\n".join(log.read_text(errors="replace").splitlines()[-8:])
             raise FiguresError(f"{error}. The end of {log}:\n{tail}") from error

@@ -45,6 +45,7 @@ class RunTest(unittest.TestCase):
         # Git must see neither the user's settings, nor the variables of a hook.
         self.base = {"PATH": f"{self.home}:{os.environ['PATH']}", "HOME": str(self.home)}
         stack.enter_context(mock.patch.dict(os.environ, self.base, clear=True))
+        self.stolen = stack.enter_context(mock.patch("figures.measurement.stolen_seconds", return_value=0))
         self.root = self.home / "repository"
         self.root.mkdir()
         self.pages = {"one.md": table(FIRST), "both.md": table(FIRST, SECOND)}
@@ -122,6 +123,17 @@ class RunTest(unittest.TestCase):
         self.assertEqual(self.page("both.md"), PAGE)
         self.assertNotEqual(self.page("one.md"), PAGE)
         (self.home / "second").unlink()
+        self.assertEqual(self.figures(), ["second"])
+
+    def test_a_measurement_on_a_busy_host_counts_only_in_a_trial(self) -> None:
+        self.stolen.side_effect = [100, 100, 100, 1000]
+        with self.assertRaisesRegex(FiguresError, "failed: second"):
+            self.figures()
+        self.assertIn("steal time", self.output.getvalue())
+        self.assertEqual(self.page("both.md"), PAGE)
+        self.stolen.side_effect = [1000, 2000, 3000, 4000]
+        self.assertEqual(self.figures(TRIAL=str(self.home / "trial")), ["first", "second"])
+        self.stolen.side_effect = None
         self.assertEqual(self.figures(), ["second"])
 
     def test_results_of_two_binaries_never_share_a_page(self) -> None:
