@@ -12,15 +12,16 @@ SAVED_RESULTS = (Result.PASSED, Result.FAILED, Result.TIMED_OUT)
 
 
 def read_saved(root: Path) -> dict[str, list[Record]]:
-    """The records of each step in the history of HEAD, back to a damaged one, which may have been a failure."""
+    """Each step's records in HEAD's history. A damaged one may have been a failure, so it hides earlier passes."""
     saved: dict[str, list[Record]] = defaultdict(list)
     for entry in git(root, "log", "-z", "--no-show-signature", f"--grep=^{PREFIX}", "--format=%h%n%B").split("\0"):
         commit, *lines = entry.split("\n")
-        for line in lines:
+        for line in reversed(lines):
             if line.startswith(PREFIX):
                 step, _, text = line.removeprefix(PREFIX).partition(" ")
-                if not any(it.is_damaged() for it in saved[step]):
-                    saved[step].append(Record.parse(text, f"its result in commit {commit}"))
+                record = Record.parse(text, f"its result in commit {commit}")
+                if record.result != Result.PASSED or not any(it.is_damaged() for it in saved[step]):
+                    saved[step].append(record)
     return saved
 
 

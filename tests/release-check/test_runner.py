@@ -12,7 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import supervisor
-from records import Records, Result
+from history import read_saved
+from records import Record, Records, Result
 from runner import judge
 from sources import Inputs, git
 from step import Step
@@ -282,6 +283,13 @@ class RunnerTest(unittest.TestCase):
         self.check([fake("a")], code=0, ran="a")
         self.save_and_change_machine([fake("a")])
         self.check([fake("a")], code=0, ran="")
+
+    def test_a_damaged_saved_result_hides_earlier_passes_but_no_failure(self) -> None:
+        failed, passed = (Record(it).to_json() for it in (Result.FAILED, Result.PASSED))
+        message = "\n".join(f"Release-check: a {it}" for it in [failed, passed, "damaged", passed])
+        git(self.root, "commit", "--quiet", "--allow-empty", "--message", message)
+        results = [it.result for it in read_saved(self.root)["a"]]
+        self.assertEqual(results, [Result.PASSED, Result.NOT_RUN, Result.FAILED])
 
 
 class JudgeTest(unittest.TestCase):
