@@ -3,24 +3,29 @@
 
 package main
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // backlog has an element for each record that is sent, and that one consumer has yet to read.
 type backlog chan struct{}
 
-// add waits for room, and returns false if the consumer reads nothing for too long.
-func (b backlog) add() bool {
+// add waits for room, a signal or the end of the load. It returns false if the consumer reads nothing for too long.
+func (b backlog) add(stop context.Context, end time.Time) bool {
 	select {
 	case b <- struct{}{}:
 		return true
-	default: // Only a wait pays for a timer.
+	default: // Only a wait pays for timers.
 	}
 	select {
 	case b <- struct{}{}:
-		return true
+	case <-stop.Done():
+	case <-time.After(time.Until(end)):
 	case <-time.After(patience):
 		return false
 	}
+	return true
 }
 
 // remove never waits, because a consumer may also read duplicates and others' records, or have no backlog.

@@ -33,15 +33,18 @@ func TestAFloodWaitsForItsSlowestConsumer(t *testing.T) {
 		expect(4)
 		(&writer{load: l}).done(record, errors.New("no consumer will read it"))
 		expect(5)
-		cancel()
-		slow.take(record, time.Now())
+		cancel() // The test fails if the flood still waits after this.
 	})
 }
 
 func TestTheWaitForAStalledConsumerEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if b := make(backlog, 1); !b.add() || b.add() {
-			t.Error("the backlog must take exactly one record")
+		full, end := make(backlog), time.Now().Add(patience+time.Second)
+		if full.add(t.Context(), end) {
+			t.Error("a long stall must be reported")
+		}
+		if !full.add(t.Context(), end) || !time.Now().Equal(end) {
+			t.Error("the wait must end with the load")
 		}
 	})
 }
