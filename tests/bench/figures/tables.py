@@ -5,9 +5,11 @@ from collections.abc import Callable, Mapping
 from .measurement import Measurement, Series
 from .render import Lowest, Ratio, Table, of_kafka
 
+# Takes a case of one setup (peer/cmd/compare/matrix.go) and a metric.
+Setup = Callable[[str, str], Series]
 
-def matrix(name: str, setup: str, seconds: int = 3) -> Callable[[str, str], Series]:
-    """Returns a function from a case of this setup (peer/cmd/compare/matrix.go) and a metric to their series."""
+
+def matrix(name: str, setup: str, seconds: int = 3) -> Setup:
     measurement = Measurement(
         name,
         "tests/bench/run",
@@ -71,6 +73,17 @@ def with_ratio(series: Series) -> list[Series | Ratio]:
     return [series, Ratio(series, of_kafka(series))]
 
 
+def throughput(title: str, rows: list[tuple[str, Setup, str]]) -> Table:
+    """A row is a label, a setup and a case."""
+    return Table(
+        [title, "records/s", "to Kafka", "CPU per record, µs", "to Kafka", "JIT, %"],
+        {
+            label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU)), of_kafka(setup(case, JIT))]
+            for label, setup, case in rows
+        },
+    )
+
+
 def failover(case: str) -> list[Series]:
     return [Series(FAILOVER, case, "longest wait ms"), Series(KAFKA_FAILOVER, case, "longest wait ms", "kafka")]
 
@@ -89,31 +102,25 @@ APPLICATION_RATES = Table(
     names_machine=True,
 )
 
-APPLICATION_FLOODS = Table(
-    ["flood", "records/s", "to Kafka", "CPU per record, µs", "to Kafka", "JIT, %"],
-    {
-        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU)), of_kafka(setup(case, JIT))]
-        for label, setup, case in [
-            ("100 partitions", applications, "flood, 100 partitions, 1 group, no sessions"),
-            ("… with four groups and fetch sessions", applications, "flood, 100 partitions, 4 groups"),
-            ("three nodes: 100 partitions", replicated_applications, "flood, 100 partitions, 1 group, no sessions"),
-        ]
-    },
+APPLICATION_FLOODS = throughput(
+    "flood",
+    [
+        ("100 partitions", applications, "flood, 100 partitions, 1 group, no sessions"),
+        ("… with four groups and fetch sessions", applications, "flood, 100 partitions, 4 groups"),
+        ("three nodes: 100 partitions", replicated_applications, "flood, 100 partitions, 1 group, no sessions"),
+    ],
 )
 
-THROUGHPUT = Table(
-    ["load", "records/s", "to Kafka", "CPU per record, µs", "to Kafka", "JIT, %"],
-    {
-        label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU)), of_kafka(setup(case, JIT))]
-        for label, setup, case in [
-            ("128 tasks", one_node, TASKS),
-            ("flood, acks=1", one_node, FLOOD),
-            ("flood, acks=1, 1 KiB", one_node, BULK),
-            ("consume 1 KiB from disk", one_node, "catch-up from disk, 1 KiB"),
-            ("three nodes: 128 tasks", three_nodes, TASKS),
-            ("three nodes: flood", three_nodes, DURABLE_FLOOD),
-        ]
-    },
+THROUGHPUT = throughput(
+    "load",
+    [
+        ("128 tasks", one_node, TASKS),
+        ("flood, acks=1", one_node, FLOOD),
+        ("flood, acks=1, 1 KiB", one_node, BULK),
+        ("consume 1 KiB from disk", one_node, "catch-up from disk, 1 KiB"),
+        ("three nodes: 128 tasks", three_nodes, TASKS),
+        ("three nodes: flood", three_nodes, DURABLE_FLOOD),
+    ],
 )
 
 LATENCY = Table(

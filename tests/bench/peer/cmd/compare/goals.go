@@ -68,10 +68,10 @@ func (g goal) judge(title string, rows []*row) (measured, met string) {
 	default:
 		measured = cell(own)
 	}
-	switch value := median(own); {
-	case value == 0:
+	if !isComplete(own) {
 		return measured, "not measured"
-	case value < g.atLeast || g.atMost > 0 && value > g.atMost:
+	}
+	if value := median(own); value < g.atLeast || g.atMost > 0 && value > g.atMost {
 		return measured, "**no**"
 	}
 	return measured, "yes"

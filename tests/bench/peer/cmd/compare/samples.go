@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 )
 
 type sample struct {
@@ -25,8 +24,7 @@ func (r *row) samples() (samples []sample, err error) {
 			return nil, fmt.Errorf("%s: %d records failed on the side %s", r.title, r.errors[side], side)
 		}
 		for _, m := range r.metrics {
-			// 0 stands for no value, except for an idle compiler.
-			if values := r.values[m][side]; m == jitShare || !slices.Contains(values, 0) {
+			if values := r.values[m][side]; isComplete(values) {
 				for _, value := range values {
 					samples = append(samples, sample{r.title, m, name, value})
 				}

@@ -64,14 +64,26 @@ func TestSamplesLeaveOutWhatWasNotMeasuredAndRefuseFailedRecords(t *testing.T) {
 	r := newRow("consume")
 	r.addRun(tested, result{MsgsPerS: 7})
 	r.addRun(tested, result{MsgsPerS: 5})
-	r.add(baseline, rate, 3)
-	r.add(baseline, rate, 0)
+	r.addRun(baseline, result{MsgsPerS: 3})
+	r.addRun(baseline, result{})
 	want := []sample{{"consume", rate, "chronik", 7}, {"consume", rate, "chronik", 5}}
 	if got, err := r.samples(); err != nil || !slices.Equal(got, want) {
 		t.Error(got, err)
 	}
 	r.addRun(kafka, result{MsgsPerS: 9, Errors: 1})
 	if got, err := r.samples(); err == nil {
+		t.Error(got)
+	}
+}
+
+func TestZeroIsAValue(t *testing.T) {
+	r := newRow("idle")
+	r.add(tested, "idle CPU %", 0)
+	r.add(tested, "idle CPU %", 0)
+	if got, err := r.samples(); err != nil || len(got) != 2 {
+		t.Error(got, err)
+	}
+	if got := cell([]float64{0, 0}); got != "0.00" {
 		t.Error(got)
 	}
 }

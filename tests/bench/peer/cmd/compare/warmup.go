@@ -22,9 +22,9 @@ func warmUp(title, pids string, limitSeconds float64, load func()) {
 	start := time.Now()
 	limit := time.Duration(limitSeconds * float64(time.Second))
 	shares := repeatUntilWarm(limit, func() map[string]string { return threadStats(pids) }, load)
-	outcome := "warm"
-	if shares[len(shares)-1] >= warmPercent {
-		outcome = "not warm"
+	outcome := "not warm"
+	if shares[len(shares)-1] < warmPercent {
+		outcome = "warm"
 	}
 	fmt.Fprintf(os.Stderr, "%s: Kafka is %s after %.0f s; its JIT compiler took %.0f %% of its CPU time\n",
 		title, outcome, time.Since(start).Seconds(), shares)
