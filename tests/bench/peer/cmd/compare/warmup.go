@@ -58,6 +58,10 @@ func (s *side) warmUpSetup(k setup) {
 	// The compiler discards its work when it meets a new kind of request, so the other kinds come first.
 	once := []string{"produce --linger-ms 5 --acks 1 --seconds 5", "consume"}
 	repeated := "produce --tasks 16 --acks all --seconds 10"
+	if k == standalone {
+		// Its cases of catching up send too few Fetch requests to get that code compiled.
+		repeated = "roundtrip --tasks 16 --acks all --seconds 10"
+	}
 	if k.applications {
 		common := application + " --partitions 100 --groups 2 --seconds 10"
 		once, repeated = []string{common}, common+" --rate 2000 --sessions=false"
