@@ -48,11 +48,13 @@ var applicationCases = slices.Concat(
 	),
 )
 
+func applicationTopic(partitions int) string { return fmt.Sprint("partitions-", partitions) }
+
 // casesOf returns a case for each shape, after those that create its topics. Cases with as many partitions share a
 // topic, so that no run pays for the first writes to them.
 func casesOf(k setup, shapes ...shape) (cases []scenario) {
 	for _, s := range shapes {
-		topic := fmt.Sprint("partitions-", s.partitions)
+		topic := applicationTopic(s.partitions)
 		if !slices.ContainsFunc(cases, func(c scenario) bool { return c.topic == topic }) {
 			args := fmt.Sprintf("produce --spread --partitions %d --count %d", s.partitions, 4*s.partitions)
 			cases = append(cases, scenario{name: "first append", setup: k, topic: topic, once: true, args: args})

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -30,15 +29,15 @@ func runSetup(k setup, cases []scenario, sides []*side) (rows []*row) {
 		return !slices.ContainsFunc(cases, func(c scenario) bool { return slices.Contains(c.sides, s) })
 	})
 	sides = startSides(k, sides)
-	for i, c := range cases {
+	for _, c := range cases {
 		c.sides = slices.DeleteFunc(c.sides, func(s *side) bool { return !slices.Contains(sides, s) })
 		if c.once {
 			for _, s := range c.sides {
-				s.run(c, c.topic)
+				s.run(c)
 			}
 		} else if len(c.sides) > 0 {
 			start := time.Now()
-			r := runCase(i, c)
+			r := runCase(c)
 			fmt.Fprintf(os.Stderr, "%s took %.0f s\n", c.title(), time.Since(start).Seconds())
 			report(r)
 			rows = append(rows, r)
@@ -73,17 +72,16 @@ func startSides(k setup, sides []*side) (started []*side) {
 	return started
 }
 
-func runCase(number int, c scenario) *row {
+func runCase(c scenario) *row {
 	if *quick {
-		// The short runs share a topic, so that none of them pays for the first writes to its partitions.
-		c.topic = cmp.Or(c.topic, fmt.Sprint("case-", number))
+		// None of the short runs must pay for the first writes to the partitions.
 		for _, s := range c.sides {
-			s.run(c, c.topic)
+			s.run(c)
 		}
 	}
 	for _, s := range c.sides {
 		if s.role == kafka {
-			s.warmUpCase(c, number)
+			s.warmUpCase(c)
 		}
 	}
 	runs := map[*side][]result{}
@@ -91,7 +89,7 @@ func runCase(number int, c scenario) *row {
 		for turn := range c.sides {
 			// Each round begins with another side, so none is always the first.
 			s := c.sides[(turn+round)%len(c.sides)]
-			runs[s] = append(runs[s], s.steadyRun(c, cmp.Or(c.topic, fmt.Sprintf("case-%d-%d", number, round))))
+			runs[s] = append(runs[s], s.steadyRun(c))
 		}
 	}
 	if c.toDevice {
@@ -111,11 +109,11 @@ func runCase(number int, c scenario) *row {
 }
 
 // steadyRun repeats a run during which a node has created journal files: it does that only once in its life.
-func (s *side) steadyRun(c scenario, topic string) result {
+func (s *side) steadyRun(c scenario) result {
 	written := s.written()
 	for {
 		before := s.journalBytes()
-		r := s.run(c, topic)
+		r := s.run(c)
 		if s.journalBytes() <= before || s.repeats == maxRepeats {
 			r.writtenAtTurn = written
 			record(s, c, r)
@@ -127,7 +125,7 @@ func (s *side) steadyRun(c scenario, topic string) result {
 }
 
 // run loads the side once. It ends with a sync, so that the next side does not wait for this one's dirty pages.
-func (s *side) run(c scenario, topic string) (r result) {
+func (s *side) run(c scenario) (r result) {
 	if c.evict {
 		s.evict()
 	}
@@ -139,7 +137,7 @@ func (s *side) run(c scenario, topic string) (r result) {
 		threads := threadStats(s.pids)
 		defer func() { r.jitPercent = compilerPercent(threads, threadStats(s.pids)) }()
 	}
-	r.line = s.bench(c.runArgs(topic)...)
+	r.line = s.bench(c.runArgs()...)
 	start := time.Now()
 	s.sync()
 	r.syncSeconds = time.Since(start).Seconds()

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -54,7 +53,7 @@ func (k setup) warmUpSeconds() float64 { return *jitSeconds * float64(k.nodes) }
 
 // warmUpSetup has the code compiled that all cases share. That takes minutes, so the repeated load writes few bytes.
 func (s *side) warmUpSetup(k setup) {
-	load := func(args string) { s.bench(append(strings.Fields(args), "--topic", "warm", "--rf", k.rf())...) }
+	load := func(args string) { s.bench(append(strings.Fields(args), "--topic", k.topic(), "--rf", k.rf())...) }
 	// The compiler discards its work when it meets a new kind of request, so the other kinds come first.
 	once := []string{"produce --linger-ms 5 --acks 1 --seconds 5", "consume"}
 	repeated := "produce --tasks 16 --acks all --seconds 10"
@@ -74,15 +73,12 @@ func (s *side) warmUpSetup(k setup) {
 }
 
 // warmUpCase has the rest compiled. Its limit is lower, because a flood writes gigabytes in a minute.
-func (s *side) warmUpCase(c scenario, number int) {
-	limit, runs := c.setup.warmUpSeconds()/6, 0
+func (s *side) warmUpCase(c scenario) {
+	limit := c.setup.warmUpSeconds() / 6
 	if c.setup.volumes > 0 {
 		limit /= 2 // Their images are in memory.
 	}
-	warmUp(c.title(), s.pids, limit, func() {
-		runs++
-		s.run(c, cmp.Or(c.topic, fmt.Sprintf("warm-%d-%d", number, runs)))
-	})
+	warmUp(c.title(), s.pids, limit, func() { s.run(c) })
 }
 
 // warmUpWithCommand is -warm-pids, for the benchmarks that have their own brokers and loads.
