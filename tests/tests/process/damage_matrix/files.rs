@@ -14,6 +14,8 @@ use super::case::{Case, Harm, Target, one_of};
 use super::supervised::{NODES, Supervised};
 
 const BLOCK_BYTES: usize = 4096;
+/// How often a node is halted to find it with the target, which compaction can remove for a while.
+pub(super) const ATTEMPTS: usize = 5;
 
 /// The file or directory that has the target, relative to the data directory.
 fn place(target: Target, topic: &str) -> PathBuf {
@@ -69,6 +71,10 @@ fn candidates(data_dir: &Path, target: Target, topic: &str) -> Vec<PathBuf> {
     }
 }
 
+pub(super) fn has_target(data_dir: &Path, target: Target, topic: &str) -> bool {
+    !candidates(data_dir, target, topic).is_empty()
+}
+
 /// Some files are only written by a checkpoint.
 pub(super) fn wait_for_target(cluster: &mut Supervised, node: usize, target: Target, topic: &str) {
     cluster.wait_for(|nodes| {
@@ -86,11 +92,10 @@ pub(super) struct OlderCopies(TempDir);
 impl OlderCopies {
     /// Compaction can remove the target just before it is copied. Then the next one is copied.
     pub(super) fn take(cluster: &mut Supervised, case: Case, topic: &str) -> Self {
-        let has_target = |copies: &Self| {
-            (0..NODES).all(|node| !candidates(&copies.of(node), case.target, topic).is_empty())
-        };
-        let mut attempts = (0..5).map(|_| Self::copy_now(cluster, case, topic));
-        attempts.find(has_target).expect("a copy has the target")
+        let is_complete =
+            |copies: &Self| (0..NODES).all(|node| has_target(&copies.of(node), case.target, topic));
+        let mut attempts = (0..ATTEMPTS).map(|_| Self::copy_now(cluster, case, topic));
+        attempts.find(is_complete).expect("a copy has the target")
     }
 
     fn copy_now(cluster: &mut Supervised, case: Case, topic: &str) -> Self {

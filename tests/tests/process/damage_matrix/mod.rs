@@ -22,7 +22,7 @@ use chronik_base::testing::short_or_long;
 use chronik_tests::volume::Volume;
 use chronik_tests::{SeededRng, env_number};
 
-use self::case::{Case, Harm, Moment, Role, Target};
+use self::case::{Case, Harm, Moment, Role, Target, Topic};
 use self::files::OlderCopies;
 use self::load::Load;
 use self::supervised::{NODES, Supervised};
@@ -107,26 +107,9 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
     let copies = (case.harm == Harm::OlderCopy).then(|| OlderCopies::take(cluster, case, &topic));
     load.write_history(cluster, rng);
     load.leave_transaction_open(cluster, rng);
-    load.wait_until_in_sync(cluster);
 
-    let leader = load.leader(cluster, &topic);
-    let victim = match case.role {
-        Role::Leader => leader,
-        Role::Follower => (leader + 1 + rng.below(NODES - 1)) % NODES,
-        Role::Controller => cluster.nodes.raft_leader(&[0, 1, 2]),
-    };
-    files::wait_for_target(cluster, victim, case.target, &topic);
-    // A leader is stopped last, so that it is the last one to lead and to be in sync.
-    let first = victim + usize::from(case.role != Role::Follower);
-    let order: Vec<usize> = (first..first + NODES).map(|id| id % NODES).collect();
-    match case.moment {
-        // A volume is not replaced under a process.
-        Moment::Running if case.target == Target::DataDir => cluster.kill(&[victim]),
-        Moment::Running => cluster.nodes[victim].signal("STOP"),
-        Moment::StoppedTogether => cluster.stop(&order),
-        Moment::StoppedInTurn => order.iter().for_each(|id| cluster.stop(&[*id])),
-        Moment::Killed => cluster.kill(&order),
-    }
+    let victim = (0..files::ATTEMPTS).find_map(|_| halt_victim(cluster, &load, case, rng));
+    let victim = victim.expect("a halted node has the target");
     let older = copies.as_ref().map(|copies| copies.of(victim));
     let disk = (
         cluster.nodes[victim].data_dir(),
@@ -149,6 +132,45 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
     load.end_open_transaction(cluster, rng);
     check(cluster, &mut load, rng);
     load.delete_topics(cluster);
+}
+
+/// Chooses the node to damage, and suspends or ends it. Returns `None` if compaction has removed the
+/// target just before that. The nodes then run again with the next wait.
+fn halt_victim(
+    cluster: &mut Supervised,
+    load: &Load,
+    case: Case,
+    rng: &mut SeededRng,
+) -> Option<usize> {
+    load.wait_until_in_sync(cluster);
+    let topic = load.topic_name(case.topic);
+    let leader = load.leader(cluster, &topic);
+    let victim = match case.role {
+        Role::Leader => leader,
+        Role::Follower => (leader + 1 + rng.below(NODES - 1)) % NODES,
+        Role::Controller => cluster.nodes.raft_leader(&[0, 1, 2]),
+    };
+    files::wait_for_target(cluster, victim, case.target, &topic);
+    // A leader is stopped last, so that it is the last one to lead and to be in sync.
+    let first = victim + usize::from(case.role != Role::Follower);
+    let order: Vec<usize> = (first..first + NODES).map(|id| id % NODES).collect();
+    match case.moment {
+        // A volume is not replaced under a process.
+        Moment::Running if case.target == Target::DataDir => cluster.kill(&[victim]),
+        Moment::Running => cluster.nodes[victim].signal("STOP"),
+        Moment::StoppedTogether => cluster.stop(&order),
+        Moment::StoppedInTurn => order.iter().for_each(|id| cluster.stop(&[*id])),
+        Moment::Killed => cluster.kill(&order),
+    }
+    let node = &cluster.nodes[victim];
+    if case.topic == Topic::Plain || files::has_target(node.data_dir(), case.target, &topic) {
+        return Some(victim);
+    }
+    println!("seed {}: node {victim} lacks the target", case.seed);
+    if node.is_running() {
+        node.signal("CONT");
+    }
+    None
 }
 
 /// Reads first, so that consumers meet the damage before it is repaired.
