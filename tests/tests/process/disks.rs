@@ -1,5 +1,7 @@
 //! Real file systems on devices that hang, are slow, or lose power. Needs root; see `tests/disk`.
 
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use chronik_tests::volume::{DiskFault, Volume};
@@ -71,6 +73,21 @@ fn wait_until_stall_is_reported(node: &Node) {
     });
 }
 
+fn wait_until_clients_are_refused(node: &Node) {
+    wait_until("the port for clients to close", || {
+        TcpStream::connect(node.bootstrap())
+            .is_err_and(|it| it.kind() == ErrorKind::ConnectionRefused)
+    });
+}
+
+/// The kernel keeps the threads that wait for the disk.
+fn wait_until_main_thread_ends(node: &Node) {
+    let status = format!("/proc/{}/status", node.pid());
+    wait_until("the end of the main thread", || {
+        std::fs::read_to_string(&status).is_ok_and(|it| it.contains("(zombie)"))
+    });
+}
+
 fn wait_until_ready(node: &Node) {
     wait_until("the node to be ready", || {
         node.http("GET", "/readyz", "").0 == 200
@@ -97,6 +114,7 @@ async fn writes_resume_with_a_hung_disk(leader: usize, hung: usize) {
     cluster.wait_for_partitions(healthy, TOPIC, "ISRs without the node", |it| {
         it.is_led_by_other_than(hung) && !it.in_sync.contains(&hung)
     });
+    wait_until_clients_are_refused(&cluster[hung]);
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
 
     drop(hang);
@@ -135,14 +153,8 @@ async fn a_node_whose_disk_hangs_gives_up_after_sigterm() {
         !lines.is_empty()
     });
     cluster[1].signal("TERM");
-    // The kernel keeps the threads that wait for the disk, but the main thread ends.
-    let status = format!("/proc/{}/status", cluster[1].pid());
-    wait_until("the end of the main thread", || {
-        std::fs::read_to_string(&status).is_ok_and(|it| it.contains("(zombie)"))
-    });
-    wait_until("the port for clients to close", || {
-        std::net::TcpStream::connect(cluster[1].bootstrap()).is_err()
-    });
+    wait_until_main_thread_ends(&cluster[1]);
+    wait_until_clients_are_refused(&cluster[1]);
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     drop(hang);
     assert_eq!(cluster[1].wait_for_exit().code(), Some(1));
@@ -215,6 +227,28 @@ async fn a_single_node_keeps_its_partitions_and_resumes_with_its_disk() {
     load.wait_for_acks_per_partition(ACKS_BETWEEN_FAULTS).await;
     wait_until_ready(&node);
     assert!(node.log_lines_containing("fenced").is_empty());
+    load.stop_and_verify(&node).await;
+}
+
+/// It is never fenced, so only the shutdown closes its port.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_that_gives_up_on_its_disk_refuses_clients() {
+    let Some(volume) = Volume::new("ext4") else {
+        return;
+    };
+    let (mut node, load) = start_single_node(&volume, 0).await;
+    let hang = volume.hang();
+    wait_until_stall_is_reported(&node);
+    node.signal("TERM");
+    wait_until("the shutdown", || {
+        !node.log_lines_containing("stopping").is_empty()
+    });
+    node.signal("TERM");
+    wait_until_main_thread_ends(&node);
+    wait_until_clients_are_refused(&node);
+    drop(hang);
+    assert_eq!(node.wait_for_exit().code(), Some(1));
+    node.start();
     load.stop_and_verify(&node).await;
 }
 

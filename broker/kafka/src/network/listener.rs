@@ -7,12 +7,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use chronik_base::io::net::listen::ListenOptions;
 use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
-use chronik_config::BrokerConfig;
 use chronik_core::wal::EventLoops;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -25,6 +23,7 @@ use super::limits::ConnectionLimits;
 use super::listener_context::ListenerContext;
 use super::open_sockets::OpenSockets;
 use super::pending_connections::{PendingConnection, PendingConnections};
+use super::port::KafkaPort;
 use super::request_memory::RequestMemory;
 use crate::close_reason::{CloseReason, ListenerEvent};
 use crate::diagnostics::{Diagnostics, Refusal};
@@ -46,23 +45,6 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// are closed at once, so that they do not use up the file descriptors.
 const MAX_HELD_CONNECTIONS: usize = 64;
 
-/// The socket options that the settings of the node define. As in Kafka, −1 leaves the size of a
-/// buffer to the system, and idle connections are probed.
-pub fn listen_options(settings: &BrokerConfig) -> ListenOptions {
-    ListenOptions {
-        backlog: settings.socket_listen_backlog_size.max(1) as u32,
-        receive_buffer_bytes: u32::try_from(settings.socket_receive_buffer_bytes).ok(),
-        send_buffer_bytes: u32::try_from(settings.socket_send_buffer_bytes).ok(),
-        keepalive: true,
-    }
-}
-
-/// A socket that listens and is not served yet.
-pub struct Listener {
-    pub socket: TcpListener,
-    pub handshake: Arc<Handshake>,
-}
-
 /// The event loops that serve connections.
 pub struct NetworkThreads {
     /// Their number, which may change.
@@ -79,13 +61,13 @@ struct AcceptedSocket {
 }
 
 /// Serves clients until `stop` is cancelled. Running requests then have
-/// `ConnectionLimits::shutdown_grace` to finish. Fails if the network threads cannot be started.
-/// `threads` has their number, which may change.
+/// `ConnectionLimits::shutdown_grace` to finish. The ports must listen already. Fails if the network
+/// threads cannot be started, or if a port cannot listen again after a stall of the disk.
 ///
 /// As in Kafka, a connection beyond `max.connections` waits until another one is closed, and the
 /// clients after it wait in the backlog. A connection beyond `max.connections.per.ip` is closed.
 pub async fn serve<H: ApiRequestHandler>(
-    mut listeners: Vec<Listener>,
+    mut ports: Vec<KafkaPort>,
     handler: H,
     limits: ConnectionLimits,
     quotas: Arc<ConnectionQuotas>,
@@ -95,9 +77,13 @@ pub async fn serve<H: ApiRequestHandler>(
 ) -> io::Result<()> {
     let (mut threads, shared) = (threads.count, threads.shared);
     let thread_count = *threads.borrow_and_update();
+    let event_loops =
+        EventLoops::start_sharing("kafka", thread_count, shared).map_err(|error| {
+            io::Error::other(format!("cannot start the threads for connections: {error}"))
+        })?;
     let mut connections = Connections {
         tasks: JoinSet::new(),
-        threads: EventLoops::start_sharing("kafka", thread_count, shared)?,
+        threads: event_loops,
         pending: PendingConnections::new(limits.max_pending_connections),
         held: Arc::new(Semaphore::new(MAX_HELD_CONNECTIONS)),
         quotas: Arc::clone(&quotas),
@@ -117,12 +103,14 @@ pub async fn serve<H: ApiRequestHandler>(
     );
     let mut apis_changed = context.handler.apis_changed();
     let mut withdrawn = context.handler.withdrawn();
+    // The disk may have stalled already.
+    withdrawn.mark_changed();
     // The connection that was accepted last, until it is served or closed.
     let mut next: Option<AcceptedSocket> = None;
-    loop {
+    let outcome = loop {
         next = next.and_then(|accepted| connections.admit(accepted));
         tokio::select! {
-            accepted = accept(&mut listeners, &quotas), if next.is_none() => match accepted {
+            accepted = accept(&mut ports, &quotas), if next.is_none() => match accepted {
                 Ok(accepted) => next = Some(accepted),
                 Err(error) => {
                     if let Some(line) = ACCEPT_FAILURES.line() {
@@ -138,7 +126,11 @@ pub async fn serve<H: ApiRequestHandler>(
             }
             Ok(()) = withdrawn.changed() => {
                 if *withdrawn.borrow_and_update() {
+                    // In this order, because clients connect again at once.
+                    ports.iter_mut().for_each(KafkaPort::stop_listening);
                     connections.abandon_all();
+                } else if let Err(error) = ports.iter_mut().try_for_each(KafkaPort::listen) {
+                    break Err(error);
                 }
             }
             Ok(()) = threads.changed() => {
@@ -150,20 +142,17 @@ pub async fn serve<H: ApiRequestHandler>(
             () = quotas.changed(), if next.is_some() => {}
             () = pending.make_room(), if next.is_some() => {}
             Some(ended) = connections.tasks.join_next() => drop(propagate_panic(ended)),
-            () = stop.cancelled() => break,
+            () = stop.cancelled() => break Ok(()),
         }
-    }
-    drop((listeners, next));
+    };
+    drop((ports, next));
     connections.close().await;
-    Ok(())
+    outcome
 }
 
 /// Accepts the next connection. The listeners take turns, so that a flood on one of them does not
 /// stop the others.
-async fn accept(
-    listeners: &mut [Listener],
-    quotas: &ConnectionQuotas,
-) -> io::Result<AcceptedSocket> {
+async fn accept(ports: &mut [KafkaPort], quotas: &ConnectionQuotas) -> io::Result<AcceptedSocket> {
     if let Some(until) = quotas.paused_until() {
         if let Some(line) = DELAYED_CONNECTIONS.line() {
             let left_out = line.left_out();
@@ -175,13 +164,12 @@ async fn accept(
         tokio::time::sleep_until(until).await;
     }
     std::future::poll_fn(|cx| {
-        for _ in 0..listeners.len() {
-            listeners.rotate_left(1);
-            let Listener { socket, handshake } = &listeners[0];
-            if let Poll::Ready((stream, peer)) = socket.poll_accept(cx)? {
+        for _ in 0..ports.len() {
+            ports.rotate_left(1);
+            if let Poll::Ready((stream, peer)) = ports[0].poll_accept(cx)? {
                 // An IPv4 client of an IPv6 socket has a mapped address.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                let handshake = Arc::clone(handshake);
+                let handshake = Arc::clone(&ports[0].handshake);
                 return Poll::Ready(Ok(AcceptedSocket {
                     stream,
                     peer,

@@ -1,9 +1,9 @@
 //! Client connections, from the socket to the request handler.
 //!
-//! A [`listener`] accepts connections within the [`limits`] and [`connection_quotas`], and spreads
-//! them over the network threads. The [`handshake`] encrypts a connection and authenticates its
-//! client. A `connection` cuts its bytes into requests and sends the responses in order. The web
-//! console has connections that are [`in_process`].
+//! A [`listener`] accepts connections on a [`port`], within the [`limits`] and [`connection_quotas`],
+//! and spreads them over the network threads. The [`handshake`] encrypts a connection and
+//! authenticates its client. A `connection` cuts its bytes into requests and sends the responses in
+//! order. The web console has connections that are [`in_process`].
 
 pub(crate) mod connection;
 pub mod connection_quotas;
@@ -15,6 +15,7 @@ pub(crate) mod listener_context;
 mod open_sockets;
 mod pending_connections;
 pub mod pool_sizes;
+pub mod port;
 pub(crate) mod request_memory;
 
 use std::io;
@@ -27,7 +28,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::connection_quotas::ConnectionQuotas;
 use self::limits::ConnectionLimits;
-use self::listener::{Listener, NetworkThreads};
+use self::listener::NetworkThreads;
+use self::port::KafkaPort;
 use crate::Broker;
 use crate::metrics::ListenerMetrics;
 
@@ -38,7 +40,7 @@ use crate::metrics::ListenerMetrics;
 /// The future is boxed, so that the code of connections is compiled with this crate and at its
 /// optimisation level. The body of an `async fn` is compiled in the crate that awaits it.
 pub fn serve(
-    listeners: Vec<Listener>,
+    ports: Vec<KafkaPort>,
     broker: Arc<Broker>,
     max_connections: usize,
     shared_thread: Option<Handle>,
@@ -59,10 +61,7 @@ pub fn serve(
             ..ConnectionLimits::from_settings(&broker.settings.static_broker_config())
         };
         let quotas = ConnectionQuotas::new(&limits);
-        let handshakes: Vec<_> = listeners
-            .iter()
-            .map(|it| Arc::clone(&it.handshake))
-            .collect();
+        let handshakes: Vec<_> = ports.iter().map(|it| Arc::clone(&it.handshake)).collect();
         for handshake in &handshakes {
             handshake.attach(&broker, &metrics);
         }
@@ -70,7 +69,7 @@ pub fn serve(
             .iter()
             .map(|it| Box::pin(it.reload_on_change(&metrics)));
         let serving = listener::serve(
-            listeners,
+            ports,
             Arc::clone(&broker),
             limits,
             Arc::clone(&quotas),

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::io::net::listen::{ListenOptions, listen};
+use chronik_base::io::net::listen::ListenOptions;
 use chronik_protocol::response_memory::ResponseMemory;
 use chronik_protocol::{DecodeError, ResponseBody};
 use futures::future::BoxFuture;
@@ -24,7 +24,8 @@ use crate::metrics::ListenerMetrics;
 use crate::network::connection_quotas::ConnectionQuotas;
 use crate::network::handshake::Handshake;
 use crate::network::limits::ConnectionLimits;
-use crate::network::listener::{self, Listener};
+use crate::network::listener;
+use crate::network::port::KafkaPort;
 use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 
 /// A pipelined API. Its requests are answered with their body when the test completes them, in any
@@ -269,6 +270,13 @@ impl ApiRequestHandler for ManualHandler {
     }
 }
 
+pub(super) fn listening_port(handshake: Handshake) -> KafkaPort {
+    let local = SocketAddr::from(([127, 0, 0, 1], 0));
+    let mut port = KafkaPort::bind(local, ListenOptions::default(), handshake).unwrap();
+    port.listen().unwrap();
+    port
+}
+
 /// A listener that serves a `ManualHandler`.
 pub(super) struct Server {
     pub(super) handler: ManualHandler,
@@ -285,20 +293,16 @@ impl Server {
     }
 
     pub(super) fn with_handshake(limits: ConnectionLimits, handshake: Handshake) -> Self {
-        let local = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listener = Listener {
-            socket: listen(local, &ListenOptions::default()).unwrap(),
-            handshake: Arc::new(handshake),
-        };
+        let port = listening_port(handshake);
         let (addr, handler, stop) = (
-            listener.socket.local_addr().unwrap(),
+            port.local_addr(),
             ManualHandler::default(),
             CancellationToken::new(),
         );
         let metrics = Arc::new(ListenerMetrics::default());
         let quotas = ConnectionQuotas::new(&limits);
         let task = tokio::spawn(listener::serve(
-            vec![listener],
+            vec![port],
             handler.clone(),
             limits,
             Arc::clone(&quotas),

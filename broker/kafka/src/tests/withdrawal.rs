@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use chronik_base::io::net::listen::{ListenOptions, listen};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
@@ -23,12 +24,28 @@ async fn waiting_requests_and_new_connections_end_at_once_until_the_node_is_back
     server.handler.set_withdrawn(true);
     producer.wait_for_close().await;
     member.wait_for_close().await;
-    let read = async { TcpStream::connect(server.addr).await?.read_u8().await };
-    let error = with_timeout(read).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    // franz-go keeps its coordinator for as long as it can connect to it.
+    let error = TcpStream::connect(server.addr).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+    let error = listen(server.addr, &ListenOptions::default()).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::AddrInUse);
     server.wait_for_connections(0).await;
     server.handler.set_withdrawn(false);
+    with_timeout(async { while TcpStream::connect(server.addr).await.is_err() {} }).await;
     server.client().await.check_works().await;
+}
+
+#[tokio::test]
+async fn a_connection_that_waits_for_room_is_reset() {
+    let server = Server::start(ConnectionLimits {
+        max_connections: 1,
+        ..ConnectionLimits::default()
+    });
+    let (mut served, mut waiting) = (server.client().await, server.client().await);
+    served.check_works().await;
+    server.handler.set_withdrawn(true);
+    let error = with_timeout(waiting.stream.read_u8()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::ConnectionReset);
 }
 
 #[tokio::test]

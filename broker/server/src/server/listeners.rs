@@ -13,35 +13,15 @@ use chronik_base::io::net::tls::acceptor::{AcceptorConfig, ReloadingAcceptor};
 use chronik_config::{ConfigLayers, HostPort, ListenerConfig, NodeConfig};
 use chronik_core::metadata::ListenerEndpoints;
 use chronik_kafka::network::handshake::Handshake;
-use chronik_kafka::network::listener::{Listener, listen_options};
+use chronik_kafka::network::port::{KafkaPort, listen_options};
 use tokio::net::{TcpListener, lookup_host};
 
 use super::web_port::WebPort;
 use crate::node::tasks::TaskGroup;
-use crate::node::{NodeError, failed, refused};
+use crate::node::{NodeError, refused};
 
 /// How long to wait for the address of this machine's own host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A port for Kafka clients that does not listen yet.
-pub(super) struct KafkaPort {
-    socket: BoundSocket,
-    handshake: Arc<Handshake>,
-}
-
-impl KafkaPort {
-    pub(super) fn local_addr(&self) -> SocketAddr {
-        self.socket.local_addr()
-    }
-
-    pub(super) fn listen(self) -> Result<Listener, NodeError> {
-        let (address, handshake) = (self.local_addr(), self.handshake);
-        let socket = self.socket.listen();
-        let socket =
-            socket.map_err(|error| failed(format!("cannot listen on {address}: {error}")))?;
-        Ok(Listener { socket, handshake })
-    }
-}
 
 /// Binds all listeners, in the order of the configuration, and reads their certificates.
 pub(super) async fn bind_kafka(config: &NodeConfig) -> Result<Vec<KafkaPort>, NodeError> {
@@ -55,10 +35,9 @@ pub(super) async fn bind_kafka(config: &NodeConfig) -> Result<Vec<KafkaPort>, No
         let handshake = Handshake::open(listener).await;
         let handshake = handshake.map_err(|error| refused(format!("{setting}: {error}")))?;
         let address = resolve(&setting, &listener.address).await?;
-        let socket = BoundSocket::bind(address, &options)
+        let port = KafkaPort::bind(address, options, handshake)
             .map_err(|error| bind_error(&setting, &listener.address, &error))?;
-        let handshake = Arc::new(handshake);
-        listeners.push(KafkaPort { socket, handshake });
+        listeners.push(port);
     }
     Ok(listeners)
 }

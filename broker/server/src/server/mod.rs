@@ -32,8 +32,8 @@ use chronik_core::raft::{self, RaftRunMode};
 use chronik_core::wal;
 use chronik_kafka::Broker;
 use chronik_kafka::metrics::ListenerMetrics;
-use chronik_kafka::network::listener::Listener;
 use chronik_kafka::network::pool_sizes;
+use chronik_kafka::network::port::KafkaPort;
 pub use machine::ThisMachine;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -168,7 +168,7 @@ impl Server {
         let disk = real::from_environment().map_err(refused)?;
         let dirs = open_data_dirs(&disk, &config).await?;
         let dir = &dirs.metadata;
-        let kafka_ports = listeners::bind_kafka(&config).await?;
+        let mut kafka_ports = listeners::bind_kafka(&config).await?;
         let http_listener = listeners::bind_http(&config).await?;
         let bind = |setting, address, listener| {
             listeners::bind_web(setting, address, listener, &config, &kafka_ports)
@@ -309,11 +309,12 @@ impl Server {
                 Ok(())
             },
         );
-        let kafka_listeners = kafka_ports.into_iter().map(listeners::KafkaPort::listen);
-        let kafka_listeners = kafka_listeners.collect::<Result<_, _>>()?;
+        for port in &mut kafka_ports {
+            port.listen().map_err(failed)?;
+        }
         kafka_tasks.spawn("serve Kafka clients", |stop| {
             serve_kafka(
-                kafka_listeners,
+                kafka_ports,
                 broker,
                 kafka_metrics,
                 files,
@@ -443,7 +444,7 @@ async fn retry_while_in_use<T, A: Future<Output = Result<T, DataDirError>>>(
 }
 
 async fn serve_kafka(
-    listeners: Vec<Listener>,
+    ports: Vec<KafkaPort>,
     broker: Arc<Broker>,
     metrics: Arc<ListenerMetrics>,
     files: system::FileBudget,
@@ -451,7 +452,7 @@ async fn serve_kafka(
     stop: CancellationToken,
 ) -> TaskResult {
     chronik_kafka::serve(
-        listeners,
+        ports,
         broker,
         files.connections,
         shared_thread,
@@ -459,7 +460,7 @@ async fn serve_kafka(
         stop,
     )
     .await
-    .map_err(|error| format!("cannot start the threads for connections: {error}").into())
+    .map_err(Into::into)
 }
 
 #[cfg(test)]

@@ -1,13 +1,11 @@
 //! `connection_creation_rate`, with a real listener.
 
-use chronik_base::io::net::listen::{ListenOptions, listen};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::network::handshake::Handshake;
-use crate::network::listener::Listener;
-use crate::tests::manual_handler::{self, frame, with_timeout};
+use crate::tests::manual_handler::{self, frame, listening_port, with_timeout};
 
 #[tokio::test]
 async fn a_connection_beyond_the_quota_of_its_address_is_held_and_closed() {
@@ -19,12 +17,10 @@ async fn a_connection_beyond_the_quota_of_its_address_is_held_and_closed() {
     let throttler = &test.broker.throttler;
     assert!((0..2000).any(|_| throttler.admit_connection(local.ip()).is_err()));
 
-    let socket = listen(local, &ListenOptions::default()).unwrap();
-    let (addr, stop) = (socket.local_addr().unwrap(), CancellationToken::new());
-    let handshake = Arc::new(Handshake::plaintext());
-    let listener = Listener { socket, handshake };
+    let port = listening_port(Handshake::plaintext());
+    let (addr, stop) = (port.local_addr(), CancellationToken::new());
     let (broker, metrics) = (Arc::clone(&test.broker), Arc::default());
-    let serving = crate::serve(vec![listener], broker, 10, None, metrics, stop.clone());
+    let serving = crate::serve(vec![port], broker, 10, None, metrics, stop.clone());
     let clients = async {
         let ask_for_versions = async || {
             let stream = TcpStream::connect(addr).await.unwrap();
