@@ -1,6 +1,7 @@
 //! gRPC between the coordinators and the partition leaders of different nodes.
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,6 +51,9 @@ impl Peers {
 
     /// Makes one call to a node, with a time limit. After an error the call may still take effect,
     /// and the next call opens a new connection.
+    ///
+    /// The call also fails if the node gets fenced meanwhile. Other nodes then lead its partitions,
+    /// but with a stalled disk it doesn't learn that, and answers only after its own timeout.
     pub async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         node: NodeId,
@@ -72,14 +76,27 @@ impl Peers {
             .await
             .map_err(|_elapsed| Status::unavailable("connecting timed out"))?
             .map_err(|error| Status::unavailable(error.to_string()))?;
-        let response = timeout(CALL_TIMEOUT, call(channel.clone()))
-            .await
-            .unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("the call timed out")));
+        let response = tokio::select! {
+            biased;
+            response = timeout(CALL_TIMEOUT, call(channel.clone())) => {
+                response.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("the call timed out")))
+            }
+            () = self.fenced(node), if !registration.fenced => Err(Status::unavailable("the node was fenced")),
+        };
         if response.is_err() {
             let mut connections = self.connections.lock();
             connections.retain(|_, open| !Arc::ptr_eq(open, &connection));
         }
         response.map(Response::into_inner)
+    }
+
+    async fn fenced(&self, node: NodeId) {
+        let mut images = self.metadata.subscribe();
+        let fenced = images.wait_for(|image| image.node(node).is_some_and(|it| it.fenced));
+        if fenced.await.is_err() {
+            // This node stops, and gets no more metadata.
+            pending::<()>().await;
+        }
     }
 
     fn connection(&self, node: NodeId, epoch: BrokerEpoch) -> Arc<PeerConnection> {
@@ -134,8 +151,42 @@ impl Interceptor for PeerAuthenticator {
 #[cfg(test)]
 mod tests {
     use chronik_base::io::net::PeerIdentity;
+    use chronik_base::io::net::real::RealNetwork;
+    use chronik_core::metadata::testing::{self, Cluster, InMemoryMetadata};
+    use chronik_core::metadata::{Command, Outcome};
+    use tokio::net::TcpListener;
 
     use super::*;
+
+    /// A node whose disk hangs answers pings, so only its fencing shows that a call is in vain.
+    #[tokio::test]
+    async fn a_call_ends_when_its_node_is_fenced_but_a_fenced_node_can_be_called() {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (mut cluster, node) = (Cluster::of(2), NodeId::new(1));
+        cluster.done(Command::AdmitMember {
+            node,
+            directory: testing::node(1).directory,
+            address: socket.local_addr().unwrap().to_string(),
+            vote: true,
+        });
+        let epoch = cluster.epoch(1);
+        let metadata = InMemoryMetadata::with_state(cluster.0);
+        let peers = Peers::new(Arc::new(RealNetwork), metadata.clone());
+
+        let hang = async |_| {
+            let fenced = metadata.propose(Command::FenceNode { node, epoch }).await;
+            assert_eq!(fenced.unwrap(), Outcome::Done);
+            pending::<Result<Response<()>, _>>().await
+        };
+        let status = peers.call(node, hang).await.unwrap_err();
+        assert_eq!(status.message(), "the node was fenced");
+
+        let answer = async |_| {
+            tokio::task::yield_now().await;
+            Ok(Response::new(7))
+        };
+        assert_eq!(peers.call(node, answer).await.unwrap(), 7);
+    }
 
     #[test]
     fn with_certificates_only_nodes_of_the_cluster_are_accepted() {
