@@ -146,6 +146,11 @@ impl Gate {
                 .headers_mut()
                 .insert(header::WWW_AUTHENTICATE, challenge);
         }
+        if *self.broker.withdrawn.borrow() {
+            // A load balancer sends only new connections to another node.
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(header::CONNECTION, close);
+        }
         response
     }
 
@@ -200,6 +205,13 @@ impl Gate {
                 .eq_ignore_ascii_case("true")
                 || headers.contains_key("confluent-client-version"),
         };
+        // The metadata is frozen then, so a deposed leader would answer with outdated versions.
+        if *self.broker.withdrawn.borrow() {
+            return Err(ApiError::new(
+                503,
+                "The disk of this node has stalled. Ask another node.",
+            ));
+        }
         let mut response = self.registry.respond(&request).await;
         let units = (response.body.len() / RESPONSE_UNIT_BYTES) as u32;
         let room = Arc::clone(&self.responses).try_acquire_many_owned(units);

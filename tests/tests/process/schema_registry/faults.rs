@@ -1,6 +1,8 @@
 //! No acknowledged id is lost, or given to another schema. `CHRONIK_KILLS` sets the number of killed leaders.
 
 use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,7 +10,8 @@ use chronik_base::testing::short_or_long;
 use chronik_tests::object_store::TestStore;
 use chronik_tests::registry::{REGISTRY, RegistryClient, avro_with};
 use chronik_tests::secured::as_operator;
-use chronik_tests::{Node, env_number, wait_until};
+use chronik_tests::volume::Volume;
+use chronik_tests::{Cluster, Node, WAIT_TIMEOUT, env_number, wait_until};
 use serde_json::json;
 
 use super::{client, start};
@@ -91,6 +94,42 @@ fn register_until(
             ),
         }
     }
+}
+
+#[test]
+fn a_leader_whose_disk_has_stalled_sends_its_clients_to_the_new_one() {
+    const LATEST: &str = "GET /subjects/s/versions/latest";
+    let Some(volumes): Option<Vec<_>> = (0..3).map(|_| Volume::new("ext4")).collect() else {
+        return;
+    };
+    let mut cluster = Cluster::build(3, |id, node| {
+        node.data_dir(&volumes[id].data_dir()).set_all(&REGISTRY)
+    });
+    cluster.start_all();
+    cluster.administer(&["upgrade"]).expect_success();
+    let clients: Vec<_> = cluster.nodes().map(client).collect();
+    assert_eq!(clients[0].register("s", "a"), Ok(1));
+    cluster.wait_until_in_sync(0, "_schemas");
+    let leader = cluster.partition_leader(0, "_schemas", 0);
+    let (stalled, healthy) = (&clients[leader], &clients[(leader + 1) % 3]);
+
+    let hang = volumes[leader].hang();
+    wait_until("a new leader", || healthy.register("s", "b").is_ok());
+    wait_until("the node to learn that it is fenced", || {
+        let lines = cluster[leader].log_lines_containing("closing all client connections");
+        !lines.is_empty()
+    });
+    let answer = stalled.ask(LATEST);
+    assert_eq!(answer["error_code"], 503, "{answer}");
+    let mut kept_alive = TcpStream::connect(&stalled.address).unwrap();
+    kept_alive.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    write!(kept_alive, "{LATEST} HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    let mut response = String::new();
+    kept_alive.read_to_string(&mut response).unwrap();
+    assert!(response.contains("\r\nconnection: close\r\n"), "{response}");
+
+    drop(hang);
+    wait_until("the new version", || stalled.ask(LATEST)["version"] == 2);
 }
 
 #[test]
