@@ -33,7 +33,8 @@ pub(crate) fn check_partitions_may_change(
         _ => return Ok(()),
     };
     if image.cluster_version() >= ClusterVersion::COORDINATORS {
-        let message = format!("The partitions of {name} cannot change: {consequence}.");
+        let message =
+            format!("{name} can neither be deleted nor get more partitions: {consequence}.");
         return Err(ApiError::new(ErrorCode::InvalidTopicException, message));
     }
     Ok(())

@@ -8,7 +8,7 @@ use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use chronik_coordinator::group::{CommittedOffset, OffsetKey};
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::Image;
-use chronik_core::metadata::mirror::{MirrorState, PartitionFailure, TopicFailure};
+use chronik_core::metadata::mirror::{LogReset, MirrorState, PartitionFailure, TopicFailure};
 use chronik_core::metadata::topic_names::{check_name, is_internal};
 
 /// The topics that the source has, with their ids if it has any.
@@ -135,10 +135,14 @@ impl Topics<'_> {
             .partition(&id)
             .ok_or(OffsetMismatch::NotMirrored)?;
         let failure = mirrored.failed_partitions.get(&partition);
+        let reset = registration.mirror.as_ref().and_then(|marks| marks.reset);
         if matches!(failure, Some(PartitionFailure::Diverged(_)))
-            || (registration.mirror.as_ref()).is_some_and(|marks| marks.reset.is_some())
+            || matches!(reset, Some(LogReset::TruncateTo(_)))
         {
             return Err(OffsetMismatch::Diverged);
+        }
+        if reset.is_some() {
+            return Err(OffsetMismatch::NotMirrored);
         }
         Ok(Some(Target {
             id,

@@ -4,7 +4,7 @@ use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_coordinator::group::OffsetKey;
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{
-    PartitionChange, PartitionChangeKind, PartitionFailure, TopicFailure, VerifiedTopic,
+    LogReset, PartitionChange, PartitionChangeKind, PartitionFailure, TopicFailure, VerifiedTopic,
 };
 
 use super::*;
@@ -165,6 +165,28 @@ fn mirror_rule_14_offsets_that_may_name_other_records_are_not_copied() {
     let (topics, at_ms) = (Some(vec![Cluster::topic_id(1)]), 0);
     case.change(MirrorChange::FailOver { topics, at_ms });
     assert_eq!(case.plan("t", 0, 60, 3), (None, None));
+}
+
+#[test]
+fn a_partition_that_begins_at_the_first_offset_of_its_source_has_not_diverged() {
+    let offset = Offset::new(50);
+    for (reset, mismatch) in [
+        (LogReset::TruncateTo(offset), OffsetMismatch::Diverged),
+        (LogReset::RestartAt(offset), OffsetMismatch::NotMirrored),
+    ] {
+        let mut case = Case::new();
+        let change = PartitionChange {
+            partition: case.cluster.first_partition_of("t"),
+            leader_epoch: LeaderEpoch::new(10),
+            kind: PartitionChangeKind::Reset {
+                reset,
+                missed_offsets: 0,
+            },
+        };
+        let command = MirrorCommand::ChangePartitions(vec![change]);
+        case.cluster.apply(Command::Mirror(command));
+        assert_eq!(case.plan("t", 0, 60, 3), (None, Some(mismatch)));
+    }
 }
 
 #[test]
