@@ -28,7 +28,7 @@ use crate::metadata::{
 };
 use crate::stream::testing::{FixedSettings, only_dir, stored_batch, wal_dir, wal_options};
 use crate::stream::{Partition, ReplicaManager, ReplicaPeers, ReplicaSummary, repair_replicas};
-use crate::wal::{Admission, GroupCommitWal, WalOptions};
+use crate::wal::{Admission, GroupCommitWal, WalError, WalOptions, WalRunMode};
 
 pub(super) const FOLDER: &str = "data/wal/t/0";
 
@@ -174,7 +174,18 @@ impl Cluster {
             journal_file_bytes: 1 << 18,
             ..wal_options()
         };
-        let wal = GroupCommitWal::open(disk.clone(), wal_dir(), wal_options).expect("opened");
+        // The WAL's threads outlive a simulated crash, and may be preparing a journal file then.
+        let its_disk = disk.clone();
+        let on_fatal = Box::new(move |error: &WalError| {
+            if !its_disk.has_crashed() {
+                // A panic of that thread would not fail the test.
+                eprintln!("fatal: {error}");
+                std::process::abort();
+            }
+        });
+        let mode = WalRunMode::Threads;
+        let wal = GroupCommitWal::open_with(disk.clone(), wal_dir(), wal_options, mode, on_fatal)
+            .expect("opened");
         let options = LogManagerOptions {
             retention_check_interval_ms: 0,
             cleaner_backoff_ms: 0,
