@@ -146,7 +146,8 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
     )
     unit = Step("unit", "tests/run unit --", unit_inputs, RUST_TESTS, LONG, expected_skip="that KUBECONFIG names")
     yield Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE), builds_for="(unit|process)-.*")
-    yield from rust_steps(replace(unit, tools=str(cache / "seaweedfs-4.53/bin")), UNIT_GROUPS)
+    with_store = replace(unit, tools=str(cache / "seaweedfs-4.53/bin"), preparation=".ci/install-tools seaweedfs")
+    yield from rust_steps(with_store, UNIT_GROUPS)
     yield replace(unit, name="unit-schedules", command=f"{unit.command} --ignored many_schedules")
 
     build_releases = join([f"{HERE}/build-releases", str(cache / "releases"), *RELEASES])

@@ -110,6 +110,8 @@ class Runner:
                 if time.monotonic() >= deadline:
                     print(f"The {budget_minutes:g} minutes are over. The next run goes on with {step.name}.")
                     return
+                if step.preparation:
+                    self.execute(Step("preparation", step.preparation), lock, sys.stderr.buffer, {})
                 self.run_step(step, snapshot, lock)
 
     def save(self) -> None:

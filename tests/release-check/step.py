@@ -32,6 +32,8 @@ class Step:
     variables: dict[str, str] = field(default_factory=dict)
     tools: str | None = None
     """A directory that comes first in PATH."""
+    preparation: str | None = None
+    """A command that installs what only this step needs."""
     expected_skip: str | None = None
     """The reason of skipped tests that another step runs."""
     outside_need: tuple[str, str] | None = None

@@ -125,6 +125,12 @@ class RunnerTest(unittest.TestCase):
         (self.directory / "rustc").chmod(0o755)
         self.check([replace(step, tools=str(self.directory))], code=0, ran="a")
 
+    def test_a_preparation_runs_only_before_its_step_and_makes_no_result_stale(self) -> None:
+        steps = [replace(fake("a"), preparation="echo install >>../ran"), fake("b")]
+        self.check(steps, "--steps=b", code=1, ran="b")
+        self.check(steps, code=0, ran="install a")
+        self.check([replace(steps[0], preparation="echo other >>../ran")], code=0, ran="")
+
     def test_variables_that_change_tests_do_not_reach_a_step(self) -> None:
         self.variables |= {"CHRONIK_BIN": "old", "KUBECONFIG": "production", "MAKEFLAGS": "SEEDS=1"}
         self.check([fake("a", '[[ -z "${CHRONIK_BIN-}${KUBECONFIG-}${MAKEFLAGS-}" ]]')], code=0, ran="a")
