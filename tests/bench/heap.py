@@ -65,7 +65,7 @@ def chunks_in_use(memory: int, heap: Mapping) -> Counter[int]:
         for position in range(0, min(MAX_HEADER_BYTES, end), CHUNK_ALIGNMENT):
             if used := walk(words, position, end):
                 return used
-    sys.exit(f"error: the mapping at {heap.start:#x} is no heap of glibc, or has changed during each attempt to read it")
+    sys.exit(f"error: the mapping at {heap.start:#x} is no heap of glibc, or changed each time that it was read")
 
 
 def main(pid: int, count: int = 10) -> None:
