@@ -66,9 +66,9 @@ KUBERNETES_GROUPS: Groups = {
     "access": ("access::", "security::", "console::"),
     "data": ("backups::", "mirroring::", "volumes::", "suspend::"),
     "lifecycle": ("install::", "deletion::", "mistakes::"),
-    "upgrade": ("upgrade::", "links::"),
 }
 # These tests have steps of their own.
+KUBERNETES_UPGRADE_TESTS = ("upgrade::", "from_the_previous_release")
 DAMAGE_TEST = "damage_matrix::one_damaged_node"
 IDLE_OPERATOR_TEST = "an_operator_with_twenty_settled_clusters_idles"
 CONSOLE_GROUPS: Groups = {"pages": ("test_pages",)}
@@ -86,7 +86,7 @@ SIMULATIONS = {
 SEEDS_PER_MODE, SEEDS_PER_STEP = 1000, 500
 DAMAGE_CASES, DAMAGE_CASES_PER_STEP = 1000, 200
 FUZZ_SECONDS, FUZZ_TARGETS_PER_STEP = 60, 7
-# For steps with optimised builds. One such build can take 45 minutes on two cores, and the images need three.
+# For steps with optimised builds. One such build can take 45 minutes on two cores, and the old images need two.
 BUILD_MINUTES = 150
 
 
@@ -181,13 +181,24 @@ def fuzz_steps(root: Path, cache: Path) -> Iterator[Step]:
         yield Step(f"fuzz-{number}", command, inputs("broker/fuzz"), FUZZED_INPUTS, variables)
 
 
-def kubernetes_steps(lab: str) -> Iterator[Step]:
+def kubernetes_steps(cache: Path, lab: str) -> Iterator[Step]:
     """What `make e2e-long` runs."""
     variables = {"CHRONIK_E2E_LONG": "1", "CHRONIK_SEED": "1", "CHRONIK_LAB": lab}
+    # Without this variable, each step would build and load the images of earlier releases. Only one step uses them.
+    old_target = cache / "old-images"
+    variables["CHRONIK_E2E_RELEASED"] = str(old_target / "released")
     e2e = Step("k8s", f"{HERE}/in-cluster tests/k8s/run", inputs(*DEPLOYMENT, "tests/k8s"), RUST_TESTS, variables)
     build = replace(e2e, name="build-images", command=f"{e2e.command} --list", test_count=None)
     yield replace(build, limit_minutes=BUILD_MINUTES, builds_for="k8s-.*")
-    yield from rust_steps(e2e, KUBERNETES_GROUPS, IDLE_OPERATOR_TEST)
+    yield from rust_steps(e2e, KUBERNETES_GROUPS, IDLE_OPERATOR_TEST, *KUBERNETES_UPGRADE_TESTS)
+
+    # Its argument is the command that loads the images into the cluster.
+    prepare = join(["env", f"CARGO_TARGET_DIR={old_target}", "tests/k8s/released"])
+    build_old = Step("build-old-images", f"{prepare} true", Inputs(excluded=("*",)))
+    yield replace(build_old, limit_minutes=BUILD_MINUTES, builds_for="k8s-upgrade")
+    tests = join([*KUBERNETES_UPGRADE_TESTS, "--skip", IDLE_OPERATOR_TEST])
+    upgrade = f'{prepare} "$CHRONIK_LAB/load-image" && tests/k8s/run {tests}'
+    yield replace(e2e, name="k8s-upgrade", command=join([f"{HERE}/in-cluster", "bash", "-c", upgrade]))
 
 
 def soak_steps() -> Iterator[Step]:
@@ -240,7 +251,7 @@ def all_steps(root: Path, cache: Path, lab: str) -> list[Step]:
         Step("avro-diff", "make avro-diff", inputs("tests/schema"), RUST_TESTS),
         *pytest_steps(Step("mirror", "make mirror-test", mirror_inputs, PASSED), MIRROR_GROUPS),
         Step("recipes", "make recipes-test", recipe_inputs, PASSED),
-        *kubernetes_steps(lab),
+        *kubernetes_steps(cache, lab),
         *simulation_steps(),
         *fuzz_steps(root, cache),
         *release_steps(lab),

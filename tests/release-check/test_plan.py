@@ -44,7 +44,8 @@ class PlanTest(unittest.TestCase):
 
     def test_a_change_to_the_broker_or_an_unknown_file_concerns_all_but_the_old_releases(self) -> None:
         for path in ["broker/src/wal/mod.rs", "operator/Cargo.toml", "Cargo.lock", "Makefile", "new/file"]:
-            self.assertEqual([step.name for step in STEPS if path not in step.inputs], ["build-releases"], path)
+            unconcerned = [step.name for step in STEPS if path not in step.inputs]
+            self.assertEqual(unconcerned, ["build-releases", "build-old-images"], path)
 
     def test_a_page_concerns_only_lint_and_the_tests_that_read_it(self) -> None:
         self.assertEqual(dependents("docs/internals/releasing.md"), {"lint"})
@@ -76,6 +77,19 @@ class PlanTest(unittest.TestCase):
             own = [step for step in steps if f"--skip {test}" not in step.command]
             self.assertTrue(own and all(step.test_count for step in own), test)
             self.assertEqual([step.name for step in STEPS if step.name.startswith(suite) and step not in steps], [])
+
+    def test_a_test_that_needs_old_images_runs_only_in_the_step_that_loads_them(self) -> None:
+        tests = [
+            f"{file.stem}::{function.partition('(')[0]}"
+            for file in ROOT.glob("tests/k8s/tests/e2e/*.rs")
+            for function in file.read_text().split("\nfn ")
+            if "Release::find" in function
+        ]
+        self.assertTrue(tests)
+        commands = [" ".join(shlex.split(step.command)) for step in STEPS if step.name.startswith("k8s")]
+        for test in tests:
+            selecting = [it for it in commands if is_selected(test, it.partition("tests/k8s/run")[2].split())]
+            self.assertEqual(["tests/k8s/released" in it for it in selecting], [True], test)
 
     def test_a_group_of_pytest_leaves_out_the_earlier_ones(self) -> None:
         steps = plan.pytest_steps(Step("a", ""), {"b": ("x",), "c": ("y", "z")})
