@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 
-from harness import BINARY, HTTP_PORT, PORT, Cluster, chronik, cluster, http_request, record, spread, wait_until
+from harness import BINARY, PORT, Cluster, chronik, cluster, read_metric, record, spread, wait_until
 
 ROUNDS = int(os.environ.get("ROUNDS") or 3)
 PARTITIONS = int(os.environ.get("PARTITIONS") or 10000)
@@ -35,10 +35,7 @@ def node(binary: str, store: str, *settings: str) -> Iterator[Cluster]:
 
 
 def requests() -> int:
-    lines = http_request(HTTP_PORT, "GET", "/metrics").splitlines()
-    counts = [float(line.split()[-1]) for line in lines if line.startswith("chronik_remote_requests_total")]
-    assert counts, "the node does not count its requests"
-    return int(sum(counts))
+    return int(read_metric("chronik_remote_requests_total"))
 
 
 def is_idle() -> bool:

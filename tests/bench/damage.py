@@ -25,12 +25,11 @@ from harness import (
     BINARY,
     CHRONIK,
     HERE,
-    HTTP_PORT,
     PORT,
     Cluster,
     chronik,
     cluster,
-    http_request,
+    read_metric,
     record,
     run,
     spread,
@@ -40,11 +39,7 @@ from harness import (
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
 VOLUME = HERE / "../disk/volume"
 FILL = "produce --acks 1 --linger-ms 5 --size 1024 --topic t --partitions 1"
-
-
-def counter(node: int, name: str) -> float:
-    lines = http_request(HTTP_PORT + node - 1, "GET", "/metrics").splitlines()
-    return next(float(line.split()[1]) for line in lines if line.startswith(f"{name}_total "))
+HOLES_FOUND, REPAIR_BYTES = "chronik_log_holes_found_total", "chronik_log_repair_bytes_total"
 
 
 def is_in_sync() -> bool:
@@ -54,7 +49,7 @@ def is_in_sync() -> bool:
 
 def repair_once(brokers: Cluster, node: int, segment: Path) -> tuple[float, float]:
     """Flips a bit, and lets a scrub find it. Returns the seconds until all is well again, and the KiB copied."""
-    found, copied = counter(node, "chronik_log_holes_found"), counter(node, "chronik_log_repair_bytes")
+    found, copied = read_metric(HOLES_FOUND, node), read_metric(REPAIR_BYTES, node)
     position = segment.stat().st_size // 2
     with segment.open("r+b", buffering=0) as file:
         intact = os.pread(file.fileno(), 1, position)
@@ -67,12 +62,12 @@ def repair_once(brokers: Cluster, node: int, segment: Path) -> tuple[float, floa
     admin = f"127.0.0.1:{PORT + 60 + node - 1}"
     scrub = ["env", "-i", BINARY, "cluster", "scrub", str(node), "--admin", admin]
     with subprocess.Popen(scrub, stdout=subprocess.DEVNULL) as command:
-        wait_until("the damage to be found", lambda: counter(node, "chronik_log_holes_found") > found, 0.02)
+        wait_until("the damage to be found", lambda: read_metric(HOLES_FOUND, node) > found, 0.02)
         start = time.perf_counter()
         wait_until("the repair", is_repaired, 0.02)
         seconds = time.perf_counter() - start
     assert command.returncode == 0, f"the scrub of {brokers.bootstrap} has failed"
-    return seconds, (counter(node, "chronik_log_repair_bytes") - copied) / 1024
+    return seconds, (read_metric(REPAIR_BYTES, node) - copied) / 1024
 
 
 def repair() -> None:
@@ -131,7 +126,7 @@ def write_latency(folder: Path, data: Path, settings: list[str], load: str) -> t
         up = run(CHRONIK, "up", "--dir", folder, "--base-port", str(PORT), "--log-dirs", data, *flags)
         bootstrap, pid = (line.split()[1] for line in up.splitlines())
         report = Cluster(bootstrap, [int(pid)]).load(load)
-        return report["latency_ms"]["p99"], counter(1, "chronik_log_scrubbed_bytes") / (1 << 20)
+        return report["latency_ms"]["p99"], read_metric("chronik_log_scrubbed_bytes_total") / (1 << 20)
     finally:
         run(CHRONIK, "down", "--dir", folder)
 

@@ -5,6 +5,7 @@ import functools
 import http.client
 import json
 import os
+import re
 import signal
 import statistics
 import subprocess
@@ -89,6 +90,14 @@ def http_request(port: int, method: str, path: str, body: bytes = b"") -> str:
         if response.status // 100 != 2:
             raise OSError(f"{method} {path}: {response.status}")
         return response.read().decode()
+
+
+def read_metric(name: str, node: int = 1) -> float:
+    """The sum of all series of a node's metric. A name with labels selects one series."""
+    text = http_request(HTTP_PORT + node - 1, "GET", "/metrics")
+    values = re.findall(rf"^{re.escape(name)}(?:{{.*}})? (\S+)$", text, re.MULTILINE)
+    assert values, f"node {node} has no metric {name}"
+    return sum(map(float, values))
 
 
 def resident_mebibytes(pid: int, field: str = "VmRSS") -> int:

@@ -8,12 +8,10 @@ Variables: SNAPSHOTS (6), after which it stops; PORT (19092) is the first of 100
 """
 
 import os
-import re
-import struct
 import sys
 
-from harness import HTTP_PORT, chronik, cluster, http_request, print_table, resident_mebibytes
-from wire import Connection
+from harness import chronik, cluster, print_table, read_metric, resident_mebibytes
+from wire import Connection, array, request, string
 
 SNAPSHOTS = int(os.environ.get("SNAPSHOTS", "6"))
 TOPICS = [f"topic-{number}" for number in range(100)]
@@ -23,23 +21,12 @@ REQUESTS_PER_SAMPLE = 10
 MAX_SAMPLES = 300
 
 
-def string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
-
-
 def set_retention(connection: Connection, milliseconds: int) -> None:
-    change = struct.pack(">i", 1) + string("retention.ms") + SET + string(str(milliseconds))
-    body = struct.pack(">hhihi", INCREMENTAL_ALTER_CONFIGS, 0, 0, -1, len(TOPICS))
-    body += b"".join(TOPIC + string(topic) + change for topic in TOPICS) + b"\0"
-    response = bytes(connection.call(struct.pack(">i", len(body)) + body))
+    changes = array([string("retention.ms") + SET + string(str(milliseconds))])
+    body = array([TOPIC + string(topic) + changes for topic in TOPICS]) + b"\0"
+    response = bytes(connection.call(request(INCREMENTAL_ALTER_CONFIGS, 0, body)))
     # Neither an error code nor a message.
     assert response.count(b"\0\0\xff\xff" + TOPIC) == len(TOPICS), f"a change was refused: {response[:200]!r}"
-
-
-def raft_metric(name: str) -> int:
-    found = re.search(rf"^chronik_raft_{name} (\S+)", http_request(HTTP_PORT, "GET", "/metrics"), re.MULTILINE)
-    assert found, name
-    return int(float(found[1]))
 
 
 def main() -> None:
@@ -49,16 +36,17 @@ def main() -> None:
             chronik("topic", "create", topic, "-p", "1", "--bootstrap", nodes.bootstrap)
         connection = Connection()
         for number in range(1, SNAPSHOTS + 1):
-            before, memory = raft_metric("snapshots_total"), []
+            before, memory = read_metric("chronik_raft_snapshots_total"), []
             for _ in range(MAX_SAMPLES):
                 for _ in range(REQUESTS_PER_SAMPLE):
                     set_retention(connection, retention := retention + 1)
                 memory += [resident_mebibytes(pid, "RssAnon") for pid in nodes.pids]
-                if raft_metric("snapshots_total") > before:
+                if read_metric("chronik_raft_snapshots_total") > before:
                     break
             else:
                 sys.exit("error: the node takes no snapshot")
-            rows.append([str(number), f"{raft_metric('applied_index'):,}", str(min(memory)), str(max(memory))])
+            entries = read_metric("chronik_raft_applied_index")
+            rows.append([str(number), f"{entries:,.0f}", str(min(memory)), str(max(memory))])
     print_table(["snapshot", "entries so far", "lowest, MiB", "highest, MiB"], rows)
 
 

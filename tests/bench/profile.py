@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from harness import HTTP_PORT, Cluster, cluster, http_request, print_table, record, run
+from harness import Cluster, cluster, print_table, read_metric, record, run
 
 SECONDS = float(os.environ.get("ROUND_SECONDS", "2"))
 # Longer, because its clients need about a second to connect.
@@ -57,8 +57,7 @@ class Profiler:
     work: Path
 
     def requests(self) -> int:
-        metrics = http_request(HTTP_PORT, "GET", "/metrics")
-        return sum(map(int, re.findall(r"^chronik_kafka_request_latency_seconds_count\S* (\d+)", metrics, re.M)))
+        return int(read_metric("chronik_kafka_request_latency_seconds_count"))
 
     def under_perf(self, arguments: str, *perf: str | Path) -> tuple[Any, int]:
         """Returns the report of the load generator, and the number of requests."""

@@ -24,13 +24,13 @@ from pathlib import Path
 
 from harness import (
     CACHE,
-    HTTP_PORT,
     PORT,
     TIMEOUT_SECONDS,
     Cluster,
     chronik,
     cluster,
     http_request,
+    read_metric,
     record,
     resident_mebibytes,
     spread,
@@ -51,12 +51,6 @@ IDENTITIES = """{"identities": [
   {"name": "bench", "credentials": [{"accessKey": "bench", "secretKey": "bench"}],
    "actions": ["Read", "Write", "List"]},
   {"name": "anonymous", "actions": ["Admin", "Read", "Write", "List"]}]}"""
-
-
-def metric(name: str) -> float:
-    found = re.search(rf"^{re.escape(name)} (\S+)$", http_request(HTTP_PORT, "GET", "/metrics"), re.MULTILINE)
-    assert found, f"there is no metric {name}"
-    return float(found[1])
 
 
 @contextlib.contextmanager
@@ -168,14 +162,14 @@ def compare_rates() -> None:
         "one consumer": lambda: consume(Connection(), 0, RECORDS),
     }
     rates: dict[str, list[float]] = {name: [] for name in sides}
-    before = metric('chronik_remote_transferred_bytes_total{operation="get"}')
+    before = read_metric('chronik_remote_transferred_bytes_total{operation="get"}')
     # The first round is a warm-up. Each one begins with the other side.
     for number in range(ROUNDS + 1):
         for name in sorted(sides, reverse=number % 2 == 1):
             start = time.perf_counter()
             size = sides[name]()
             rates[name] += [size / MIB / (time.perf_counter() - start)] if number else []
-    downloaded = metric('chronik_remote_transferred_bytes_total{operation="get"}') - before
+    downloaded = read_metric('chronik_remote_transferred_bytes_total{operation="get"}') - before
     assert downloaded >= (ROUNDS + 1) * RECORDS * VALUE_BYTES, "the cache has served records: raise MEBIBYTES"
     print(f"{RECORDS // 16} MiB in {len(keys)} objects; median and range of {ROUNDS} rounds")
     for name, values in rates.items():
@@ -198,10 +192,10 @@ def measure_many_readers(pid: int) -> None:
     with ThreadPoolExecutor(MANY_READERS) as pool:
         readers = [pool.submit(read, index) for index in range(MANY_READERS)]
         while not all(reader.done() for reader in readers):
-            cached = max(cached, metric("chronik_remote_cache_bytes"))
+            cached = max(cached, read_metric("chronik_remote_cache_bytes"))
             time.sleep(0.02)
     sizes, seconds = zip(*(reader.result() for reader in readers), strict=True)
-    downloaded = metric('chronik_remote_transferred_bytes_total{operation="get"}')
+    downloaded = read_metric('chronik_remote_transferred_bytes_total{operation="get"}')
     rate, peak = sum(sizes) / MIB / max(seconds), resident_mebibytes(pid, "VmHWM")
     record("many consumers", "MiB/s", rate)
     record("many consumers", "peak MiB", peak)

@@ -36,16 +36,27 @@ def batch(values: list[bytes]) -> bytes:
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
 
 
-def request(api_key: int, version: int, fields: bytes, topic: str, partitions: list[bytes]) -> bytes:
-    body = struct.pack(">hhih", api_key, version, 0, -1) + fields + struct.pack(">ih", 1, len(topic)) + topic.encode()
-    body += struct.pack(">i", len(partitions)) + b"".join(partitions)
-    return struct.pack(">i", len(body)) + body
+def string(text: str) -> bytes:
+    return struct.pack(">h", len(text)) + text.encode()
+
+
+def array(items: list[bytes]) -> bytes:
+    return struct.pack(">i", len(items)) + b"".join(items)
+
+
+def request(api_key: int, version: int, body: bytes) -> bytes:
+    header = struct.pack(">hhih", api_key, version, 0, -1)
+    return struct.pack(">i", len(header) + len(body)) + header + body
+
+
+def topic_request(api_key: int, version: int, fields: bytes, topic: str, partitions: list[bytes]) -> bytes:
+    return request(api_key, version, fields + array([string(topic) + array(partitions)]))
 
 
 def fetch_request(topic: str, partitions: int, offset: int, partition_bytes: int) -> bytes:
     """With the default wait and total limit of Kafka's consumer."""
     entries = [struct.pack(">iqi", index, offset, partition_bytes) for index in range(partitions)]
-    return request(FETCH, 4, struct.pack(">iiiib", -1, 500, 1, 50 << 20, 0), topic, entries)
+    return topic_request(FETCH, 4, struct.pack(">iiiib", -1, 500, 1, 50 << 20, 0), topic, entries)
 
 
 class Connection:
@@ -72,6 +83,6 @@ class Connection:
     def produce(self, topic: str, partitions: int, records: bytes) -> None:
         """Appends the same batch to each partition."""
         entries = [struct.pack(">ii", index, len(records)) + records for index in range(partitions)]
-        response = self.call(request(PRODUCE, 3, struct.pack(">hhi", -1, 1, 30_000), topic, entries))
+        response = self.call(topic_request(PRODUCE, 3, struct.pack(">hhi", -1, 1, 30_000), topic, entries))
         # The last partition's error code is followed by two offsets and the throttle time.
         assert bytes(response[-22:-20]) == b"\0\0", "the records were refused"

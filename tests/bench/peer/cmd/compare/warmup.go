@@ -62,7 +62,7 @@ func (s *side) warmUpSetup(k setup) {
 		repeated = "roundtrip --tasks 16 --acks all --seconds 10"
 	}
 	if k.applications {
-		common := application + " --partitions 100 --groups 2 --seconds 10"
+		common := fmt.Sprintf("%s --partitions %d --groups 2 --seconds 10", application, warmUpPartitions)
 		once, repeated = []string{common}, common+" --rate 2000 --sessions=false"
 	}
 	for _, args := range once {
