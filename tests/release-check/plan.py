@@ -12,11 +12,12 @@ from sources import Inputs, git
 from step import Step
 
 HERE = "tests/release-check"
+API_FUZZER = "tests/api-fuzz/*"
 # The commit of each release, and the variable in which the tests expect its binary.
 RELEASES = {"e72c373": "CHRONIK_EARLIER_BIN", "b6c80e11": "CHRONIK_0_2_BIN", "f23af196": "CHRONIK_PREVIOUS_BIN"}
 
 # Only lint reads these, unless a step names one as an input or in its command.
-PROSE_AND_SCRIPTS = ("docs/*", "*.md", ".ci/*", ".github/*", f"{HERE}/*", "tests/run", "tests/ruff.toml")
+PROSE_AND_SCRIPTS = ("docs/*", "*.md", ".ci/*", ".github/*", f"{HERE}/*", "tests/run", "tests/ruff.toml", API_FUZZER)
 # A step depends on these directories only if it names them, and on all others in any case.
 DEPLOYMENT = ("charts", "crds", "deploy", "operator")
 SUITES = (
@@ -37,6 +38,7 @@ SEPARATE = ("broker/fuzz", *DEPLOYMENT, *(f"tests/{suite}" for suite in SUITES))
 
 # Prints the directory with the binaries that a release has for this machine.
 DIST = "$(deploy/compile host dist)"
+DIST_SCRIPTS = ("deploy/compile", "deploy/lib.sh", "deploy/static-resolver.c")
 HOST, OTHER = ("arm64", "amd64") if platform.machine() == "aarch64" else ("amd64", "arm64")
 
 RUST_TESTS = r"^test result: ok\. (\d+) passed"
@@ -202,7 +204,7 @@ def kubernetes_steps(cache: Path, lab: str) -> Iterator[Step]:
 
 
 def soak_steps() -> Iterator[Step]:
-    files = ("tests/mirror/proxy.py", "deploy/compile", "deploy/lib.sh", "deploy/static-resolver.c")
+    files = ("tests/mirror/proxy.py", *DIST_SCRIPTS)
     for seed in (1, 2):
         command = f"make soak SEED={seed} MINUTES=60 CHRONIK_BIN={DIST}/chronik"
         records = r"^acknowledged records: (\d+)"
@@ -212,7 +214,9 @@ def soak_steps() -> Iterator[Step]:
 def release_steps(lab: str) -> Iterator[Step]:
     """What users get: the optimised binaries, and `cargo install` with its own profile."""
     build = Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT), limit_minutes=BUILD_MINUTES)
-    yield replace(build, builds_for="soak-.*|idle-operator|packages|release")
+    yield replace(build, builds_for="api-fuzz|soak-.*|idle-operator|packages|release")
+    fuzz_inputs = inputs(files=(API_FUZZER, "tests/bench/harness.py", "docs/reference/configs.md", *DIST_SCRIPTS))
+    yield Step("api-fuzz", f"CHRONIK_BIN={DIST}/chronik tests/api-fuzz/run", fuzz_inputs, r"^seed \d+: (\d+) requests")
     yield from soak_steps()
     idle = f"{HERE}/in-cluster cargo test --workspace --test reconcile -- --nocapture {IDLE_OPERATOR_TEST}"
     idle = f"CHRONIK_OPERATOR={DIST}/chronik-operator {idle}"

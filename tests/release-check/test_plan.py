@@ -65,6 +65,7 @@ class PlanTest(unittest.TestCase):
     def test_a_script_concerns_the_steps_that_call_it(self) -> None:
         self.assertEqual(dependents("tests/run"), {"lint", "build", "unit", "process", "clients"})
         self.assertEqual(dependents("tests/release-check/in-cluster"), {"lint", "build", "k8s", "idle", "release"})
+        self.assertEqual(dependents("tests/api-fuzz/admin.py"), {"lint", "api"})
 
     def test_a_test_in_rust_is_in_exactly_one_group(self) -> None:
         steps = list(plan.rust_steps(Step("a", ""), {"b": ("store::tiered",), "c": ("store::", "kill")}))
