@@ -42,6 +42,7 @@ TEXTS = {
     "topic_id": ["A" * 22],
     "user": ["ANONYMOUS", "app"],
 }
+LISTS = ["compact", "compact,delete", "*", "0:1", "127.0.0.1:1"]
 INTEGER_RANGES = {
     FieldDescriptor.CPPTYPE_ENUM: (-(2**31), 2**31 - 1),
     FieldDescriptor.CPPTYPE_INT32: (-(2**31), 2**31 - 1),
@@ -80,7 +81,7 @@ def settings(section: str) -> dict[str, list[str]]:
         "long": [str(it) for it in (-2, -1, 0, 1, 2**32, 2**63 - 2, 2**63 - 1, 2**63)],
     }
     return {
-        name: [default, *by_type.get(kind.split(",")[0], re.findall(r"[\w*]+", kind.rpartition(" of ")[2]))]
+        name: [default, *(re.findall(r"\w+", kind.partition("one of")[2]) or by_type.get(kind.split(",")[0], LISTS))]
         for name, kind, default, dynamic in SETTING_ROW.findall(text)
         if dynamic or section == "Topics"
     }
@@ -165,6 +166,8 @@ class AdminFuzzer:
         if not (is_damaged and text.startswith("failed to decode Protobuf")):
             assert code not in ("INTERNAL", "UNKNOWN", "UNIMPLEMENTED"), f"{method.name}: {code} {text!a:.300}"
         assert code == "OK" or text, f"{method.name}: {code} has no message"
+        if code == "UNAVAILABLE":  # The code of an election in progress, but also of a closed port.
+            self.require(node, "DescribeNode")
 
         if self.values.chance(0.02):
             self.produce(self.values.choice(TOPICS))
@@ -176,12 +179,16 @@ class AdminFuzzer:
         with contextlib.suppress(AssertionError, subprocess.TimeoutExpired):
             nodes.client("produce", topic, "-k", "key", stdin=nodes.RECORDS, timeout=CANCEL_SECONDS)
 
-    def recover(self) -> None:
+    def require(self, node: int, name: str, **fields: Any) -> None:
+        request = message_factory.GetMessageClass(methods()[name].input_type)(**fields).SerializeToString()
+        code, text = self.call(node, methods()[name], request, nodes.TIMEOUT_SECONDS)
+        assert code == "OK", f"{name} at node {node}: {code} {text}"
+
+    def check_quorum(self) -> None:
+        for node in nodes.NODES:
+            self.require(node, "DescribeCluster", latest=True)
+
+    def reset_limits(self) -> None:
         """Resets the settings and quotas, which can lock clients out."""
-        for name, fields in {
-            "SetConfigs": {"reset": list(settings("Brokers"))},
-            "SetUserQuotas": {"user": "ANONYMOUS"},
-        }.items():
-            request = message_factory.GetMessageClass(methods()[name].input_type)(**fields).SerializeToString()
-            code, text = self.call(nodes.NODES[0], methods()[name], request, nodes.TIMEOUT_SECONDS)
-            assert code == "OK", f"{name} after the restart: {code} {text}"
+        self.require(nodes.NODES[0], "SetConfigs", reset=list(settings("Brokers")))
+        self.require(nodes.NODES[0], "SetUserQuotas", user="ANONYMOUS")

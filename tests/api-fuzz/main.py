@@ -2,6 +2,7 @@
 
 import argparse
 import shutil
+import sys
 import tempfile
 from collections import Counter
 from pathlib import Path
@@ -15,26 +16,29 @@ from values import Values
 def run_seed(seed: int, requests: int, directory: Path, successes: Counter[str]) -> None:
     with nodes.start(directory) as cluster, (directory / "requests.log").open("w", buffering=1) as log:
 
-        def fuzz(fuzzer: admin.AdminFuzzer | registry.RegistryFuzzer) -> None:
+        def fuzz(fuzzer: admin.AdminFuzzer | registry.RegistryFuzzer, write: str) -> None:
+            own: Counter[str] = Counter()
             for _ in range(requests):
                 kind, has_succeeded = fuzzer.send()
-                successes[kind] += has_succeeded
+                own[kind] += has_succeeded
                 cluster.check_processes()
+            assert own[write], f"{write} has never succeeded, so a restart would prove nothing"
+            successes.update(own)
 
         # The registry comes first, because an administrator can turn it off.
-        fuzz(registry.RegistryFuzzer(Values(seed), log))
+        fuzz(registry.RegistryFuzzer(Values(seed), log), registry.REGISTER)
         before = registry.content(nodes.NODES[0])
         cluster.restart()
         for node in nodes.NODES:
             assert registry.content(node) == before, f"node {node} has other schemas after the restart"
 
         administrator = admin.AdminFuzzer(Values(seed), log)
-        fuzz(administrator)
+        fuzz(administrator, "SetConfigs")
+        administrator.check_quorum()
         cluster.restart()
-        administrator.recover()
+        administrator.reset_limits()
         cluster.check_canary()
         cluster.check_processes()
-        cluster.check_logs()
 
 
 def main() -> None:
@@ -49,8 +53,8 @@ def main() -> None:
         directory = Path(tempfile.mkdtemp(prefix="chronik-api-fuzz-"))
         try:
             run_seed(seed, options.requests, directory, successes)
-        except Exception as error:
-            error.add_note(f"Seed {seed} has failed. Its requests and the nodes' logs are in {directory}")
+        except BaseException:
+            print(f"Seed {seed} has not passed. Its requests and the nodes' logs are in {directory}", file=sys.stderr)
             raise
         shutil.rmtree(directory)
         print(f"seed {seed}: {2 * options.requests} requests", flush=True)

@@ -16,18 +16,19 @@ SOURCE_PORT = harness.PORT + 100
 TIMEOUT_SECONDS = 90
 MAX_RESIDENT_MEBIBYTES = 512
 TOPICS, SOURCE_TOPICS, MIRROR = ["orders", "payments"], ["events", "clicks"], "old"
-# No request names this topic, and its own settings override the defaults that a request can change.
+# Only requests for all topics reach this one. Its own settings override the defaults that a request can change.
 CANARY = "canary"
 CANARY_OPTIONS = ["--config=retention.ms=-1", "--config=retention.bytes=-1", "--config=cleanup.policy=delete"]
 RECORDS = "".join(f"{number}\n" for number in range(1000))
 
 
 def admin_port(node: int) -> int:
-    return harness.PORT + 59 + node
+    """As tests/bench/side assigns it."""
+    return harness.PORT + 60 + node - 1
 
 
 def registry_port(node: int) -> int:
-    return harness.PORT + 79 + node
+    return harness.PORT + 80 + node - 1
 
 
 def client(*arguments: str, port: int = harness.PORT, stdin: str = "", timeout: float = TIMEOUT_SECONDS) -> str:
@@ -42,23 +43,18 @@ def client(*arguments: str, port: int = harness.PORT, stdin: str = "", timeout: 
 class Cluster:
     directory: Path
     pids: list[int]
+    source_pid: int
 
     def side(self, *arguments: str) -> str:
         return harness.run(harness.CHRONIK, *arguments, "--dir", self.directory)
 
     def check_processes(self) -> None:
-        for node, pid in zip(NODES, self.pids, strict=True):
+        for node, pid in [*zip(NODES, self.pids, strict=True), ("source", self.source_pid)]:
             try:
                 peak = harness.resident_mebibytes(pid, "VmHWM")
             except (OSError, IndexError):  # A zombie has no such field.
                 raise AssertionError(f"node {node} has exited") from None
             assert peak <= MAX_RESIDENT_MEBIBYTES, f"node {node} has used {peak} MiB"
-
-    def check_logs(self) -> None:
-        """A debug build outlives the panic of a task."""
-        for node in NODES:
-            panic = re.search(r"panicked at.*\n.*", (self.directory / f"{node}/log").read_text(errors="replace"))
-            assert not panic, f"node {node} {panic[0]}"
 
     def restart(self) -> None:
         """Kills and starts all nodes, which then read again whatever the requests have stored."""
@@ -73,6 +69,13 @@ class Cluster:
         assert client("consume", CANARY, "--from-beginning", "--exit-at-end") == RECORDS, "the canary has changed"
 
 
+def check_logs(directory: Path) -> None:
+    """Finds the panic behind a node's exit, and one during its shutdown."""
+    for log in directory.glob("**/[1-9]/log"):
+        panic = re.search(r"panicked at.*\n.*", log.read_text(errors="replace"))
+        assert not panic, f"{log}: {panic[0]:.500}"
+
+
 @contextlib.contextmanager
 def start(directory: Path) -> Iterator[Cluster]:
     (directory / "store").mkdir()
@@ -84,8 +87,11 @@ def start(directory: Path) -> Iterator[Cluster]:
         "log.retention.check.interval.ms=500",
         "log.cleaner.backoff.ms=500",
     ]
-    with harness.cluster(port=SOURCE_PORT), harness.cluster(*settings, nodes=len(NODES), keep_in=directory) as started:
-        cluster = Cluster(directory, started.pids)
+    with contextlib.ExitStack() as stack:
+        stack.callback(check_logs, directory)
+        source = stack.enter_context(harness.cluster(port=SOURCE_PORT, keep_in=directory / "source"))
+        started = stack.enter_context(harness.cluster(*settings, nodes=len(NODES), keep_in=directory))
+        cluster = Cluster(directory, started.pids, source.pids[0])
         # `side up` gives all nodes the same settings, but each needs its own port.
         for node in NODES:
             with (directory / f"{node}/settings").open("a") as file:

@@ -15,6 +15,7 @@ REGISTER = "POST /subjects/{subject}/versions"
 ROUTES = [
     REGISTER,
     "GET /",
+    "POST /",
     "GET /contexts",
     "GET /associations/resources/{subject}",
     "GET /schemas",
@@ -36,11 +37,12 @@ ROUTES = [
         for subject in ("", "/{subject}")
     ),
 ]
-SUBJECTS = ["orders-value", "money", "a/b.proto", ":.:money", "grüße"]
+SUBJECTS = ["orders-value", "a/b.proto", "grüße", "money-AVRO", "money-JSON", ":.:money-PROTOBUF"]
 FLAGS = ["defaultToGlobal", "deleted", "deletedOnly", "fetchMaxId", "force", "latestOnly", "normalize", "permanent"]
 LEVELS = ["NONE", "BACKWARD", "FORWARD", "FULL", "FULL_TRANSITIVE"]
 MODES = ["READWRITE"] * 5 + ["IMPORT", "IMPORT", "READONLY", "READONLY_OVERRIDE"]
-HEADERS = ["Accept", "Authorization", "Content-Encoding", "Content-Length", "Expect", "Origin", "Transfer-Encoding"]
+HEADERS = ["Accept", "Authorization", "Content-Encoding", "Origin"]
+FRAMING_HEADERS = ["Content-Length", "Expect", "Transfer-Encoding"]
 # Each `#` becomes a digit. The second schema of each type needs a reference.
 SCHEMAS = {
     "AVRO": [
@@ -92,7 +94,9 @@ def get(node: int, target: str) -> Any:
 
 
 def content(node: int) -> list[Any]:
-    return [get(node, target) for target in ("/schemas?deleted=true", "/subjects", "/config", "/mode")]
+    subjects = ["", *(quote(it, safe="") for it in SUBJECTS)]
+    settings = [f"/{kind}/{subject}?defaultToGlobal=true" for kind in ("config", "mode") for subject in subjects]
+    return [get(node, target) for target in ("/schemas?deleted=true", "/subjects", *settings)]
 
 
 class RegistryFuzzer:
@@ -123,48 +127,59 @@ class RegistryFuzzer:
         }
         return f"{path}?{urlencode(query)}"
 
-    def schema(self) -> dict[str, Any]:
-        kind, has_reference = self.values.choice(list(SCHEMAS)), self.values.chance(0.3)
+    def schema(self, target: str) -> dict[str, Any]:
+        # The subjects money-TYPE get the schemas that the others refer to.
+        own_kinds = [it for it in SCHEMAS if f"money-{it}/" in target]
+        kind, has_reference = (
+            self.values.choice(own_kinds or list(SCHEMAS)),
+            self.values.chance(0.1 if own_kinds else 0.6),
+        )
         text = SCHEMAS[kind][has_reference].replace("#", str(self.values.randrange(4)))
         fields: dict[str, Any] = {"schemaType": self.values.text([kind]), "schema": self.values.text([text])}
         if has_reference:
-            reference = {"name": self.values.text(["Money"]), "subject": self.parameter("subject")}
-            reference |= {"version": self.values.choice([-1, self.values.integer()])}
+            reference = {"name": self.values.text(["Money"]), "subject": self.values.text([f"money-{kind}"])}
+            reference |= {"version": self.values.choice([-1, -1, self.values.integer()])}
             fields["references"] = [reference] * self.values.choice([1, 1, 1, 2, 300])
         for name in ("id", "version"):
             if self.values.chance(0.2):
                 fields[name] = self.values.integer(-(2**31), 2**31 - 1)
         return fields
 
-    def body(self, template: str) -> bytes:
-        if template.startswith("/config"):
+    def body(self, target: str) -> bytes:
+        if target.startswith("/config"):
             fields = {"compatibility": self.values.text(LEVELS), "normalize": self.values.chance(0.3)}
-        elif template.startswith("/mode"):
+        elif target.startswith("/mode"):
             fields = {"mode": self.values.text(MODES)}
         else:
-            fields = self.schema()
+            fields = self.schema(target)
         if self.values.chance(0.1):
             name = self.values.text([*fields, "metadata", "ruleSet", "alias"])
             fields[name] = self.values.choice([None, True, [], [{}], {"a": []}, 2**64, *FLOATS])
         body = json.dumps(fields, ensure_ascii=self.values.chance(0.5)).encode()
         return self.values.damaged(body) if self.values.chance(0.1) else body
 
+    def header(self, names: list[str], texts: list[str]) -> str:
+        prefix = self.values.choice(["", "Basic ", "Bearer ", "chunked"])
+        return f"{self.values.choice(names)}: {prefix}{self.values.choice(texts)}\r\n"
+
     def send(self) -> tuple[str, bool]:
         """Sends one request, and returns its kind and whether it has succeeded."""
         node = self.values.choice(nodes.NODES)
         route = REGISTER if self.values.chance(0.25) else self.values.choice(ROUTES)
         method, template = route.split()
-        target, body = self.target(template), self.body(template) if method in ("POST", "PUT") else b""
+        target = self.target(template)
+        body = self.body(target) if method in ("POST", "PUT") else b""
         if self.values.chance(0.1):
-            value = self.values.choice(["", "Basic ", "Bearer ", "chunked"]) + self.values.choice(TEXTS)
-            request = encode(method, target, body, f"{self.values.choice(HEADERS)}: {value}\r\n")
+            request = encode(method, target, body, self.header(HEADERS + FRAMING_HEADERS, TEXTS))
             request = self.values.damaged(request) if self.values.chance(0.5) else request
             print(f"node {node}: malformed {request!a:.1000}", file=self.log)
             send_malformed(node, request)
             return route, False
 
-        print(f"node {node}: {method} {target:.500} {body!a:.500}", file=self.log)
-        status, response = exchange(node, encode(method, target, body))
+        header = self.header(HEADERS, [it for it in TEXTS if it.isprintable()]) if self.values.chance(0.05) else ""
+        header += self.values.choice(["", "Confluent-Accept-Unknown-Properties: true\r\n"])  # Adds GUIDs to responses.
+        print(f"node {node}: {method} {target:.500} {header!a:.100} {body!a:.500}", file=self.log)
+        status, response = exchange(node, encode(method, target, body, header))
         print(f"  {status} {response!a:.300}", file=self.log)
         assert status < 500, f"{route}: {status} {response!a:.300}"
         # The HTTP server refuses an oversized head before the registry sees it.
