@@ -1,11 +1,11 @@
 apiVersion: chronik.io/v1alpha1
 kind: ChronikCluster
 metadata:
-  name: {{ .Values.name | default .Release.Name }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ .Values.name | default .Release.Name | quote }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     app.kubernetes.io/name: chronik
-    app.kubernetes.io/instance: {{ .Values.name | default .Release.Name }}
+    app.kubernetes.io/instance: {{ .Values.name | default .Release.Name | quote }}
     app.kubernetes.io/managed-by: {{ .Release.Service }}
     helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 spec:

@@ -8,7 +8,7 @@
 
 {{- define "chronik-operator.selector" -}}
 app.kubernetes.io/name: chronik-operator
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
 {{- define "chronik-operator.labels" -}}

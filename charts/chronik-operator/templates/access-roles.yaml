@@ -8,7 +8,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $root.Release.Namespace }}-{{ $name }}-access
-  namespace: {{ . }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "chronik-operator.labels" $root | nindent 4 }}
 rules:
@@ -18,7 +18,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $root.Release.Namespace }}-{{ $name }}-access
-  namespace: {{ . }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "chronik-operator.labels" $root | nindent 4 }}
 roleRef:
@@ -28,7 +28,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ $name }}
-    namespace: {{ $root.Release.Namespace }}
+    namespace: {{ $root.Release.Namespace | quote }}
 {{- end }}
 {{- end }}
 {{- end }}

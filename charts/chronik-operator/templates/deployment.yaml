@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ include "chronik-operator.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "chronik-operator.labels" . | nindent 4 }}
 spec:
@@ -47,7 +47,7 @@ spec:
               value: {{ .Values.brokerImage.repository }}:{{ .Values.brokerImage.tag | default .Chart.AppVersion }}
             {{- with .Values.watchNamespaces }}
             - name: CHRONIK_OPERATOR_WATCH
-              value: {{ join "," . }}
+              value: {{ join "," . | quote }}
             {{- end }}
             {{- with .Values.accessNamespaces }}
             - name: CHRONIK_OPERATOR_ACCESS_NAMESPACES

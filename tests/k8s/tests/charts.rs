@@ -170,6 +170,41 @@ fn the_chart_installs_the_alerts_of_brokers_and_of_the_operator() {
     );
 }
 
+/// Kubernetes reads YAML 1.1, in which a bare `n` is a boolean. For `serde_yaml` it is a string, so
+/// this test looks at the text.
+#[test]
+fn names_that_look_like_booleans_or_numbers_are_quoted() {
+    if !has_helm() {
+        return;
+    }
+    for name in ["n", "123"] {
+        let watched = format!("--set-string=watchNamespaces={{{name}}}");
+        let accessed = format!("--set-string=accessNamespaces={{{name}}}");
+        for (chart, values) in [
+            ("chronik-cluster", vec!["--set=minZones=3"]),
+            ("chronik-operator", vec![]),
+            (
+                "chronik-operator",
+                vec![watched.as_str(), "--set=monitoring.enabled=true"],
+            ),
+            (
+                "chronik-operator",
+                vec![accessed.as_str(), "--set=watchNamespaces={orders}"],
+            ),
+        ] {
+            let chart = path(&format!("charts/{chart}"));
+            let mut arguments = vec!["template", name, chart.as_str(), "--namespace", name];
+            arguments.extend(values);
+            let rendered = run("helm", &arguments, "").expect("helm template");
+            assert!(rendered.contains(&format!("namespace: \"{name}\"")));
+            for line in rendered.lines() {
+                let is_bare = line.split([' ', '[', ']', ',']).any(|word| word == name);
+                assert!(!is_bare, "{arguments:?}: {line}");
+            }
+        }
+    }
+}
+
 /// `kubectl scale` changes `spec.replicas`, which needs exactly one pool without its own.
 #[test]
 fn the_samples_and_the_default_cluster_can_be_scaled() {
@@ -183,6 +218,10 @@ fn the_samples_and_the_default_cluster_can_be_scaled() {
         let text = std::fs::read_to_string(path(&format!("deploy/samples/{sample}.yaml")));
         assert_scalable(&text.expect("the sample exists"));
     }
+    // `helm template` does not print the notes.
+    let notes = std::fs::read_to_string(path("charts/chronik-operator/templates/NOTES.txt"));
+    let notes = notes.expect("the notes exist");
+    assert_scalable(notes.split("EOF\n").nth(1).expect("a here-document"));
     if !has_helm() {
         return;
     }
