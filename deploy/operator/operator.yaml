@@ -5,10 +5,10 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: chronik-operator
-  namespace: chronik-system
+  namespace: "chronik-system"
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -22,7 +22,7 @@ metadata:
   name: chronik-system-chronik-operator-machines
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -41,7 +41,7 @@ metadata:
   name: chronik-system-chronik-operator
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -104,7 +104,7 @@ metadata:
   name: chronik-system-chronik-operator-view
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -126,7 +126,7 @@ metadata:
   name: chronik-system-chronik-operator-edit
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -147,7 +147,7 @@ metadata:
   name: chronik-system-chronik-operator-machines
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -158,7 +158,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: chronik-operator
-    namespace: chronik-system
+    namespace: "chronik-system"
 ---
 # Source: chronik-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -167,7 +167,7 @@ metadata:
   name: chronik-system-chronik-operator
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -178,7 +178,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: chronik-operator
-    namespace: chronik-system
+    namespace: "chronik-system"
 ---
 # Source: chronik-operator/templates/rbac.yaml
 # Leader election: the operator that holds the Lease is the leader.
@@ -186,10 +186,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: chronik-operator-leader
-  namespace: chronik-system
+  namespace: "chronik-system"
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -207,10 +207,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: chronik-operator-leader
-  namespace: chronik-system
+  namespace: "chronik-system"
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -221,17 +221,17 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: chronik-operator
-    namespace: chronik-system
+    namespace: "chronik-system"
 ---
 # Source: chronik-operator/templates/deployment.yaml
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: chronik-operator
-  namespace: chronik-system
+  namespace: "chronik-system"
   labels:
     app.kubernetes.io/name: chronik-operator
-    app.kubernetes.io/instance: chronik
+    app.kubernetes.io/instance: "chronik"
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: chronik-operator-0.3.0
@@ -240,12 +240,12 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: chronik-operator
-      app.kubernetes.io/instance: chronik
+      app.kubernetes.io/instance: "chronik"
   template:
     metadata:
       labels:
         app.kubernetes.io/name: chronik-operator
-        app.kubernetes.io/instance: chronik
+        app.kubernetes.io/instance: "chronik"
         app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: chronik-operator-0.3.0
