@@ -18,6 +18,9 @@ pub(super) const PREVIOUS_CA: &str = "former.crt";
 const PHASE_START: &str = "since";
 /// Present during a rotation that a person has asked for.
 const REQUESTED: &str = "requested";
+/// Present if a request came during a rotation. The new key of that rotation was in the Secret
+/// already, and may be stolen too, so another rotation follows.
+const ROTATE_AGAIN: &str = "rotate-again";
 
 /// A CA is valid for five years. It is rotated when a third of that is left.
 const LIFETIME_SECONDS: i64 = 5 * 365 * 24 * 3600;
@@ -109,6 +112,9 @@ impl ClusterCa {
     ) -> Result<(), CertificateError> {
         if rotate {
             self.data.insert(REQUESTED.to_owned(), b"true".to_vec());
+            if self.phase() != RotationPhase::Idle {
+                self.data.insert(ROTATE_AGAIN.to_owned(), b"true".to_vec());
+            }
         }
         let is_propagated = self
             .phase_start()
@@ -136,6 +142,9 @@ impl ClusterCa {
                 self.data.remove(PREVIOUS_CA);
                 self.data.remove(PHASE_START);
                 self.data.remove(REQUESTED);
+                if self.data.remove(ROTATE_AGAIN).is_some() {
+                    self.advance_rotation(cluster_id, now, true)?;
+                }
             }
             RotationPhase::NextTrusted | RotationPhase::PreviousTrusted => {}
         }

@@ -210,6 +210,38 @@ fn only_a_requested_rotation_does_not_wait_for_applications() {
     }
 }
 
+/// Whoever has read the Secret during a rotation has the key of its new CA, too.
+#[test]
+fn a_request_during_a_rotation_replaces_every_key_in_the_secret() {
+    for purpose in [CaPurpose::Nodes, CaPurpose::Listeners, CaPurpose::Clients] {
+        for phase in [RotationPhase::NextTrusted, RotationPhase::PreviousTrusted] {
+            let mut current = ca_for(purpose, None, start(), false);
+            let mut seconds = 1220 * DAY;
+            current = ca_for(purpose, Some(&current), after(seconds), false);
+            if phase == RotationPhase::PreviousTrusted {
+                seconds += APPLICATION_SECONDS;
+                current = ca_for(purpose, Some(&current), after(seconds), false);
+            }
+            assert_eq!(current.phase(), phase);
+            let trusts = |ca: &ClusterCa, other: &ClusterCa| {
+                let issuer = other.issuer().certificate;
+                let bundle = ca.trust_bundle();
+                bundle.windows(issuer.len()).any(|it| it == issuer)
+            };
+            let stolen = current.clone();
+            for round in 0..=4 {
+                let now = after(seconds + round * PROPAGATION_SECONDS);
+                let next = ca_for(purpose, Some(&current), now, round == 0);
+                assert!(trusts(&next, &current) && trusts(&current, &next));
+                current = next;
+            }
+            assert!(!trusts(&stolen, &current), "{purpose:?} in {phase:?}");
+            let entries: Vec<&str> = current.data().keys().map(String::as_str).collect();
+            assert_eq!(entries, [CA, "ca.key"], "{purpose:?} in {phase:?}");
+        }
+    }
+}
+
 #[test]
 fn a_user_certificate_has_only_the_name_and_is_kept_until_it_is_due() {
     let own = ca_for(CaPurpose::Clients, None, start(), false);

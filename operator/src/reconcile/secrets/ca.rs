@@ -46,7 +46,6 @@ pub(crate) async fn authority(
         rotation.is_some(),
     )?;
     if let Some(requested) = rotation {
-        // A rotation that is already under way fulfils the request, too.
         ca.note(ROTATED, requested.into_bytes());
     }
     Ok(ca)
