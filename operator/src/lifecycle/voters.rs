@@ -3,7 +3,7 @@
 //! becomes smaller than necessary. They are spread over the zones.
 
 use super::decision::Step;
-use super::kinds::VOTER_CHANGE;
+use super::kinds::{SCALE_DOWN, VOTER_CHANGE};
 use super::recommendation::Recommendation;
 use super::state::{ClusterMetadata, ClusterState};
 
@@ -66,24 +66,27 @@ pub(super) fn change(state: &ClusterState) -> Recommendation {
     }
     // The Raft leader is the last one to go, because it has to hand over its leadership first.
     let leader_last = |id: i32| (metadata.leader != id, id);
-    // Voters that are down go first, because the quorum needs them least.
+    let has_spare_voter = staying.len() + leaving.len() > state.desired_voters;
+    // Voters that are down go first, because the quorum needs them least. Next are those that a
+    // scale-down waits for.
     let leaving = leaving
         .into_iter()
-        .max_by_key(|id| (state.is_down(*id), leader_last(*id)))
-        .filter(|_| metadata.members.values().filter(|it| it.votes).count() > 1);
+        .max_by_key(|id| (state.is_down(*id), !state.is_desired(*id), leader_last(*id)));
     let surplus = || {
         let voters = staying.iter().copied();
-        voters
-            .max_by_key(|id| (voters_near(state, &staying, *id), leader_last(*id)))
-            .filter(|_| staying.len() > state.desired_voters)
+        voters.max_by_key(|id| (voters_near(state, &staying, *id), leader_last(*id)))
     };
     match leaving.or_else(surplus) {
-        Some(id) => Recommendation::step(
+        Some(id) if has_spare_voter => Recommendation::step(
             VOTER_CHANGE,
             format!("Making voter {id} a learner"),
             Step::Demote(id),
         ),
-        None => Recommendation::Nothing,
+        Some(id) if !state.is_desired(id) => Recommendation::in_progress(
+            SCALE_DOWN,
+            format!("Waiting for a node that can replace voter {id}"),
+        ),
+        _ => Recommendation::Nothing,
     }
 }
 

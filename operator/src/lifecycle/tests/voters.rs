@@ -1,7 +1,10 @@
 //! Changes of the voters.
 
+use proptest::prelude::*;
+
 use super::fixture::*;
-use crate::lifecycle::{ClusterMember, ClusterState, Step, decide};
+use crate::cases::cases;
+use crate::lifecycle::{ClusterMember, ClusterState, PoolState, Problem, Step, decide};
 
 #[test]
 fn voters_are_added_one_at_a_time() {
@@ -41,6 +44,64 @@ fn the_last_voter_keeps_its_vote() {
     let mut state = settled(1);
     state.member_mut(0).draining = true;
     assert_eq!(step(&state), None);
+}
+
+/// Takes steps until there is none, and returns them. All must be changes of the voters.
+fn change_voters(state: &mut ClusterState) -> Vec<Step> {
+    let mut steps = Vec::new();
+    while let Some(next) = step(state) {
+        let (id, votes) = match next {
+            Step::Promote(id) => (id, true),
+            Step::Demote(id) => (id, false),
+            other => panic!("{other:?}"),
+        };
+        let member = state.member_mut(id);
+        (member.votes, member.wants_vote) = (votes, votes);
+        steps.push(next);
+    }
+    steps
+}
+
+#[test]
+fn each_voter_of_a_replaced_pool_stays_until_a_new_node_votes() {
+    let mut state = settled(3);
+    state.pools.push(PoolState {
+        name: "new".to_owned(),
+        first_node_id: 100,
+        ..state.pools[0].clone()
+    });
+    state.pools[0].desired_replicas = 0;
+    let refusal = Problem {
+        reason: "DrainRefused",
+        message: "too few nodes".to_owned(),
+    };
+    state.refused_steps.push((Step::Drain(2), refusal));
+    for (ordinal, old) in [(0, 2), (1, 1), (2, 0)] {
+        assert_eq!(change_voters(&mut state), []);
+        assert_eq!(
+            message(&decide(&state)),
+            format!("Waiting for a node that can replace voter {old}")
+        );
+        let new = 100 + ordinal;
+        state.nodes.insert(new, node("new", ordinal, new));
+        state.metadata_mut().members.insert(new, member(false));
+        assert_eq!(
+            change_voters(&mut state),
+            [Step::Promote(new), Step::Demote(old)]
+        );
+    }
+}
+
+#[test]
+fn a_voter_that_a_person_drains_does_not_hold_up_a_scale_down() {
+    let mut state = settled(4);
+    state.pools[0].desired_replicas = 3;
+    *state.member_mut(3) = member(true);
+    state.metadata_mut().leader = 3;
+    for id in [1, 3] {
+        state.member_mut(id).draining = true;
+    }
+    assert_eq!(change_voters(&mut state), [Step::Demote(3)]);
 }
 
 /// A cluster of four nodes whose spec asks for three. Node 3 is a voter instead of node 2, and dead.
@@ -155,16 +216,7 @@ fn new_voters_come_from_the_zones_with_the_fewest() {
 #[test]
 fn voters_move_to_other_zones_until_they_are_spread() {
     let mut state = in_zones(["a", "a", "a", "b", "c", "c"], [0, 1, 2]);
-    let mut steps = Vec::new();
-    while let Some(next) = step(&state) {
-        let (id, votes) = match next {
-            Step::Promote(id) => (id, true),
-            Step::Demote(id) => (id, false),
-            other => panic!("{other:?}"),
-        };
-        *state.member_mut(id) = member(votes);
-        steps.push(next);
-    }
+    let steps = change_voters(&mut state);
     let expected = [
         Step::Promote(3),
         Step::Demote(2),
@@ -172,4 +224,32 @@ fn voters_move_to_other_zones_until_they_are_spread() {
         Step::Demote(1),
     ];
     assert_eq!(steps, expected, "the Raft leader keeps its vote");
+}
+
+proptest! {
+    #![proptest_config(cases(400, 4000))]
+
+    #[test]
+    fn no_demotion_leaves_fewer_voters_than_the_spec_asks_for(
+        members in prop::array::uniform6((any::<bool>(), prop::bool::weighted(0.2), prop::bool::weighted(0.1))),
+        desired_replicas in 0..=6_i32,
+        desired_voters in prop::sample::select(&[1_usize, 3, 5][..]),
+    ) {
+        let mut state = settled(6);
+        state.pools[0].desired_replicas = desired_replicas;
+        state.desired_voters = desired_voters;
+        for (id, (votes, draining, fenced)) in (0..).zip(members) {
+            let draining = draining || id >= desired_replicas;
+            *state.member_mut(id) = ClusterMember { fenced, draining, ..member(votes) };
+        }
+        let mut voters = members.iter().filter(|(votes, ..)| *votes).count();
+        for step in change_voters(&mut state) {
+            if matches!(step, Step::Promote(_)) {
+                voters += 1;
+            } else {
+                voters -= 1;
+                prop_assert!(voters >= desired_voters, "{step:?} leaves {voters}");
+            }
+        }
+    }
 }

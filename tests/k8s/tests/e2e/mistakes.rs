@@ -7,7 +7,7 @@ use chronik_k8s_tests::cluster::{CHANGE_TIMEOUT, cluster_spec};
 use chronik_k8s_tests::kube::kubectl;
 use chronik_k8s_tests::load_pod::LoadPods;
 use chronik_k8s_tests::{Cluster, Operator, wait_until};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The name of the CustomResourceDefinition.
 const DEFINITION: &str = "chronikclusters.chronik.io";
@@ -132,5 +132,46 @@ fn a_pool_that_was_deleted_by_hand_can_be_added_again_with_its_data() {
     assert_eq!(resource["status"]["ready"], "4/4");
     let topic = cluster.chronik_json(&["topic", "describe", "kept"]);
     assert_eq!(topic["partitions"][0]["end_offset"], 1000, "{topic}");
+    loads.stop_and_verify();
+}
+
+/// One change replaces the only pool by one whose pods fit on no machine. Then that is corrected.
+#[test]
+#[ignore = "needs Kubernetes: make e2e"]
+fn the_voters_of_a_replaced_pool_stay_until_the_new_nodes_have_joined() {
+    let operator = Operator::install();
+    let namespace = operator.cluster_namespace();
+    let cluster = Cluster::start(&namespace, "replaced", &cluster_spec(3));
+    let loads = LoadPods::start(&cluster);
+    let mut corrected = cluster_spec(3);
+    corrected["pools"][0]["name"] = "new".into();
+    corrected["pools"][0]["firstNodeId"] = 100.into();
+    let mut mistaken = corrected.clone();
+    mistaken["pools"][0]["template"] = json!({ "nodeSelector": { "pool": "missing" } });
+    let assert_three_voters = |resource: &Value| {
+        let metadata = &resource["status"]["metadata"];
+        // Without a Raft leader the operator can't know the voters.
+        let voters = metadata["voters"].as_array().map_or(0, Vec::len);
+        assert!(metadata["leader"].is_null() || voters >= 3, "{metadata}");
+    };
+
+    cluster.apply(&mistaken);
+    cluster.wait_for_resource("a wait for new voters", CHANGE_TIMEOUT, |resource| {
+        assert_three_voters(resource);
+        let step = resource["status"]["operation"]["step"].as_str();
+        step.is_some_and(|it| it.contains("can replace voter"))
+    });
+    loads.wait_for_acks(3000);
+
+    cluster.apply(&corrected);
+    let resource = cluster.wait_for_resource("the new pool alone", CHANGE_TIMEOUT, |resource| {
+        assert_three_voters(resource);
+        Cluster::is_settled(resource)
+    });
+    assert_eq!(
+        resource["status"]["metadata"]["voters"],
+        json!([100, 101, 102])
+    );
+    assert_eq!(cluster.pods().len(), 3);
     loads.stop_and_verify();
 }
