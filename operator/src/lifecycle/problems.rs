@@ -145,7 +145,7 @@ pub(super) fn node_without_pool(state: &ClusterState) -> Option<Problem> {
 }
 
 /// A surplus voter that has neither a pod nor a volume, so it never comes back. The operator makes it
-/// a learner, but not while a node is down that the spec asks for.
+/// a learner once it has a replacement, but not while a node is down that the spec asks for.
 pub(super) fn lost_voter(state: &ClusterState) -> Option<Problem> {
     let metadata = state.metadata.as_ref()?;
     if !state.down().iter().any(|id| state.is_desired(*id)) {

@@ -279,8 +279,15 @@ fn stop_next_node(
         .filter(|id| !inactive.contains(id) && !unready.contains(id))
         .collect();
     let awaited = first_to_await(state, &awaited);
-    if let Some(&id) = inactive.first()
-        && awaited.is_none()
+    // A dead surplus voter stays until a new node has joined, so that node must not wait for it.
+    let is_new = |id: &i32| {
+        !lost_volumes.contains(id)
+            && state
+                .member(*id)
+                .is_none_or(|it| !it.registered && !it.votes)
+    };
+    let may_go = |id: &i32| awaited.is_none_or(|other| !state.is_desired(other) && is_new(id));
+    if let Some(id) = inactive.iter().copied().find(may_go)
         && let Some(pod) = &state.nodes[&id].pod
     {
         return delete_lost_volume(state, kind, id, lost_volumes).unwrap_or_else(|| {

@@ -82,12 +82,24 @@ pub(super) fn change(state: &ClusterState) -> Recommendation {
             format!("Making voter {id} a learner"),
             Step::Demote(id),
         ),
-        Some(id) if !state.is_desired(id) => Recommendation::in_progress(
-            SCALE_DOWN,
-            format!("Waiting for a node that can replace voter {id}"),
-        ),
+        Some(id) if !state.is_desired(id) => await_replacement(state, metadata, id),
         _ => Recommendation::Nothing,
     }
+}
+
+/// Reports a surplus voter that has to stay. A node that a person has drained never replaces it.
+fn await_replacement(
+    state: &ClusterState,
+    metadata: &ClusterMetadata,
+    voter: i32,
+) -> Recommendation {
+    let mut members = metadata.members.iter();
+    let advice = members
+        .find(|(id, member)| state.is_desired(**id) && member.draining && !member.votes)
+        .map(|(id, _)| format!(". Cancel the drain of node {id}, or add a node"))
+        .unwrap_or_default();
+    let message = format!("Waiting for a node that can replace voter {voter}{advice}");
+    Recommendation::in_progress(SCALE_DOWN, message)
 }
 
 fn zone(state: &ClusterState, id: i32) -> Option<&str> {

@@ -93,7 +93,7 @@ fn each_voter_of_a_replaced_pool_stays_until_a_new_node_votes() {
 }
 
 #[test]
-fn a_voter_that_a_person_drains_does_not_hold_up_a_scale_down() {
+fn a_surplus_voter_goes_before_one_that_a_person_drains() {
     let mut state = settled(4);
     state.pools[0].desired_replicas = 3;
     *state.member_mut(3) = member(true);
@@ -132,6 +132,30 @@ fn a_dead_surplus_voter_is_replaced_by_another_one() {
         ..*state.member_mut(3)
     };
     assert_eq!(sizes(&state)["main"], 3);
+}
+
+#[test]
+fn a_dead_surplus_voter_does_not_hold_up_the_repair_of_its_replacement() {
+    let mut state = with_a_dead_surplus_voter();
+    state.metadata_mut().members.remove(&2);
+    state.pod_mut(2).ready = false;
+    assert_eq!(step(&state), None);
+    state.pod_mut(2).template_hash = Some(OLD.to_owned());
+    assert_eq!(evicted_pods(step(&state)), ["c-main-2"]);
+}
+
+#[test]
+fn the_wait_for_a_new_voter_names_a_drain_that_prevents_it() {
+    let mut state = with_a_dead_surplus_voter();
+    state.member_mut(3).fenced = false;
+    state.pod_mut(3).ready = true;
+    state.member_mut(2).draining = true;
+    let decision = decide(&state);
+    assert_eq!(decision.step, None);
+    assert!(
+        message(&decision).contains("Cancel the drain of node 2"),
+        "{decision:?}"
+    );
 }
 
 #[test]
