@@ -210,7 +210,7 @@ fn only_a_requested_rotation_does_not_wait_for_applications() {
     }
 }
 
-/// Whoever has read the Secret during a rotation has the key of its new CA, too.
+/// If the Secret leaks during a rotation, the new CA's private key is compromised too.
 #[test]
 fn a_request_during_a_rotation_replaces_every_key_in_the_secret() {
     for purpose in [CaPurpose::Nodes, CaPurpose::Listeners, CaPurpose::Clients] {

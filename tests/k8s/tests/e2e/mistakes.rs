@@ -135,7 +135,7 @@ fn a_pool_that_was_deleted_by_hand_can_be_added_again_with_its_data() {
     loads.stop_and_verify();
 }
 
-/// One change replaces the only pool by one whose pods fit on no machine. Then that is corrected.
+/// Replaces the only pool with one whose pods are unschedulable, then removes the bad node selector.
 #[test]
 #[ignore = "needs Kubernetes: make e2e"]
 fn the_voters_of_a_replaced_pool_stay_until_the_new_nodes_have_joined() {
