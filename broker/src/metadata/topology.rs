@@ -28,8 +28,10 @@ impl ClusterVersion {
     pub const OPERATIONS: Self = Self(4);
     /// Adds reports of damaged replicas, and their repair, and the schema registry.
     pub const INTEGRITY: Self = Self(5);
+    /// Adds what a cluster needs to look after itself. [`super::Capability`] has the list.
+    pub const SELF_HEALING: Self = Self(6);
     /// The newest version that this software understands.
-    pub const NEWEST: Self = Self::INTEGRITY;
+    pub const NEWEST: Self = Self::SELF_HEALING;
 
     /// The version with this number. `None` for 0, which is not a version.
     pub fn new(number: u32) -> Option<Self> {

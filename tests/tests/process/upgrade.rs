@@ -92,7 +92,7 @@ fn raise_version(cluster: &Cluster) {
     let status = cluster.administer(&["status"]).expect_success();
     assert!(status.contains("chronik cluster upgrade"), "{status}");
     let raised = cluster.administer(&["upgrade"]).expect_success();
-    assert_eq!(raised, "raised the cluster version from 1 to 5\n");
+    assert_eq!(raised, "raised the cluster version from 1 to 6\n");
     assert!(connections.iter_mut().all(RawConnection::is_closed));
     assert!(cluster.nodes().all(has_new_apis));
 }
@@ -197,7 +197,7 @@ async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
         assert!(damage.is_empty(), "{damage:?}");
     }
     let raised = block_in_place(|| cluster.administer(&["upgrade"]).expect_success());
-    assert_eq!(raised, "raised the cluster version from 3 to 5\n");
+    assert_eq!(raised, "raised the cluster version from 3 to 6\n");
     // Each node reads its files in the new format.
     for id in 0..3 {
         load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
@@ -229,7 +229,7 @@ async fn a_rolling_upgrade_from_the_previous_release_loses_no_record_and_no_offs
     }
     assert_eq!(
         block_in_place(|| cluster.administer(&["upgrade"]).expect_success()),
-        "raised the cluster version from 4 to 5\n"
+        "raised the cluster version from 4 to 6\n"
     );
     assert_new_apis_work(&cluster).await;
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
@@ -311,7 +311,7 @@ fn a_new_cluster_needs_no_upgrade() {
     assert!(cluster.nodes().all(has_new_apis));
     assert_eq!(
         cluster.administer(&["upgrade"]).expect_success(),
-        "the cluster has version 5, the newest that its nodes support\n"
+        "the cluster has version 6, the newest that its nodes support\n"
     );
 }
 
@@ -328,7 +328,7 @@ fn an_earlier_node_logs_why_it_cannot_join_a_cluster_of_a_newer_version() {
         .build();
     node.change_binary(Some(earlier));
     node.spawn();
-    let reason = "the cluster has version 5, and node 1 supports up to 1";
+    let reason = "the cluster has version 6, and node 1 supports up to 1";
     wait_until("the reason in both logs", || {
         [&node, &cluster[0]]
             .iter()
@@ -364,7 +364,7 @@ fn a_standalone_node_upgrades_at_its_start_and_cannot_return() {
     let message = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(2), "{message}");
     assert!(
-        message.contains("has format 5, written by a newer version"),
+        message.contains("has format 6, written by a newer version"),
         "{message}"
     );
 }
