@@ -1,11 +1,13 @@
 //! What every part of the broker builds on. Nothing here knows of topics, replicas or requests.
 //!
+//! - [`deletion`]: counters of what is deleted, by reason
 //! - [`ids`]: a type for each id, epoch and offset
 //! - [`io`]: disk, network and clock, real or simulated
 //! - [`logging`]: the log of the process
 //! - [`record`]: Kafka's record batches and their compression
 //! - [`security`]: principals, SASL mechanisms, ACLs and quotas, without I/O
 
+pub mod deletion;
 pub mod ids;
 pub mod io;
 pub mod logging;

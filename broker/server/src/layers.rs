@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "node latest_offsets kafka mirror coordinator admin client remote logging stream raft log wal metadata security io ids",
+        "node latest_offsets kafka mirror coordinator admin client remote logging stream raft log wal metadata security deletion io ids",
     ),
     (
         "node",
@@ -49,22 +49,26 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "coordinator",
-        "config stream log metadata protocol record io ids",
+        "config stream log metadata protocol record deletion io ids",
     ),
     ("client", "security protocol record io ids"),
-    ("remote", "config stream log metadata record io ids"),
+    (
+        "remote",
+        "config stream log metadata record deletion io ids",
+    ),
     ("config", "stream log wal metadata security record io ids"),
     ("datadir", "raft log wal io ids"),
     ("logging", "io"),
     ("stream", "log wal metadata record io ids"),
     ("raft", "metadata io ids"),
-    ("log", "wal record io ids"),
+    ("log", "wal record deletion io ids"),
     ("wal", "io"),
     ("metadata", "security ids"),
     ("security", ""),
     ("protocol", "record io ids"),
     ("record", "ids"),
     ("io", ""),
+    ("deletion", ""),
     ("ids", ""),
 ];
 

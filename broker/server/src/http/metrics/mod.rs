@@ -4,6 +4,7 @@
 mod cluster;
 mod damage;
 mod data_dirs;
+mod deletions;
 mod encode;
 mod format;
 mod groups;
@@ -68,6 +69,7 @@ impl NodeMetrics {
         }));
         registry.register_collector(Box::new(GroupsCollector::new(&latest_groups)));
         registry.register_collector(Box::new(storage::LogsCollector::new(&broker.logs)));
+        registry.register_collector(Box::new(deletions::DeletionsCollector));
         registry.register_collector(Box::new(storage::WalCollector::new(&broker.logs)));
         registry.register_collector(Box::new(data_dirs::DataDirsCollector(broker.logs.clone())));
         registry.register_collector(Box::new(storage::DiskCollector::new(

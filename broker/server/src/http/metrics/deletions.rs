@@ -1,0 +1,50 @@
+//! Metrics of what this node has deleted, by reason.
+
+use std::fmt;
+
+use chronik_base::deletion::{self, Amount};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+
+use super::encode::NameAndHelp;
+
+/// The names of the reasons of each layer.
+const REASONS: &[&[&str]] = &[
+    // Logs
+    &["retention"],
+    // The object store
+    // Groups
+];
+
+#[derive(Debug)]
+pub(super) struct DeletionsCollector;
+
+impl Collector for DeletionsCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let items = (
+            "chronik_deleted_items",
+            "Offsets of logs, objects and offsets of groups that this node has deleted or set aside",
+        );
+        encode_by_reason(&mut encoder, items, |total| total.items)?;
+        let bytes = (
+            "chronik_deleted_bytes",
+            "Bytes that this node has deleted or set aside",
+        );
+        encode_by_reason(&mut encoder, bytes, |total| total.bytes)
+    }
+}
+
+fn encode_by_reason(
+    encoder: &mut DescriptorEncoder<'_>,
+    (name, help): NameAndHelp<'_>,
+    value: fn(Amount) -> u64,
+) -> fmt::Result {
+    let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+    for reason in REASONS.iter().copied().flatten() {
+        let total = ConstCounter::new(value(deletion::total(reason)));
+        total.encode(metric.encode_family(&[("reason", *reason)])?)?;
+    }
+    Ok(())
+}
