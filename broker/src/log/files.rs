@@ -1,10 +1,10 @@
 //! The layout of a partition's directory: file names, and the contents of `partition.json`.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use chronik_base::ids::{Offset, TopicId};
-use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
+use chronik_base::io::disk::{self, Disk, OpenMode, remove_if_there};
 use serde::{Deserialize, Serialize};
 
 use super::error::{LogError, is_lost_content};
@@ -125,13 +125,7 @@ pub(crate) fn read_small(
 
 /// Replaces the file atomically: after a crash it has either the old or the new content.
 pub(crate) fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let file = disk.open(&temporary, OpenMode::Create)?;
-    file.set_len(0)?;
-    file.write_all_at(&[IoSlice::new(bytes)], 0)?;
-    file.sync_all()?;
-    disk.rename(&temporary, path)?;
-    disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
+    disk::replace_file(disk, path, &path.with_extension("tmp"), &[bytes])
 }
 
 pub(crate) fn segment_path(folder: &Path, base: Offset) -> PathBuf {

@@ -1,9 +1,8 @@
 //! Reads and atomically replaces small files in the data directory.
 
-use std::io::IoSlice;
 use std::path::Path;
 
-use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::io::disk::{Disk, OpenMode, replace_file};
 
 use super::{DataDirError, io_error};
 
@@ -37,14 +36,5 @@ pub(super) fn replace(
     contents: &[u8],
 ) -> Result<(), DataDirError> {
     let (path, temporary) = (dir.join(name), dir.join(format!("{name}.tmp")));
-    let file = disk
-        .open(&temporary, OpenMode::Create)
-        .map_err(io_error("create", &temporary))?;
-    file.set_len(0).map_err(io_error("truncate", &temporary))?;
-    file.write_all_at(&[IoSlice::new(contents)], 0)
-        .map_err(io_error("write", &temporary))?;
-    file.sync_all().map_err(io_error("sync", &temporary))?;
-    disk.rename(&temporary, &path)
-        .map_err(io_error("rename", &temporary))?;
-    disk.sync_dir(dir).map_err(io_error("sync", dir))
+    replace_file(disk, &path, &temporary, &[contents]).map_err(io_error("write", &path))
 }

@@ -4,10 +4,10 @@
 //! ignore the field and the copy. After a rollback they write the file without the field, and leave
 //! the copy as it was.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use chronik_base::io::disk::{Disk, OpenMode, is_full_error, remove_if_there};
+use chronik_base::io::disk::{Disk, is_full_error, remove_if_there, replace_file};
 use crc_fast::CrcAlgorithm;
 use rustix::io::Errno;
 
@@ -154,13 +154,7 @@ fn read_one(disk: &dyn Disk, path: &Path) -> io::Result<JsonContents> {
 }
 
 fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = with_suffix(path, ".tmp");
-    let file = disk.open(&temporary, OpenMode::Create)?;
-    file.set_len(0)?;
-    file.write_all_at(&[IoSlice::new(bytes)], 0)?;
-    file.sync_all()?;
-    disk.rename(&temporary, path)?;
-    sync_parent(disk, path)
+    replace_file(disk, path, &with_suffix(path, ".tmp"), &[bytes])
 }
 
 fn sync_parent(disk: &dyn Disk, path: &Path) -> io::Result<()> {

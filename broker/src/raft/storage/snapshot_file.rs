@@ -1,11 +1,10 @@
 //! Snapshot files. A snapshot is written to a temporary file, which is synced and then renamed. So
 //! a file with its final name was complete once; if it is not now, it was damaged later.
 
-use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
+use chronik_base::io::disk::{Disk, OpenMode, remove_if_there, replace_file};
 use prost::Message as _;
 use raft::eraftpb::ConfState;
 
@@ -59,21 +58,8 @@ pub fn write(disk: &dyn Disk, dir: &Path, snapshot: &SnapshotFile) -> Result<(),
     let checksum = crc(&[&payload]).to_le_bytes();
     let path = path(dir, snapshot.index);
     let temporary = temporary_path(dir, snapshot.index);
-    let file = disk
-        .open(&temporary, OpenMode::Create)
-        .map_err(RaftError::io("create", &temporary))?;
-    file.set_len(0).map_err(RaftError::io("cut", &temporary))?;
-    let parts = [
-        IoSlice::new(MAGIC),
-        IoSlice::new(&checksum),
-        IoSlice::new(&payload),
-    ];
-    file.write_all_at(&parts, 0)
-        .map_err(RaftError::io("write", &temporary))?;
-    file.sync_all().map_err(RaftError::io("sync", &temporary))?;
-    disk.rename(&temporary, &path)
-        .map_err(RaftError::io("rename", &temporary))?;
-    disk.sync_dir(dir).map_err(RaftError::io("sync", dir))
+    replace_file(disk, &path, &temporary, &[MAGIC, &checksum, &payload])
+        .map_err(RaftError::io("write", &path))
 }
 
 /// The index of the newest snapshot; `None` if there is no snapshot, or no such directory.

@@ -218,6 +218,23 @@ pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
 }
 
+/// Replaces a file atomically and durably: after a crash it has either its old content or all `parts`.
+/// They are written to `temporary` first, which must be in the same directory.
+pub fn replace_file(
+    disk: &dyn Disk,
+    path: &Path,
+    temporary: &Path,
+    parts: &[&[u8]],
+) -> io::Result<()> {
+    let parts: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+    let file = disk.open(temporary, OpenMode::Create)?;
+    file.set_len(0)?;
+    file.write_all_at(&parts, 0)?;
+    file.sync_all()?;
+    disk.rename(temporary, path)?;
+    disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
+}
+
 /// Creates a directory and its missing parents, and makes their names durable.
 pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let mut changed = Vec::new();
